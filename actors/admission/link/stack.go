@@ -42,6 +42,9 @@ type stack struct {
 	bytes     uint32     // the size of a moved stack
 	limit     uint32     // the global with the lowest address of a moved stack
 	uses      []stackUse // by function
+	// switches is set if the program may have other stacks beside a moved one. They lie below its limit, so only
+	// allocations that begin within the moved stack are checked.
+	switches bool
 }
 
 type stackUse byte
@@ -67,12 +70,12 @@ func (l *linker) findStack() {
 	for f := range l.Functions {
 		l.stack.uses = append(l.stack.uses, survey.visit(l.Code(f)))
 	}
-	_, switchesStacks := l.Export("asyncify_start_unwind") // Its other stacks would lie below the limit.
 	switch {
 	case !survey.isStack:
 	case survey.above > survey.below:
 		l.stack.kind = firstStack
-	case !switchesStacks:
+	default:
+		_, l.stack.switches = l.Export("asyncify_start_unwind")
 		l.stack.kind = movedStack
 		l.stack.needBytes = max(l.stackNeed(), defaultStackBytes)
 		l.stack.ownBytes = min(survey.top-survey.highest, l.stack.needBytes)
@@ -152,7 +155,7 @@ func (l *linker) checkStack() {
 			// The optimiser moves the subtraction of v[i - 1024*n] to the array's address, ahead of a loop.
 			isIndex := left.lastArray && left.block != flow.block && right.scaled
 			mayAllocate := left.fromStack && right.aligned && !isIndex &&
-				l.stack.kind == movedStack && l.stack.uses[f] == unpublished
+				l.stack.kind == movedStack && (l.stack.uses[f] == unpublished || l.stack.switches)
 			mayBeAddress := uint32(1)
 			if right.constant != 0 || right.scaled || right.rounded && !right.fromStack {
 				mayBeAddress = 0
@@ -162,10 +165,10 @@ func (l *linker) checkStack() {
 				e.Replace(i, e.Asm().GetGlobal(stackPointer)) // The shorter encoding makes up for the size of the checks.
 			case i.Op == op.GlobalSet && i.Index == stackPointer:
 				e.Replace(i, e.Asm().SetGlobal(stackPointer))
-				if !isRelease {
+				if !isRelease && !l.stack.switches {
 					e.Insert(i.End, l.appendBelowLimit(e.Asm().GetGlobal(stackPointer)).Op(failIf...))
 				}
-			case i.Op == op.I32Sub && left.fromStack && right.constant <= 0 && isAllocation(e.Code, i.End):
+			case i.Op == op.I32Sub && left.fromStack && right.constant <= 0 && isAllocation(e.Code, i.End) && !l.stack.switches:
 				e.Replace(i, e.Asm().Call(allocate))
 			case i.Op == op.I32Sub && mayAllocate:
 				e.Replace(i, e.Asm().I32(mayBeAddress).Call(allocateIfLikely))

@@ -68,10 +68,10 @@ func (r *Reader) U32() (v uint32) {
 	}
 }
 
-// signed reads a signed LEB128 integer of 32, 33 or 64 bits.
 // I32 reads a signed LEB128 integer.
 func (r *Reader) I32() int32 { return int32(r.signed(32)) }
 
+// signed reads a signed LEB128 integer of 32, 33 or 64 bits.
 func (r *Reader) signed(bits uint) (v int64) {
 	for shift := uint(0); shift < bits; shift += 7 {
 		b := r.Byte()

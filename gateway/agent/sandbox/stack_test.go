@@ -39,7 +39,8 @@ func TestStackOverflowNeverGivesAResult(t *testing.T) {
 	t.Parallel()
 	s := open(t, Config{})
 	const first = "-Wl,--stack-first,-z,stack-size=8388608"
-	for _, flags := range []string{"-O0", "-O2 -s", "-Oz", first} {
+	const switching = "-O2 -DSWITCHING"
+	for _, flags := range []string{"-O0", "-O2 -s", "-Oz", first, switching} {
 		module := stackProgram(t, flags)
 		runLinked(t, s, module, []linkedRun{
 			{input: fmt.Sprint(fixedArray, 100_000), output: "5 0"},

@@ -18,8 +18,8 @@ import (
 
 // On 64-bit Linux, it is right to print an int64_t with %ld, or a size_t with %llu. Here the sizes differ, so printf
 // would print that argument and all later ones wrongly. clang's warning says which conversion fits, so the file is
-// compiled again from a corrected copy. Only the source has the types that scanf's pointers refer to, and the formats
-// that pass through gettext. correctCall handles the others.
+// compiled again from a corrected copy. Only the source has the types that scanf's pointers refer to.
+// correctCall handles the formats for which clang has no correction.
 
 // formatFlags make clang report those corrections.
 var formatFlags = []string{"-Wformat", "-Wno-error=format", "-fdiagnostics-parseable-fixits", "-fno-color-diagnostics"}
@@ -60,7 +60,8 @@ func parseFixes(messages string) map[string][]fix {
 
 func is64Bits(length string) bool { return slices.Contains([]string{"ll", "j", "L", "q"}, length) }
 
-// applyFixes changes the length modifiers that have the wrong size, and nothing else.
+// applyFixes changes the length modifiers that have the wrong size, and nothing else. A conversion without a
+// modifier has 32 bits on Linux too.
 func applyFixes(source string, fixes []fix) string {
 	lines := strings.SplitAfter(source, "\n")
 	// A change moves the later columns of its line. A template is reported for each of its instances.
@@ -70,7 +71,8 @@ func applyFixes(source string, fixes []fix) string {
 			continue
 		}
 		line := lines[f.line]
-		if old := conversion.FindStringSubmatch(line[f.from:f.to]); old != nil && is64Bits(old[2]) != is64Bits(f.length) {
+		old := conversion.FindStringSubmatch(line[f.from:f.to])
+		if old != nil && old[2] != "" && is64Bits(old[2]) != is64Bits(f.length) {
 			lines[f.line] = line[:f.from] + old[1] + f.length + old[3] + line[f.to:]
 		}
 	}

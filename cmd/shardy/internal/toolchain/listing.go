@@ -12,38 +12,42 @@ var listingFlags = []string{"-S", "-emit-llvm", "-fno-lto", "-Xclang", "-disable
 
 var (
 	stringLine = regexp.MustCompile(`^(@\S+) = [^=]*constant \[\d+ x i8\] c"([^"]*)\\00"`)
-	// The groups are the fixed parameters of a variadic function, its name and its arguments.
-	variadicCall = regexp.MustCompile(` \(((?:[^()]*, )?ptr), \.\.\.\) ([@%][^\s(]+)\((.*)\)`)
-	narrowCast   = regexp.MustCompile(`^  (%\S+) = fpto[su]i ((?:float|double) \S+) to (i8|i16|i32)\n`)
-	// The groups are the flags with the width, the length modifier and the conversion.
-	directive = regexp.MustCompile(`%([-+ #'0-9.*]*)(hh|ll|[hljztLq]?)(.)`)
-	isPrintf  = words(`@(f|s|sn|as|d|gz)?printf`)
+	// The groups are the result, the signedness, the operand with its type, and the result's type.
+	floatCast = regexp.MustCompile(`^  (%\S+) = fpto([su])i ((?:float|double) \S+) to (i8|i16|i32|i64)\n`)
+	// The groups are the result, its type, the function and the arguments.
+	mathCall = regexp.MustCompile(`^  (%\S+) = call (?:noundef )?(float|double) @(?:llvm\.)?` +
+		`(sqrt|log|log2|log10|log1p|exp|exp2|expm1|pow|a?(?:sin|cos|tan)h?|[lt]gamma|hypot|remainder|fmod)(?:f|\.f\d+)?\((.*)\)`)
+	remainder = regexp.MustCompile(`frem (\w+) (\S+), (\S+)`) // clang compiles fmod to this instruction.
 )
 
 // adaptListing makes code behave as it does on x86-64, in ways for which clang has no option.
 func adaptListing(listing string) string {
-	e := listingEditor{strings: map[string]string{}}
-	var out strings.Builder
+	e := listingEditor{strings: map[string]string{}, declared: map[string]bool{}}
+	setErrno := usesErrno(listing)
 	for line := range strings.Lines(listing) {
 		switch {
 		case strings.HasPrefix(line, "@") && strings.Contains(line, ` c"`):
 			if m := stringLine.FindStringSubmatch(line); m != nil {
 				e.strings[m[1]] = m[2]
 			}
-		case strings.HasPrefix(line, "  ") && strings.Contains(line, ", ...) "):
+		case strings.HasPrefix(line, "  ") && strings.Contains(line, ", ...) ") && !strings.Contains(line, " musttail "):
 			line = e.correctCall(line)
 		case strings.Contains(line, " = fpto"):
-			line = e.widenCast(line)
+			line = e.adaptCast(line)
+		case setErrno && (strings.Contains(line, " = call ") || strings.Contains(line, " = frem ")):
+			line += e.reportMathError(line)
 		}
-		out.WriteString(line)
+		e.out.WriteString(line)
 	}
-	return withWeakCommons(out.String()) + e.added.String()
+	return withWeakCommons(e.out.String()) + e.added.String()
 }
 
 type listingEditor struct {
-	strings map[string]string // the constant strings by their names, with the listing's escapes
-	added   strings.Builder   // further definitions
-	names   int
+	strings  map[string]string // the constant strings by their names, with the listing's escapes
+	out      strings.Builder   // the lines before the current one
+	added    strings.Builder   // further definitions and declarations
+	declared map[string]bool
+	names    int
 }
 
 func (e *listingEditor) newName() string {
@@ -51,84 +55,64 @@ func (e *listingEditor) newName() string {
 	return "shardy." + strconv.Itoa(e.names)
 }
 
-// widenCast converts a float to a small integer by way of 64 bits. WebAssembly would return the nearest limit for a
-// number out of range, so that srand(seconds * 1e6) would give every replicate the same seed.
-func (e *listingEditor) widenCast(line string) string {
-	m := narrowCast.FindStringSubmatch(line)
+// compute inserts an instruction before the current line, and returns the name of its result.
+func (e *listingEditor) compute(format string, args ...any) string {
+	name := "%" + e.newName()
+	fmt.Fprintf(&e.out, "  %s = %s\n", name, fmt.Sprintf(format, args...))
+	return name
+}
+
+func (e *listingEditor) declare(function string) {
+	if !e.declared[function] {
+		e.declared[function] = true
+		fmt.Fprintf(&e.added, "declare %s nounwind\n", function)
+	}
+}
+
+// adaptCast converts a float that is out of an integer's range as x86-64 does. WebAssembly would return the nearest
+// limit, so that srand(seconds * 1e6) would give every replicate the same seed.
+func (e *listingEditor) adaptCast(line string) string {
+	m := floatCast.FindStringSubmatch(line)
 	if m == nil {
 		return line
 	}
-	return fmt.Sprintf("  %%%s = fptosi %s to i64\n  %s = trunc i64 %%%[1]s to %[4]s\n", e.newName(), m[2], m[1], m[3])
+	result, isSigned, value, kind := m[1], m[2] == "s", m[3], m[4]
+	switch limit := map[string]uint64{"i32": 1 << 31, "i64": 1 << 63}[kind]; {
+	case isSigned && limit != 0: // NaN and every number out of range give the lowest integer.
+		fits := e.compute("fcmp olt %s, %d.0", value, limit)
+		converted := e.compute("fptosi %s to %s", value, kind)
+		return fmt.Sprintf("  %s = select i1 %s, %s %s, %[3]s -%[5]d\n", result, fits, kind, converted, limit)
+	case kind == "i64":
+		return line
+	}
+	return fmt.Sprintf("  %s = trunc i64 %s to %s\n", result, e.compute("fptosi %s to i64", value), kind)
 }
 
-// correctCall gives a call its own copy of a format that does not fit its arguments. It covers the formats for which
-// clang proposes no fix: those in macros, and those of the program's own functions, such as one that writes a log.
-func (e *listingEditor) correctCall(line string) string {
-	m := variadicCall.FindStringSubmatch(line)
+// usesErrno reports whether a function other than those of the C++ library uses errno.
+func usesErrno(listing string) bool {
+	isOwn := false
+	for line := range strings.Lines(listing) {
+		if strings.HasPrefix(line, "define ") {
+			isOwn = !strings.Contains(line, " @_ZNSt") && !strings.Contains(line, " @_ZNKSt")
+		} else if isOwn && strings.Contains(line, " @errno") {
+			return true
+		}
+	}
+	return false
+}
+
+// reportMathError returns a line that sets errno after the call of a mathematical function, which only glibc does.
+func (e *listingEditor) reportMathError(line string) string {
+	m := mathCall.FindStringSubmatch(remainder.ReplaceAllString(line, "call $1 @fmod($1 $2, $1 $3)"))
 	if m == nil {
-		return line
+		return ""
 	}
-	last := strings.Count(m[1], ",")
-	args := splitArguments(m[3])
-	if last >= len(args) {
-		return line
+	result, kind, args := m[1], m[2], splitArguments(m[4])
+	first, last := args[0], args[len(args)-1]
+	if !strings.HasPrefix(first, kind) || !strings.HasPrefix(last, kind) { // This is the program's own function.
+		return ""
 	}
-	name := args[last][strings.LastIndexByte(args[last], ' ')+1:]
-	format := correctFormat(e.strings[name], args[last+1:], m[2])
-	if format == e.strings[name] {
-		return line
-	}
-	corrected := "@" + e.newName()
-	plain := strings.ReplaceAll(format, `\\`, "x")
-	size := len(plain) - 2*strings.Count(plain, `\`) + 1
-	fmt.Fprintf(&e.added, "%s = private unnamed_addr constant [%d x i8] c\"%s\\00\"\n", corrected, size, format)
-	args[last] = strings.TrimSuffix(args[last], name) + corrected
-	return strings.Replace(line, m[2]+"("+m[3], m[2]+"("+strings.Join(args, ", "), 1)
-}
-
-// splitArguments splits at the commas that are not within parentheses.
-func splitArguments(list string) (args []string) {
-	depth := 0
-	for part := range strings.SplitSeq(list, ", ") {
-		if depth > 0 {
-			args[len(args)-1] += ", " + part
-		} else {
-			args = append(args, part)
-		}
-		depth += strings.Count(part, "(") - strings.Count(part, ")")
-	}
-	return args
-}
-
-// correctFormat fits the length modifiers to the arguments, which begin with their types. It also replaces the
-// modifiers that only glibc knows. It stops at a conversion that the C library lacks, whose argument is unknown.
-func correctFormat(format string, args []string, function string) string {
-	scans := strings.Contains(function, "scanf")
-	next := 0
-	return directive.ReplaceAllStringFunc(format, func(old string) string {
-		m := directive.FindStringSubmatch(old)
-		flags, length, verb := m[1], m[2], m[3]
-		stars := strings.Count(flags, "*")
-		if verb == "%" || verb == "m" || scans && stars > 0 {
-			return old
-		}
-		if isPrintf(function) && strings.Contains(`\),;:!|]/`, verb) { // glibc prints a stray percent sign, as in "5%\n".
-			return "%" + old
-		}
-		next += 1 + stars
-		if next > len(args) || !strings.Contains("diouxXaAeEfFgGcspn[", verb) {
-			next = len(args)
-			return old
-		}
-		switch kind, _, _ := strings.Cut(args[next-1], " "); {
-		case strings.Contains("aAeEfFgG", verb) && is64Bits(length):
-			length = "L"
-		case !strings.Contains("diouxX", verb):
-		case kind == "i32" && is64Bits(length):
-			length = "l"
-		case kind == "i64" && length != "j", length == "L", length == "q":
-			length = "ll"
-		}
-		return "%" + flags + length + verb
-	})
+	mayUnderflow := m[3] == "pow" || strings.HasPrefix(m[3], "exp")
+	e.declare(fmt.Sprintf("void @__shardy_report_%s(%[1]s, %[1]s, %[1]s, i1 zeroext)", kind))
+	return fmt.Sprintf("  call void @__shardy_report_%s(%[1]s %s, %s, %s, i1 zeroext %t)\n", kind, result, first, last, mayUnderflow)
 }

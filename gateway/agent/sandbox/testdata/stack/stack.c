@@ -73,6 +73,19 @@ SEPARATE static int flood(unsigned x, unsigned y, unsigned n) {
 }
 int fill(unsigned n) { return flood(0, 0, n); }
 
+#ifdef SWITCHING
+// A program that has been through Asyncify exports this name, and may run functions on other stacks.
+__asm__(".globaltype __stack_pointer, i32");
+__attribute__((export_name("asyncify_start_unwind"), constructor)) void use_another_stack(void) {
+  static _Alignas(16) char other[4096];
+  char *own;
+  __asm__ volatile("global.get __stack_pointer\nlocal.set %0" : "=r"(own));
+  __asm__ volatile("local.get %0\nglobal.set __stack_pointer" : : "r"(other + sizeof other));
+  caller(100);
+  __asm__ volatile("local.get %0\nglobal.set __stack_pointer" : : "r"(own));
+}
+#endif
+
 int main(void) {
   int (*ways[])(unsigned) = {fixed, huge, leaf, wide, aligned, caller, two, repeated, nested, distance, sieve, fill};
   unsigned way, n, sum = 0;

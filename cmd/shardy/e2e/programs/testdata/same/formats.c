@@ -29,4 +29,10 @@ int main(void) {
   printf("%.1f%\n(%d%) %d\n", 2.5, 3, 4);
   volatile double negative = -3, huge = 5e9;
   printf("%u %u\n", (unsigned)negative, (unsigned)huge);
+  volatile float undefined = __builtin_nanf("");
+  printf("%d %d %d %d %lld\n", (int)negative, (int)huge, (int)-huge, (int)undefined, (long long)(huge * huge));
+  printf("%d %x %hhd %s\n", large << 31 ^ large << 40, large, large << 8, "end");
+  char *variable = "%d %*ld%% %llu %x %s %u %g %Ld %s\n";
+  printf(variable, 1, 5, large << 40, sizeof(int), large, "a", large, 0.5, old, "end");
+  say(0, variable, large, 5, 7L, large, 3, "b", large, 0.5, old, "end");
 }
