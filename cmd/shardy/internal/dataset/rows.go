@@ -41,7 +41,7 @@ func (r *Rows) open(expected []string) error {
 		return cmp.Or(err, inputErrorf("%s is not a CSV table", r.file.name))
 	}
 	t.options = TableOptions{Header: "yes", Columns: expected}
-	if err != nil || t.delimiter != blanks && !t.hasOnlyNumbers() {
+	if err != nil || t.delimiter != blanks && !hasOnlyNumbers(t.sample) {
 		t.texts = true
 		if err := t.sampleTexts(strings.EqualFold(filepath.Ext(t.in.name), ".tsv")); err != nil {
 			return err
@@ -73,10 +73,10 @@ func (r *Rows) open(expected []string) error {
 // isNumeral is isNumber without words such as "inf", which can name a column.
 func isNumeral(cell string) bool { return isNumber(cell) && strings.ContainsAny(cell, "0123456789") }
 
-// hasOnlyNumbers reports whether the sample has no text below its first record.
-func (t *tableSource) hasOnlyNumbers() bool {
+// hasOnlyNumbers reports whether there is no text below the first record.
+func hasOnlyNumbers(records []record) bool {
 	hasText := func(r record) bool { return slices.ContainsFunc(r.cells, isText) }
-	return len(t.sample) > 0 && !slices.ContainsFunc(t.sample[1:], hasText)
+	return len(records) > 0 && !slices.ContainsFunc(records[1:], hasText)
 }
 
 // Scan calls f with the cells of each row, which are valid during the call.
@@ -86,8 +86,8 @@ func (r *Rows) Scan(f func(cells []string) error) error {
 			return err
 		}
 		cells := row.cells[:len(r.Columns)]
-		for i := 0; r.padded && i < len(cells); i++ {
-			cells[i] = strings.TrimSpace(cells[i])
+		if err := r.removePadding(row); err != nil {
+			return err
 		}
 		if len(cells) > 1 && slices.Equal(cells, r.Columns) {
 			return fmt.Errorf("line %d repeats the header: remove it", row.line)
@@ -99,6 +99,25 @@ func (r *Rows) Scan(f func(cells []string) error) error {
 	}
 	err := r.scan.run()
 	r.Notes = append(r.Notes, r.scan.notes()...)
+	return err
+}
+
+// removePadding trims the cells of a padded table, except for those in quotes.
+func (r *Rows) removePadding(row *record) error {
+	if !r.padded || !slices.ContainsFunc(row.cells, func(c string) bool { return c != strings.TrimSpace(c) }) {
+		return nil
+	}
+	raw, err := io.ReadAll(io.LimitReader(r.scan.in.from(row.start.offset), row.end-row.start.offset))
+	rest := strings.ReplaceAll(string(raw), "\r\n", "\n")
+	for i, cell := range row.cells {
+		rest = strings.TrimLeft(rest, " \r\n")
+		if r.scan.hasQuotes() && strings.HasPrefix(rest, `"`) {
+			rest = rest[min(len(rest), len(cell)+strings.Count(cell, `"`)+len(`""`)):]
+		} else {
+			row.cells[i] = strings.TrimSpace(cell)
+		}
+		_, rest, _ = strings.Cut(rest, string(r.scan.delimiter))
+	}
 	return err
 }
 

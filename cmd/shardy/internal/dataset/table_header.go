@@ -81,6 +81,12 @@ func (t *tableSource) countTitles(records []record, width int, inputs []tableInp
 	if t.options.Header == "no" {
 		return 0
 	}
+	if width == 1 && t.options.namedColumns() != nil { // Only its name tells the header of one column from a title.
+		header := slices.IndexFunc(records, func(r record) bool { return namesInputs(r.cells, inputs) })
+		if header > 0 && (records[header].followsBlankLine() || hasOnlyNumbers(records[header:])) {
+			return header
+		}
+	}
 	for i, r := range records {
 		filled := len(slices.DeleteFunc(slices.Clone(r.cells), func(c string) bool { return strings.TrimSpace(c) == "" }))
 		isTitle := slices.ContainsFunc(r.cells, isText) && 2*filled <= width+1 && filled < width && !namesInputs(r.cells, inputs)

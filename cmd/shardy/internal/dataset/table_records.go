@@ -24,6 +24,7 @@ type record struct {
 	cells []string
 	line  int
 	start position // the end of the previous record
+	end   int64    // the offset after it
 }
 
 // isEmpty reports whether the record consists of delimiters only.
@@ -91,6 +92,7 @@ func (r *recordReader) read() (rec record, err error) {
 			rec.cells, rec.line, err = r.readUnquoted()
 		}
 	}
+	rec.end = r.next.offset
 	if e, ok := errors.AsType[*csv.ParseError](err); ok {
 		return rec, inputErrorf("%s: line %d has a misplaced or unclosed quote: put the whole cell in quotes, and double any quote in it", r.name, r.origin.lines+e.StartLine)
 	}
@@ -145,7 +147,7 @@ func (r *recordReader) sample() (records []record, err error) {
 			return records, err
 		}
 		if !rec.isEmpty() {
-			records = append(records, record{slices.Clone(rec.cells), rec.line, start})
+			records = append(records, record{cells: slices.Clone(rec.cells), line: rec.line, start: start, end: rec.end})
 			start = r.next
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -55,7 +54,7 @@ type failureReport struct {
 	pipeline *operatorv1.Pipeline
 	output   *outputFlags                         // see computation.output
 	again    string                               // names the command that submits the work again
-	programs map[uint32]shellText                 // see localPrograms
+	programs map[uint32]localProgram              // see localPrograms
 	explain  func(*operatorv1.FailedChunk) string // see Batch.Explain
 
 	// These are set only by "shardy run".
@@ -85,7 +84,7 @@ func (r failureReport) print(ctx context.Context) {
 			a.Logf("%s", text)
 			PrintStderr(a, stderr)
 		}
-		r.printRepetition(failed)
+		r.printRepetition(ctx, failed)
 		if res.NextPageToken != "" {
 			a.Logf("further chunks have failed; to list them: %s", CommandLine(a, "pipeline failures %s --limit 0", p.Id))
 		}
@@ -115,26 +114,43 @@ func (r failureReport) printHigherLimit(ctx context.Context, failed []*operatorv
 func lacksMemory(c *operatorv1.FailedChunk) bool { return strings.Contains(c.Cause, "--memory") }
 
 // printRepetition prints the command that repeats the first chunk on which the module itself has failed.
-func (r failureReport) printRepetition(failed []*operatorv1.FailedChunk) {
+func (r failureReport) printRepetition(ctx context.Context, failed []*operatorv1.FailedChunk) {
 	for _, c := range failed {
 		if c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && r.explanation(c) == "" {
-			command := CommandLine(r.app, "wasm run%s --job %s", r.programs[c.Stage], c.Job)
+			command := CommandLine(r.app, "wasm run%s --job %s", r.localArguments(ctx, c), c.Job)
 			r.app.Logf("to repeat chunk %d on this machine: %s", c.Chunk, command)
 			return
 		}
 	}
 }
 
-// localPrograms returns the arguments for "wasm run", with a leading space, of each stage that runs a WASI program from
-// a file. The file has the names for a stack trace, and the user can try a correction with the same command.
-func localPrograms(b Batch, f *RunFlags) map[uint32]shellText {
-	programs := map[uint32]shellText{}
+// localArguments returns the arguments for "wasm run", with a leading space, or "" if the stage has no localProgram.
+func (r failureReport) localArguments(ctx context.Context, c *operatorv1.FailedChunk) shellText {
+	p, ok := r.programs[c.Stage]
+	if !ok {
+		return ""
+	}
+	flags := p.flags.ProgramFlags
+	job, _ := r.api.GetJob(ctx, &operatorv1.GetJobRequest{Id: c.Job}) // Without it, the original memory is the best guess.
+	if memory := job.GetJob().GetSpec().GetMinMemoryBytes(); memory > max(p.flags.Memory, defaultMemoryMiB<<20) {
+		flags.memory = memory >> 20 // "pipeline resume" has raised it.
+	}
+	return " " + shellWords(append([]string{p.file}, flags.Arguments()...))
+}
+
+// A localProgram is a WASI program in a file. The file has the names for a stack trace, and the user can try a
+// correction with the same command.
+type localProgram struct {
+	file  string
+	flags *RunFlags
+}
+
+// localPrograms returns those programs by their stages.
+func localPrograms(b Batch, f *RunFlags) map[uint32]localProgram {
+	programs := map[uint32]localProgram{}
 	add := func(stage int, file string, module []byte, flags *RunFlags) {
-		if strings.HasPrefix(file, "-") || !link.IsProgram(module) {
-			return
-		}
-		for _, word := range append([]string{file}, flags.Arguments()...) {
-			programs[uint32(stage)] += shellText(" " + quoting.Shell(word))
+		if !strings.HasPrefix(file, "-") && link.IsProgram(module) {
+			programs[uint32(stage)] = localProgram{file: file, flags: flags}
 		}
 	}
 	add(0, b.File, b.Module, f)
