@@ -182,3 +182,31 @@ func TestStatementShowsACorrectionAfterCompletion(t *testing.T) {
 		t.Errorf("the watch got %.40q, %v", got, err)
 	}
 }
+
+func TestResultsOfAnEarlierStage(t *testing.T) {
+	s, p := startScripted(t, 3, 2)
+	results := func(stage uint32) (string, error) {
+		stream, err := p.outcomes("alice").WatchResults(t.Context(), &operatorv1.WatchResultsRequest{Id: p.id, Stage: &stage})
+		if err != nil {
+			return "", err
+		}
+		return remainingResults(stream)
+	}
+	s.Record(s.Settled(0, 0, "a", "b"))
+	s.NextStage(1, 2)
+	s.Record(s.Settled(1, 0, "old0", "old1"))
+	_, err := results(0)
+	wantText(t, fmt.Sprint(err), "not completed")
+	s.Record(&eventv1.PipelineRewound{Chunks: 2, Stages: 3}, s.Corrected(0, 0, ""))
+	s.NextStage(1, 1)
+	s.Record(s.Settled(1, 0, "B"))
+	s.NextStage(2, 1)
+	s.Record(s.Settled(2, 0, "last"), &eventv1.PipelineCompleted{})
+	for stage, want := range []string{"1=b 0=", "1=B", "1=last"} {
+		if got, err := results(uint32(stage)); got != want || err != nil {
+			t.Errorf("stage %d has %q, %v; want %q", stage, got, err, want)
+		}
+	}
+	_, err = results(3)
+	wantText(t, fmt.Sprint(err), "must be at most 2")
+}

@@ -116,7 +116,7 @@ type Deps struct {
 	Rules func() uint32
 	// Referees is the number of trusted workers that may compute for the referee. Optional.
 	Referees int
-	// Caught is like host.Config.Caught. If it is nil, completed pipelines are not marked.
+	// Caught is like host.Config.Caught. If it is nil, completed pipelines and verdicts are not marked.
 	Caught func(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error)
 	// Prover proves that the records in an audit bundle (the evidence file for one verdict) are
 	// covered by a signed checkpoint of the log. Optional: without it, bundles state that they have

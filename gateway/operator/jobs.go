@@ -71,6 +71,7 @@ type jobService struct {
 	entities     *entityReader
 	content      *contentStore
 	submitter    *jobSubmitter
+	describer    *pipelineDescriber
 }
 
 func newJobService(c *components) *jobService {
@@ -86,6 +87,7 @@ func newJobService(c *components) *jobService {
 		entities:     c.entities,
 		content:      c.content,
 		submitter:    c.submitter,
+		describer:    c.describer,
 	}
 }
 
@@ -214,6 +216,13 @@ func (svc *jobService) ExplainJob(
 		return nil, err
 	}
 	lines := v.explain(slots)
+	warning, err := svc.describer.verdictWarning(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	if warning != "" {
+		lines = append(lines, warning)
+	}
 	if v.job.State == operatorv1.JobState_JOB_STATE_OPEN {
 		more, err := svc.orchestrator.Explain(ctx, req.Id)
 		if err != nil {
@@ -238,6 +247,13 @@ func (svc *jobService) DownloadResult(
 	}
 	if v.job.State != operatorv1.JobState_JOB_STATE_VERIFIED {
 		return fmt.Errorf("%w: it is %s", errUndecided, enumName(v.job.State.String(), "JOB_STATE_"))
+	}
+	warning, err := svc.describer.verdictWarning(ctx, v)
+	if warning != "" {
+		err = out.Send(&operatorv1.DownloadResultResponse{Warning: warning})
+	}
+	if err != nil {
+		return err
 	}
 	err = svc.content.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
 		return out.Send(&operatorv1.DownloadResultResponse{Data: part})

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -17,8 +18,9 @@ import (
 // jobView is a job's state as the API shows it, folded from the job's facts.
 type jobView struct {
 	job             *operatorv1.Job
-	firstSlot       uint32 // the job's lowest slot number, which for a ringer need not be 0
-	endSlot         uint32 // one past the highest slot number ever opened
+	firstSlot       uint32          // the job's lowest slot number, which for a ringer need not be 0
+	endSlot         uint32          // one past the highest slot number ever opened
+	submitted       events.Position // set by readJob
 	deadAtUs        int64
 	awaitingReferee bool // the referee was asked to decide the job and has not answered
 	checksFuel      bool // that request only checks the claimed fuel
@@ -145,6 +147,7 @@ func (er *entityReader) readJob(ctx context.Context, c *caller, id string) (*job
 	stream := actors.JobAddress(id).Stream()
 	err := er.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
+		v.submitted = cmp.Or(v.submitted, r.Pos)
 		return true
 	})
 	if err != nil {

@@ -1,16 +1,20 @@
 package operator
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/tenants"
+	"github.com/shardy-network/orchestrator/projections/x/suspects"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -50,15 +54,12 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 			p.Detail = "waiting for the chunks of caught workers to be computed again"
 		}
 	}
-	chunks, workers, err := pd.suspects(ctx, v, false)
+	mark, err := pd.suspects(ctx, v, false)
 	if err != nil {
 		return nil, err
 	}
-	p.SuspectChunks = chunks
-	if chunks > 0 {
-		p.Statement += fmt.Sprintf("; but it has %s of %s caught or banned since then: run shardy pipeline recheck %s",
-			phrase.Count(int(chunks), "unchecked result"), phrase.Count(len(workers), "worker"), p.Id)
-	}
+	p.SuspectChunks = mark.Chunks
+	p.Statement = mark.Qualify(p.Statement, p.Id)
 	if p.RequestedMaxWrongPerMillion == 0 {
 		return p, nil
 	}
@@ -73,23 +74,72 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 	return p, nil
 }
 
-// suspects returns the result of pipeline.State.Suspects for a completed pipeline and the workers that were caught since
-// its submission. With current, it waits for the latest catches.
-func (pd *pipelineDescriber) suspects(ctx context.Context, v *pipelineView, current bool) (chunks uint32, workers [][]byte, err error) {
+// PipelineForDashboard is like GetPipeline, for a caller in this process that decides itself what its viewers may see.
+// A repeated call reads only the new facts.
+func (svc *pipelineOutcomeService) PipelineForDashboard(ctx context.Context, id string) (*operatorv1.Pipeline, error) {
+	v, unlock, err := svc.lockView(ctx, internalAdmin, id)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	return svc.describer.describePipeline(ctx, v)
+}
+
+// A cachedMark is valid while the pipeline's stream and its caught voters stay the same.
+type cachedMark struct {
+	suspects.Mark
+	next   uint64
+	caught [][]byte
+}
+
+// suspects returns the pipeline's mark for the workers that were caught since its submission. With current, it waits for
+// the latest catches.
+func (pd *pipelineDescriber) suspects(ctx context.Context, v *pipelineView, current bool) (suspects.Mark, error) {
 	report := v.sample.closed
-	if pd.caught == nil || v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || v.p.Deleted != nil ||
+	if pd.caught == nil || v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED ||
 		report.GetChecked() == report.GetChunks() && v.p.Failed == 0 {
-		return 0, nil, nil
+		return suspects.Mark{}, nil
 	}
 	caught, _, err := pd.caught(ctx, v.submitted, current)
-	hasVoted := func(key []byte) bool { return v.sample.voters[chunkstate.VoterOf(key)] }
-	if err != nil || !slices.ContainsFunc(caught, hasVoted) {
-		return 0, nil, err
+	caught = slices.DeleteFunc(slices.Clone(caught), func(key []byte) bool { return !v.sample.voters[chunkstate.VoterOf(key)] })
+	if err != nil || len(caught) == 0 {
+		return suspects.Mark{}, err
 	}
-	s, err := foldEntity(ctx, pd.entities, actors.PipelineAddress(v.p.Id), &pipeline.EntityType)
-	if err != nil {
-		return 0, nil, err
+	cached := &v.sample.mark
+	if cached.next != v.next || !slices.EqualFunc(cached.caught, caught, bytes.Equal) {
+		s, err := foldEntity(ctx, pd.entities, actors.PipelineAddress(v.p.Id), &pipeline.EntityType)
+		if err != nil {
+			return suspects.Mark{}, err
+		}
+		*cached = cachedMark{Mark: suspects.OfPipeline(&s, caught), next: v.next, caught: caught}
 	}
-	chunks, workers = s.Suspects(caught)
-	return chunks, workers, nil
+	return cached.Mark, nil
+}
+
+// verdictWarning applies the rule of suspects to a single job. It returns "" unless the job has a suspect verdict.
+func (pd *pipelineDescriber) verdictWarning(ctx context.Context, v *jobView) (string, error) {
+	j := v.job
+	if pd.caught == nil || j.Verdict == nil {
+		return "", nil
+	}
+	caught, _, err := pd.caught(ctx, v.submitted, false)
+	workers := 0
+	for _, r := range j.Replicas {
+		isWorker := func(key []byte) bool { return bytes.Equal(key, r.Worker) }
+		if slices.Contains(j.Verdict.Agreeing, r.Slot) && slices.ContainsFunc(caught, isWorker) {
+			workers++
+		}
+	}
+	if err != nil || workers == 0 {
+		return "", err
+	}
+	s, err := foldEntity(ctx, pd.entities, actors.JobAddress(j.Id), &job.EntityType)
+	if err != nil || s.Checked() {
+		return "", err
+	}
+	remedy := "submit the job again"
+	if j.Spec.Sampling != eventv1.Sampling_SAMPLING_UNSPECIFIED {
+		remedy = "use the pipeline's output instead, after shardy pipeline recheck " + j.Spec.Pipeline
+	}
+	return fmt.Sprintf("this is an unchecked result of %s caught or banned since then: %s", phrase.Count(workers, "worker"), remedy), nil
 }

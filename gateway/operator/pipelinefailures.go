@@ -41,7 +41,7 @@ func (svc *pipelineOutcomeService) ListFailedChunks(
 	return &operatorv1.ListFailedChunksResponse{Chunks: chunks, NextPageToken: cursor.token(next)}, nil
 }
 
-// maxSharedViews is the number of pipelines whose views are kept between calls of ListFailedChunks.
+// maxSharedViews is the number of pipelines whose views are kept between calls.
 const maxSharedViews = 16
 
 // A sharedView is a pipeline's view that outlives a call.
@@ -50,30 +50,40 @@ type sharedView struct {
 	view *pipelineView
 }
 
-// failedPage returns up to limit failed chunks with their jobs and origins, and the position of the next
-// one or "". It keeps the pipeline's view, so that the next page or a refresh reads only the new facts.
-func (svc *pipelineOutcomeService) failedPage(
-	ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int,
-) (chunks []*operatorv1.FailedChunk, next string, err error) {
+// lockView returns the current view of a pipeline. It keeps the view, so that the next page or a refresh reads only
+// the new facts.
+func (svc *pipelineOutcomeService) lockView(ctx context.Context, c *caller, id string) (v *pipelineView, unlock func(), err error) {
 	if err := events.CheckEntityID(id); err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
-	shared, ok := svc.failures.Peek(id)
+	shared, ok := svc.views.Peek(id)
 	if !ok {
 		shared = &sharedView{lock: make(chan struct{}, 1), view: newPipelineView(id)}
 	}
 	select {
 	case shared.lock <- struct{}{}:
-		defer func() { <-shared.lock }()
 	case <-ctx.Done():
-		return nil, "", context.Cause(ctx)
+		return nil, nil, context.Cause(ctx)
 	}
-	v := shared.view
-	if err := svc.entities.foldPipeline(ctx, c, v); err != nil {
-		return nil, "", err
+	unlock = func() { <-shared.lock }
+	if err := svc.entities.foldPipeline(ctx, c, shared.view); err != nil {
+		unlock()
+		return nil, nil, err
 	}
 	// Adding a view may evict another, so it follows the fold, which has checked that the caller may see the pipeline.
-	svc.failures.Add(id, shared)
+	svc.views.Add(id, shared)
+	return shared.view, unlock, nil
+}
+
+// failedPage returns up to limit failed chunks with their jobs and origins, and the position of the next one or "".
+func (svc *pipelineOutcomeService) failedPage(
+	ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int,
+) (chunks []*operatorv1.FailedChunk, next string, err error) {
+	v, unlock, err := svc.lockView(ctx, c, id)
+	if err != nil {
+		return nil, "", err
+	}
+	defer unlock()
 	origins := newOriginReader(svc.content, v)
 	for stage := fromStage; stage <= v.p.Stage; stage, fromChunk = stage+1, 0 {
 		holes := v.sortedHoles(stage)

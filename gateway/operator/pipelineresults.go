@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -45,7 +46,7 @@ type pipelineOutcomeService struct {
 	admitter     *moduleAdmitter
 	describer    *pipelineDescriber
 
-	failures *lru.Cache[string, *sharedView] // by pipeline; see failedPage
+	views *lru.Cache[string, *sharedView] // by pipeline; see lockView
 }
 
 func newPipelineOutcomeService(c *components) *pipelineOutcomeService {
@@ -59,11 +60,11 @@ func newPipelineOutcomeService(c *components) *pipelineOutcomeService {
 		modules:      c.modules,
 		admitter:     c.admitter,
 		describer:    c.describer,
-		failures:     newLRU[string, *sharedView](maxSharedViews),
+		views:        newLRU[string, *sharedView](maxSharedViews),
 	}
 }
 
-// WatchResults sends the outcomes of the last stage's chunks in the order in which the pipeline has
+// WatchResults sends the outcomes of one stage's chunks in the order in which the pipeline has
 // recorded them. The cursor is the revision of the pipeline's stream at which to continue.
 //
 // A stage that is discarded may start again with other chunks, so its results cannot be replaced one by
@@ -77,7 +78,7 @@ func (svc *pipelineOutcomeService) WatchResults(
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(actors.Deleted(current.p.Deleted), current.checkUntainted()); err != nil {
+	if err := cmp.Or(actors.Deleted(current.p.Deleted), current.checkUntainted(), current.checkStage(req.Stage)); err != nil {
 		return err
 	}
 	if err := out.Send(&operatorv1.WatchResultsResponse{Cursor: req.Cursor}); err != nil {
@@ -87,11 +88,11 @@ func (svc *pipelineOutcomeService) WatchResults(
 	origins := newOriginReader(svc.content, v)
 	cursor := req.Cursor
 	for {
-		batches, more, err := svc.readResults(ctx, v, current, req.Cursor)
+		batches, more, err := svc.readResults(ctx, v, current, req)
 		if err != nil {
 			return err
 		}
-		discarded := max(v.discarded.rev, current.discarded.rev)
+		discarded := max(v.discardedBefore(req.Stage), current.discardedBefore(req.Stage))
 		if cursor > 0 && cursor <= discarded {
 			return errDiscarded
 		}
@@ -118,27 +119,49 @@ func (svc *pipelineOutcomeService) WatchResults(
 	}
 }
 
+// checkStage checks WatchResultsRequest.stage.
+func (v *pipelineView) checkStage(stage *uint32) error {
+	switch {
+	case stage == nil:
+	case v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
+		return fmt.Errorf("%w: wait until it is, or omit the stage", errNotCompleted)
+	case *stage > v.p.Stage:
+		return invalidField("stage", fmt.Sprint("must be at most ", v.p.Stage))
+	}
+	return nil
+}
+
+// discardedBefore returns the revision before which the results of a stage are void. nil stands for the last stage.
+func (v *pipelineView) discardedBefore(stage *uint32) uint64 {
+	if stage == nil {
+		return v.discarded.rev
+	}
+	return v.at(*stage).firstRev
+}
+
 // A resultBatch holds the results of the fact at one revision, without their content.
 type resultBatch struct {
 	rev     uint64
+	stage   uint32
 	results []*operatorv1.ChunkResult
 }
 
-// readResults applies some further facts to the view, and returns the results in those from revision
-// from on. It omits the outputs that the later view current knows to be wrong. more is true if the stream
+// readResults applies some further facts to the view, and returns the results in those that the
+// request selects. It omits the outputs that the later view current knows to be wrong. more is true if the stream
 // may have still more facts.
 func (svc *pipelineOutcomeService) readResults(
-	ctx context.Context, v, current *pipelineView, from uint64,
+	ctx context.Context, v, current *pipelineView, req *operatorv1.WatchResultsRequest,
 ) (batches []resultBatch, more bool, err error) {
 	span := events.Span{From: v.next, Limit: outputFacts}
 	err = svc.entities.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span,
 		func(f events.Fact, r events.Record) bool {
 			v.apply(f, r.Time.UnixMicro())
 			v.next = r.Rev + 1
-			if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= from && v.inLastStage() {
-				b := resultBatch{rev: r.Rev}
+			stage := *cmp.Or(req.Stage, new(v.p.Stages-1))
+			if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= req.Cursor && v.p.Stage == stage {
+				b := resultBatch{rev: r.Rev, stage: stage}
 				for _, j := range settled.Jobs {
-					latest, changed := current.irregular[j.Chunk]
+					latest, changed := current.at(stage).irregular[j.Chunk]
 					if changed && j.Verified && r.Rev < current.next && !proto.Equal(latest.Output(), j.Output) {
 						continue
 					}
@@ -168,7 +191,7 @@ func (svc *pipelineOutcomeService) sendResults(
 			size = 0
 		}
 		var err error
-		r.InputChunk, r.Origin, err = origins.of(ctx, origins.view.p.Stage, r.Chunk)
+		r.InputChunk, r.Origin, err = origins.of(ctx, b.stage, r.Chunk)
 		if err != nil {
 			return err
 		}

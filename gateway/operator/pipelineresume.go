@@ -85,8 +85,8 @@ func (svc *pipelineOutcomeService) workersToRecheck(
 	if err != nil {
 		return nil, err
 	}
-	_, workers, err := svc.describer.suspects(ctx, v, true)
-	return workers, err
+	mark, err := svc.describer.suspects(ctx, v, true)
+	return mark.Workers, err
 }
 
 // changeTemplate returns a stage's template with the request's limits, or nil if it sets none.

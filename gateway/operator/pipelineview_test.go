@@ -267,7 +267,7 @@ func TestPagesOfFailedChunksReadEachFactOnce(t *testing.T) {
 	for chunk := range uint32(50) {
 		fail(99 - 2*chunk)
 	}
-	api := &pipelineOutcomeService{entities: &entityReader{log: log}, failures: newLRU[string, *sharedView](maxSharedViews)}
+	api := &pipelineOutcomeService{entities: &entityReader{log: log}, views: newLRU[string, *sharedView](maxSharedViews)}
 	wantPage := func(from uint32, want string) {
 		chunks, next, err := api.failedPage(t.Context(), internalAdmin, d.state.ID, 1, from, 2)
 		var parts []string

@@ -27,6 +27,7 @@ type sampleView struct {
 	// lied says that the sample has exposed a worker, so that further corrections are likely.
 	lied bool
 	cost sample.Cost // the last result of estimate
+	mark cachedMark  // the last result of pipelineDescriber.suspects
 }
 
 // stageChecks is the progress of one stage's checks.

@@ -19,7 +19,10 @@ import (
 // A PipelineStory says how well a pipeline was checked. Its JSON form is a documented contract.
 type PipelineStory struct {
 	PipelineStatement
-	Draws []SampleDraw `json:"draws"`
+	// SuspectChunks is the field of that name in the API's Pipeline. It depends on the whole log, so [ExplainPipeline]
+	// leaves it to its caller.
+	SuspectChunks uint32       `json:"suspect_chunks"`
+	Draws         []SampleDraw `json:"draws"`
 	// Verified is set if the pipeline's stream was replayed, and compared with its jobs, without a fault.
 	Verified    bool           `json:"verified"`
 	Evidence    SampleEvidence `json:"evidence"`

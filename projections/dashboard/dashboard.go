@@ -46,6 +46,8 @@ type Deps struct {
 	Explain func(ctx context.Context, job string) ([]string, error)
 	// FailedChunks lists the failed chunks of a pipeline. If it is nil, they are only counted.
 	FailedChunks FailedChunks
+	// DescribePipeline supplies the statement of a completed pipeline. If it is nil, later catches and bans are not shown.
+	DescribePipeline DescribePipeline
 	// Pools reads and changes the pools. If it is nil, there are no pool pages.
 	Pools Pools
 	// Ledger is the ledger that this orchestrator shares with others. If it is nil, the ledger
@@ -180,7 +182,7 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&overviewPages{model: model, runner: deps.Runner, log: deps.Log, ledger: deps.Ledger, figures: deps.Figures, actions: actions},
 		&pipelinePages{
 			model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions,
-			log: log, listFailed: deps.FailedChunks, tenants: deps.Tenants, logger: deps.Logger,
+			log: log, listFailed: deps.FailedChunks, describe: deps.DescribePipeline, tenants: deps.Tenants, logger: deps.Logger,
 		},
 		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},

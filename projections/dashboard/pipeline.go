@@ -119,6 +119,7 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 		v.Delete = deleteForm("pipeline", p.ID, v.Cancel != nil)
 		pg.addOutput(ctx, q, p, v)
 	}
+	pg.addLaterFindings(ctx, p, v)
 	stage := selectedStage(q, p)
 	for i := range p.Progress {
 		line := newStageRow(q, p, i, stage)

@@ -19,9 +19,10 @@ type pipelinePages struct {
 	log        logReader
 	content    blobReader
 	tiles      *tileRenderer
-	actions    Actions      // nil if the dashboard is read-only
-	listFailed FailedChunks // may be nil
-	tenants    Tenants      // may be nil
+	actions    Actions          // nil if the dashboard is read-only
+	listFailed FailedChunks     // may be nil
+	describe   DescribePipeline // may be nil
+	tenants    Tenants          // may be nil
 	logger     *slog.Logger
 }
 

@@ -37,6 +37,9 @@ type Blobs interface {
 // may see the pipeline, and hides standard error from those who may not see content.
 type FailedChunks func(context.Context, *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error)
 
+// DescribePipeline returns a pipeline like the API's GetPipeline, but for no particular caller; see [FailedChunks].
+type DescribePipeline func(ctx context.Context, id string) (*operatorv1.Pipeline, error)
+
 // Access authenticates tokens.
 type Access interface {
 	// Identify returns the viewer that a token belongs to. It MUST return ErrDenied for an unknown

@@ -14,6 +14,7 @@ import (
 // checksPanel shows how well a pipeline was checked.
 type checksPanel struct {
 	Statement  string
+	Doubtful   bool // the statement has a reservation
 	Properties []property
 	Caught     richText
 }
@@ -33,6 +34,27 @@ func newChecksPanel(p *readmodel.Pipeline, v Viewer) checksPanel {
 		c.Properties = append(c.Properties, property{"Requested bound", countCell(bound).withDetail("wrong chunks per million")})
 	}
 	return c
+}
+
+// addLaterFindings gives a completed pipeline the API's statement. The read model has only that at the completion.
+func (pg *pipelinePages) addLaterFindings(ctx context.Context, p *readmodel.Pipeline, v *pipelineView) {
+	if pg.describe == nil || p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		return
+	}
+	current, err := pg.describe(ctx, p.ID)
+	if err != nil {
+		pg.logger.Warn("cannot describe a pipeline", "pipeline", p.ID, "error", err)
+		v.Checks.Statement += " Later catches and bans could not be looked up. See the server log for the cause."
+		v.Checks.Doubtful = true
+		return
+	}
+	if current.Statement != "" { // A recheck may have started.
+		v.Checks.Statement = titleCase(current.Statement) + "."
+	}
+	if current.SuspectChunks > 0 {
+		v.Summary = "The output rests on workers that were caught or banned later, and may be wrong."
+		v.Checks.Doubtful = true
+	}
 }
 
 func checksStatement(p *readmodel.Pipeline) string {

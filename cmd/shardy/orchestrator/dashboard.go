@@ -47,6 +47,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		Node:          o.cfg.Node,
 		Logger:        o.cfg.Logger,
 	}
+	deps.DescribePipeline = o.api.PipelineForDashboard
 	deps.Deletions = dashboardDeletions{actions{o.api}}
 	deps.Backups = dashboardBackups{o}
 	if !o.cfg.NoBrowsers {

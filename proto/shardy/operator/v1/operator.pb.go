@@ -1606,8 +1606,10 @@ func (x *DownloadResultRequest) GetId() string {
 }
 
 type DownloadResultResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	// Sent before the data if the verdict is unchecked, and depends on workers which have since been caught or banned.
+	Warning       string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1647,6 +1649,13 @@ func (x *DownloadResultResponse) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *DownloadResultResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type SubmitPipelineRequest struct {
@@ -6816,9 +6825,10 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ExplainJobResponse\x12\x14\n" +
 	"\x05lines\x18\x01 \x03(\tR\x05lines\"'\n" +
 	"\x15DownloadResultRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\",\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"F\n" +
 	"\x16DownloadResultResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xb4\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\"\xb4\x01\n" +
 	"\x15SubmitPipelineRequest\x121\n" +
 	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\x120\n" +
 	"\x06chunks\x18\x02 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x126\n" +

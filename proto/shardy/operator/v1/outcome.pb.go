@@ -23,9 +23,11 @@ const (
 )
 
 type WatchResultsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // The pipeline's ID.
-	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // To resume an interrupted call, the cursor of the last response. Some results may be sent again.
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // The pipeline's ID.
+	Cursor uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // To resume an interrupted call, the cursor of the last response. Some results may be sent again.
+	// Send the outcomes of this stage, counted from 0, instead of the last one. The pipeline must have completed.
+	Stage         *uint32 `protobuf:"varint,3,opt,name=stage,proto3,oneof" json:"stage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -70,6 +72,13 @@ func (x *WatchResultsRequest) GetId() string {
 func (x *WatchResultsRequest) GetCursor() uint64 {
 	if x != nil {
 		return x.Cursor
+	}
+	return 0
+}
+
+func (x *WatchResultsRequest) GetStage() uint32 {
+	if x != nil && x.Stage != nil {
+		return *x.Stage
 	}
 	return 0
 }
@@ -590,10 +599,12 @@ var File_shardy_operator_v1_outcome_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_outcome_proto_rawDesc = "" +
 	"\n" +
-	" shardy/operator/v1/outcome.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\x1a!shardy/operator/v1/operator.proto\"=\n" +
+	" shardy/operator/v1/outcome.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\x1a!shardy/operator/v1/operator.proto\"b\n" +
 	"\x13WatchResultsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"i\n" +
+	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\x12\x19\n" +
+	"\x05stage\x18\x03 \x01(\rH\x00R\x05stage\x88\x01\x01B\b\n" +
+	"\x06_stage\"i\n" +
 	"\x14WatchResultsResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.shardy.operator.v1.ChunkResultR\aresults\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"\xff\x01\n" +
@@ -700,6 +711,7 @@ func file_shardy_operator_v1_outcome_proto_init() {
 		return
 	}
 	file_shardy_operator_v1_operator_proto_init()
+	file_shardy_operator_v1_outcome_proto_msgTypes[0].OneofWrappers = []any{}
 	file_shardy_operator_v1_outcome_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardy_operator_v1_outcome_proto_msgTypes[5].OneofWrappers = []any{}
 	file_shardy_operator_v1_outcome_proto_msgTypes[6].OneofWrappers = []any{}

@@ -4,12 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/audit"
+	"github.com/shardy-network/orchestrator/projections/openwork"
+	"github.com/shardy-network/orchestrator/projections/x/suspects"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -47,7 +54,41 @@ func explainPipeline(ctx context.Context, a *core.App, from logcmd.Flags, text s
 	if err != nil {
 		return nil, err
 	}
-	return audit.ExplainPipeline(ctx, log, id)
+	story, err = audit.ExplainPipeline(ctx, log, id)
+	if err != nil || !story.Verified {
+		return story, err
+	}
+	mark, err := readMark(ctx, log, id)
+	story.SuspectChunks = mark.Chunks
+	story.Statement = mark.Qualify(story.Statement, id)
+	return story, err
+}
+
+// readMark finds the workers that were caught since a pipeline's submission, with the orchestrator's own projection.
+func readMark(ctx context.Context, log audit.Log, id string) (mark suspects.Mark, err error) {
+	stream := logread.Required(log, actors.PipelineAddress(id).Stream())
+	s, err := logread.Fold(ctx, stream, pipeline.EntityType.Zero(id), pipeline.EntityType.Evolve)
+	if err != nil {
+		return mark, err
+	}
+	submission, _, err := stream.First(ctx)
+	if err != nil {
+		return mark, err
+	}
+	work, err := openwork.Open(ctx, "", log, openwork.Options{})
+	if err != nil {
+		return mark, err
+	}
+	for r, err := range projections.OwnRecords(log.ReadAll(ctx, submission.Pos, work.Filter())) {
+		if err == nil {
+			err = work.Apply(ctx, []events.Record{r}, r.Pos)
+		}
+		if err != nil {
+			return mark, fmt.Errorf("look for caught workers: %w", err)
+		}
+	}
+	caught, _ := work.Caught(submission.Pos)
+	return suspects.OfPipeline(&s, caught), nil
 }
 
 // fetchStatement returns a story that has only the orchestrator's statement.
@@ -67,5 +108,10 @@ func fetchStatement(ctx context.Context, a *core.App, text string) (*audit.Pipel
 	p := res.GetPipeline()
 	s := audit.StatementOf(id, phrase.Of(p.GetState()), p.GetSample())
 	s.Statement = cmp.Or(p.GetStatement(), s.Statement)
-	return &audit.PipelineStory{PipelineStatement: s, Draws: []audit.SampleDraw{}, Found: []audit.Divergence{}}, nil
+	return &audit.PipelineStory{
+		PipelineStatement: s,
+		SuspectChunks:     p.GetSuspectChunks(),
+		Draws:             []audit.SampleDraw{},
+		Found:             []audit.Divergence{},
+	}, nil
 }

@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -333,10 +334,17 @@ func jobResult(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warning := "" // A resumed download repeats it.
 			_, err = client.Download(ctx, api.Client, out,
 				func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
 					return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: id})
-				}, (*operatorv1.DownloadResultResponse).GetData)
+				}, func(res *operatorv1.DownloadResultResponse) []byte {
+					warning = cmp.Or(res.Warning, warning)
+					return res.Data
+				})
+			if warning != "" {
+				warn(a, warning)
+			}
 			return out.Finish(err)
 		}),
 	}

@@ -1,0 +1,33 @@
+// Package suspects marks a pipeline that rests on workers which were caught or banned after its submission. The API
+// and the audit share it, so that they mark the same pipelines in the same words.
+package suspects
+
+import (
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events/phrase"
+)
+
+// A Mark counts the unchecked outcomes of a pipeline that depend on caught workers. It is zero if there are none.
+type Mark struct {
+	Chunks  uint32
+	Workers [][]byte
+}
+
+// OfPipeline returns the mark of a pipeline. Only a completed one that still has its content is marked.
+func OfPipeline(s *pipeline.State, caught [][]byte) (m Mark) {
+	if s.Phase == pipeline.Completed && s.Deleted == nil {
+		m.Chunks, m.Workers = s.Suspects(caught)
+	}
+	return m
+}
+
+// Qualify adds the mark to the statement of the pipeline with the given ID.
+func (m Mark) Qualify(statement, id string) string {
+	if m.Chunks == 0 {
+		return statement
+	}
+	return fmt.Sprintf("%s; but it has %s of %s caught or banned since then: run shardy pipeline recheck %s",
+		statement, phrase.Count(int(m.Chunks), "unchecked result"), phrase.Count(len(m.Workers), "worker"), id)
+}
