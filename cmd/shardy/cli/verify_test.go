@@ -11,11 +11,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
 const allConfirmed = "0 wrong: this machine has confirmed them all"
@@ -224,7 +226,7 @@ func TestVerifyConfinesTheCommand(t *testing.T) {
 	}
 	r.tampered(0, "inputs: echo.wasm, in.txt", command("run echo.wasm --input ./in.txt -o out.txt"))
 	outside := "../" + filepath.Base(r.dir) + "/parts"
-	r.tampered(1, "--details names it", command("run echo.wasm --split files -o dir --input "+outside))
+	r.tampered(1, "--details names it", command("run echo.wasm --split files -o dir --input "+outside), "--root", "..")
 
 	honest := r.read("p.json")
 	for _, edit := range [][2]string{
@@ -242,6 +244,44 @@ func TestVerifyConfinesTheCommand(t *testing.T) {
 	}
 	r.write("p.json", []byte("{}"))
 	r.verify(4, "not a valid provenance file")
+}
+
+func TestVerifyRevealsNothingOutsideItsRoot(t *testing.T) {
+	r := newRecording(t)
+	r.record("run program.wasm --input in.txt -o out")
+	for _, name := range []string{"in.txt", "parts", "missing", "parts/../in.txt", "missing/../in.txt"} {
+		outside := "../" + filepath.Base(r.dir) + "/" + name
+		file := provenance.NewFile(outside, provenance.Sum{1})
+		command := func(line, content string) func(*provenance.Statement) {
+			return func(s *provenance.Statement) {
+				s.Command = strings.Fields(strings.ReplaceAll(line, "@", outside))
+				data := []byte(strings.ReplaceAll(content, "@", outside))
+				r.write("parts/f", data)
+				s.Inputs = append(s.Inputs, provenance.NewFile("parts/f", sha256.Sum256(data)))
+			}
+		}
+		const stage = `{"program": "../program.wasm"}`
+		for _, change := range []func(*provenance.Statement){
+			func(s *provenance.Statement) { s.Directory = outside },
+			func(s *provenance.Statement) { s.Inputs[0] = file },
+			func(s *provenance.Statement) { s.Subject[0] = file },
+			command("run @ -o out", ""),
+			command("run program.wasm --input parts -o @", ""),
+			command("run program.wasm --data d=@ -o out", ""),
+			command("infer program.wasm --input in.txt --model-config @ -o out", ""),
+			command("run program.wasm --param a=@ --path a -o out -- {a}", ""),
+			command("run program.wasm --params parts/f --path a -o out -- {a}", "a,b\n@,1\n"),
+			command("run parts/f -o out", `{"input": "../@", "stages": [`+stage+`]}`),
+			command("run parts/f -o out", `{"stages": [`+stage+`, {"program": "../@"}]}`),
+			command("run parts/f -o out", `{"stages": [`+stage+`, {"program": "../program.wasm", "data": {"d": "../@"}}]}`),
+		} {
+			r.tampered(4, "leads out of the directory", change)
+		}
+	}
+	r.record("run program.wasm -o t.csv --param a=" + r.path("in.txt") + " -- {a}")
+	if strings.Contains(r.out, "note:") {
+		t.Errorf("a note shows that a value names a file: %s", r.out)
+	}
 }
 
 func TestProvenanceRefusesWhatCannotBeRepeated(t *testing.T) {
@@ -289,7 +329,12 @@ func TestProvenanceHasNothingPrivate(t *testing.T) {
 			t.Errorf("%s is in %s", private, text)
 		}
 	}
-	r.check("verify parts/p.json", 0, "command: cd .. && shardy run echo.wasm --input in.txt --output out\n")
+	if !strings.Contains(r.err, "p.json --root .\n") {
+		t.Errorf("the suggested command lacks its root: %s", r.err)
+	}
+	r.check("verify parts/p.json", 4, "set --root")
+	r.check("verify parts/p.json --root parts/deep", 4, "contains the provenance file")
+	r.check("verify parts/p.json --root .", 0, "command: cd .. && shardy run echo.wasm --input in.txt --output out\n")
 }
 
 func TestVerifyConvertedOutputs(t *testing.T) {
@@ -360,8 +405,58 @@ func TestVerifyStages(t *testing.T) {
 		{"program": "../program.wasm", "feed": "gather", "chunk-size": 2},
 		{"program": "../program.wasm", "feed": "reduce", "chunk-size": 4, "data": {"title": "../parts/a"}}]}`))
 	r.record("run work/stages.json")
-	r.verify(4, "no chunk was checked", "--sample", "2")
-	r.tampered(1, "chunk 0 of the last stage has another output", r.forge("work/out", "TEN", "TEN"))
+	r.verify(0, "computed 2 of 3 chunks at random", "--sample", "2")
+	notKept := func(s *provenance.Statement) { s.Intermediate = nil }
+	r.tampered(4, "no chunk was checked", notKept, "--sample", "2")
+	r.tampered(0, allConfirmed, notKept)
+	r.tampered(1, "chunk 0 of the last stage has another output", func(s *provenance.Statement) {
+		notKept(s)
+		r.forge("work/out", "TEN", "TEN")(s)
+	})
+}
+
+func TestVerifySamplesAReduction(t *testing.T) {
+	r := newRecording(t)
+	r.record("run echo.wasm --then program.wasm --reduce echo.wasm --input in.txt --split lines=1 --max-failures 1 -o out")
+	r.verify(0, "one wrong chunk can change the whole result", "--sample", "2")
+	r.tampered(1, "the intermediate output of chunk 2", r.edit("p.json.outputs", "ONE\nTWO\n"), "--sample", "1")
+	r.tampered(3, "p.json.outputs is missing", func(*provenance.Statement) { r.must(os.Remove(r.path("p.json.outputs"))) })
+	claim := func(result, second string) func(*provenance.Statement) {
+		return func(s *provenance.Statement) {
+			r.forge("out", result, result)(s)
+			r.write("p.json.outputs", []byte("ONE\n"+second+"SIX\n"))
+			s.Intermediate[1].SHA256 = sha256.Sum256([]byte(second))
+			if second == "" {
+				s.Intermediate[1] = provenance.Output{Failure: "trap"}
+			}
+		}
+	}
+	r.tampered(1, "chunk 1 (in.txt line 2) has another output", claim("ONE\nTEN\nSIX\n", "TEN\n"))
+	r.tampered(1, "chunk 1 (in.txt line 2) was omitted", claim("ONE\nSIX\n", ""))
+	wrongResult := claim("TEN\n", "TWO\n")
+	r.tampered(1, "chunk 0 of the last stage has another output", wrongResult, "--sample", "1")
+	r.tampered(4, "each group of a reduction to 8 bytes", func(s *provenance.Statement) {
+		wrongResult(s)
+		s.InputLimit = min(s.InputLimit, 8)
+	})
+
+	t.Log("an intermediate output that is too large for a response of WatchResults")
+	r.write("long.txt", []byte("a\n"+strings.Repeat("b", 300<<10)+"\n"))
+	r.record("run program.wasm --reduce program.wasm --input long.txt --split lines=1 -o out")
+
+	t.Log("a failure renumbers the chunks of the stage before the reduction")
+	compute := computeInSandbox(t)
+	r.world.Release(func(w *operatortest.World, task actors.Task) {
+		if task.Spec.Stage == 0 && task.Spec.Input.Size > 4 {
+			operatortest.Trap(w, task)
+			return
+		}
+		compute(w, task)
+	})
+	r.write("in.txt", []byte("seven\none\ntwo\neleven\n"))
+	r.record("run echo.wasm --max-output 4 --max-failures 2 --then program.wasm --reduce echo.wasm --input in.txt --split lines=1 -o out")
+	r.verify(0, "omitted: 2 chunks", "--sample", "1")
+	r.tampered(1, "--max-failures 1", func(s *provenance.Statement) { s.Command[slices.Index(s.Command, "--max-failures")+1] = "1" })
 }
 
 func TestVerifyModels(t *testing.T) {

@@ -181,6 +181,16 @@ func (l *level) put(chunk int, res sandbox.Result) error {
 	return nil
 }
 
+// load puts the claimed outcomes of all chunks. Later stages do not depend on the cause of a failure.
+func (l *level) load(claimed Outputs) error {
+	for i := range l.results {
+		l.results[i].Status = sandbox.Trap
+	}
+	return claimed.Each(func(chunk int, data []byte) error {
+		return l.put(chunk, sandbox.Result{Status: sandbox.OK, Output: data})
+	})
+}
+
 // outputs omits the chunks that have failed.
 func (l *level) outputs() (all [][]byte) {
 	for _, res := range l.results {
@@ -190,6 +200,9 @@ func (l *level) outputs() (all [][]byte) {
 	}
 	return all
 }
+
+// groupLimit returns the size at which a group of a reduction ends.
+func (p *Program) groupLimit() uint64 { return min(cmp.Or(p.ChunkBytes, groupBytes), maxChunkBytes) }
 
 // feed returns the stage's chunks for the outputs of the previous level.
 func (p *Program) feed(outputs [][]byte) (chunks [][]byte, err error) {
@@ -204,7 +217,7 @@ func (p *Program) feed(outputs [][]byte) (chunks [][]byte, err error) {
 		}
 		return slices.Collect(slices.Chunk(joined, int(p.ChunkBytes))), nil
 	case eventv1.StageFeed_STAGE_FEED_REDUCE:
-		for _, group := range pipeline.ReduceGroups(Refs(outputs...), min(cmp.Or(p.ChunkBytes, groupBytes), maxChunkBytes)) {
+		for _, group := range pipeline.ReduceGroups(Refs(outputs...), p.groupLimit()) {
 			chunks = append(chunks, bytes.Join(outputs[:len(group)], nil))
 			outputs = outputs[len(group):]
 		}

@@ -117,42 +117,61 @@ func (s *Statement) subjectsBySum() map[Sum]string {
 	return names
 }
 
-// Unstored returns the chunks whose outputs must be concatenated in the file with the [OutputsSuffix].
-func (s *Statement) Unstored() (chunks []int) {
+// A location is the position of an output in a subject or, without one, in the file with the [OutputsSuffix].
+type location struct {
+	Output
+	subject string
+	offset  int64
+}
+
+// locations returns those of s.Outputs and then of s.Intermediate, and the size of the file with the [OutputsSuffix].
+func (s *Statement) locations() (all []location, size int64) {
 	subjects := s.subjectsBySum()
-	for i, output := range s.Outputs {
-		if !s.Concatenated && output.Size > 0 && subjects[output.SHA256] == "" {
-			chunks = append(chunks, i)
+	concatenated := int64(0)
+	for i, output := range slices.Concat(s.Outputs, s.Intermediate) {
+		at := location{Output: output, subject: subjects[output.SHA256]}
+		switch {
+		case s.Concatenated && i < len(s.Outputs):
+			at.subject = s.Subject[0].Name
+			at.offset = concatenated
+			concatenated += int64(output.Size)
+		case at.subject == "":
+			at.offset = size
+			size += int64(output.Size)
+		}
+		all = append(all, at)
+	}
+	return all, size
+}
+
+// Unstored returns the numbers of the outputs that must be concatenated in the file with the [OutputsSuffix]. The
+// numbers of s.Intermediate follow those of s.Outputs.
+func (s *Statement) Unstored() (numbers []int) {
+	all, _ := s.locations()
+	for i, at := range all {
+		if at.Size > 0 && at.subject == "" {
+			numbers = append(numbers, i)
 		}
 	}
-	return chunks
+	return numbers
 }
 
 // storedOutputs returns the outputs of the statement in a provenance file. Each read compares one with its digest.
-func (s *Statement) storedOutputs(ctx context.Context, file string) Outputs {
-	joined := file + OutputsSuffix
-	subjects := s.subjectsBySum()
-	if s.Concatenated {
-		joined = s.Subject[0].Name
-		clear(subjects)
-	}
-	offsets := make([]int64, len(s.Outputs))
-	end := int64(0)
-	for i, output := range s.Outputs {
-		if subjects[output.SHA256] == "" {
-			offsets[i] = end
-			end += int64(output.Size)
+func (s *Statement) storedOutputs(ctx context.Context, file string) (last, intermediate Outputs) {
+	all, _ := s.locations()
+	reader := func(first int, noun string) func(int) ([]byte, error) {
+		return func(chunk int) ([]byte, error) {
+			want := all[first+chunk]
+			name := cmp.Or(want.subject, file+OutputsSuffix)
+			data, err := readPart(name, want.offset, int64(want.Size))
+			if errors.Is(err, io.EOF) || err == nil && sha256.Sum256(data) != want.SHA256 {
+				err = Differencef("the %s of chunk %d in %s differs from its recorded digest", noun, chunk, name)
+			}
+			return data, cmp.Or(context.Cause(ctx), err)
 		}
 	}
-	return Outputs{List: s.Outputs, Read: func(chunk int) ([]byte, error) {
-		want := s.Outputs[chunk]
-		name := cmp.Or(subjects[want.SHA256], joined)
-		data, err := readPart(name, offsets[chunk], int64(want.Size))
-		if errors.Is(err, io.EOF) || err == nil && sha256.Sum256(data) != want.SHA256 {
-			err = Differencef("the output of chunk %d in %s differs from its recorded digest", chunk, name)
-		}
-		return data, cmp.Or(context.Cause(ctx), err)
-	}}
+	return Outputs{List: s.Outputs, Read: reader(0, "output")},
+		Outputs{List: s.Intermediate, Read: reader(len(s.Outputs), "intermediate output")}
 }
 
 func readPart(name string, offset, size int64) ([]byte, error) {

@@ -37,6 +37,7 @@ func TestParseRefusesInvalidStatements(t *testing.T) {
 		`"size":7`:         `"size":1099511627776`,
 		`"failure":"trap"`: `"failure":"trap","size":1`,
 		`"chunks":["04`:    `"chunks":["0404`,
+		`"outputs":`:       `"intermediate":[{"failure":"trap"}],"outputs":`,
 		`"chunks"`:         `"other"`,
 		`["run","a.py"]`:   `{"run":"a.py"}`,
 		`"a.py"`:           `"` + strings.Repeat("a", maxCommandBytes) + `"`,

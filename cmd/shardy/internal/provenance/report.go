@@ -46,8 +46,8 @@ type Report struct {
 	Notes              []string `json:"notes,omitempty"`
 }
 
-// conclude sets the bound and the statement.
-func (r *Report) conclude() {
+// conclude sets the bound and the statement. joins says that a stage joins the outputs of the chunks.
+func (r *Report) conclude(joins bool) {
 	r.MaxWrongPerMillion = sample.Bound(uint32(r.Chunks), uint32(r.Checked), firstDraw)
 	r.Statement = fmt.Sprintf("computed %d of %s", r.Checked, phrase.Count(r.Chunks, "chunk"))
 	const perTenthOfPercent = sample.Unbounded / 1000
@@ -60,5 +60,8 @@ func (r *Report) conclude() {
 	default:
 		r.Statement += fmt.Sprintf(" at random, 0 wrong: fewer than %s%% are wrong, with %d%% confidence",
 			strconv.FormatFloat(float64(tenths)/10, 'f', -1, 64), sample.ConfidencePercent)
+	}
+	if joins && r.Checked < r.Chunks {
+		r.Statement += "; the stages that join their outputs were computed in full, but one wrong chunk can change the whole result"
 	}
 }

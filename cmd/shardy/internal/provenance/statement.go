@@ -59,10 +59,13 @@ type Run struct {
 	Chunks    List[Sum]    `json:"chunks"`
 	// Outputs is parallel to Chunks, unless a stage joins outputs. It then has the chunks of the last stage.
 	Outputs List[Output] `json:"outputs"`
+	// Intermediate is parallel to Chunks, and has the outputs that the first joining stage has received, if they were kept.
+	Intermediate List[Output] `json:"intermediate,omitempty"`
 	// Concatenated says that the only subject consists of the outputs, so that they are stored nowhere else.
 	Concatenated bool `json:"concatenated,omitempty"`
-	// OutputLimit is the deployment's max_output_bytes, and Resumed says that the pipeline was resumed, perhaps with
-	// other limits than the command's. They can explain a difference, but are never applied.
+	// InputLimit and OutputLimit are the deployment's max_input_bytes and max_output_bytes, and Resumed says that the
+	// pipeline was resumed, perhaps with other limits than the command's. They can explain a difference, but are never applied.
+	InputLimit  uint64 `json:"inputLimit,omitempty"`
 	OutputLimit uint64 `json:"outputLimit,omitempty"`
 	Resumed     bool   `json:"resumed,omitempty"`
 }
@@ -230,7 +233,8 @@ func (s *Statement) valid() bool {
 		commandBytes += len(word) + 1
 	}
 	return IsRelative(s.Directory) && len(s.Command) > 1 && commandBytes <= maxCommandBytes &&
-		len(s.Stages) > 0 && len(s.Chunks) > 0 && len(s.Outputs) > 0 && (!s.Concatenated || len(s.Subject) == 1)
+		len(s.Stages) > 0 && len(s.Chunks) > 0 && len(s.Outputs) > 0 && (!s.Concatenated || len(s.Subject) == 1) &&
+		(len(s.Intermediate) == 0 || len(s.Intermediate) == len(s.Chunks))
 }
 
 // Encode returns the content of the provenance file. It refuses a statement that Parse would refuse.

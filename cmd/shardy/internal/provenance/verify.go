@@ -58,6 +58,8 @@ type verifier struct {
 	otherRelease, otherCode string
 	// resumed and otherLimit, if not empty, are reasons why other chunks may have failed in an honest run.
 	resumed, otherLimit string
+	// otherGroups, if not empty, is a reason why a reduction may have joined other outputs in an honest run.
+	otherGroups string
 }
 
 // Verify checks the subjects of a statement, in its directory. The caller has compared its inputs, and has derived the
@@ -81,7 +83,7 @@ func Verify(ctx context.Context, s *Statement, w Work, o Options) (Report, error
 	if v.report.Omitted > 0 {
 		v.report.Unchecked = append(v.report.Unchecked, "the recorded causes and standard error of the omitted chunks")
 	}
-	v.report.conclude()
+	v.report.conclude(v.joins())
 	return v.report, nil
 }
 
@@ -97,6 +99,12 @@ func (v *verifier) findReasons() {
 	v.otherLimit = v.resumed
 	if s.OutputLimit != 0 && s.OutputLimit != sandbox.DefaultMaxOutput {
 		v.otherLimit = cmp.Or(v.resumed, fmt.Sprintf("the deployment has limited each output to %d bytes", s.OutputLimit))
+	}
+	for _, p := range v.work.Stages {
+		recorded := min(cmp.Or(p.ChunkBytes, groupBytes), cmp.Or(s.InputLimit, maxChunkBytes))
+		if p.Feed == eventv1.StageFeed_STAGE_FEED_REDUCE && recorded != p.groupLimit() {
+			v.otherGroups = fmt.Sprintf("the deployment has limited each group of a reduction to %d bytes", recorded)
+		}
 	}
 }
 
@@ -145,7 +153,10 @@ func (v *verifier) checkSubjects(ctx context.Context) error {
 	if !v.joins() && len(s.Outputs) != len(s.Chunks) {
 		return Differencef("the file has %s for %s", phrase.Count(len(s.Outputs), "output"), phrase.Count(len(s.Chunks), "chunk"))
 	}
-	outputs := s.storedOutputs(ctx, v.options.File)
+	if !v.joins() && len(s.Intermediate) > 0 {
+		return Differencef("the file has intermediate outputs, but no stage of the command joins outputs")
+	}
+	outputs, _ := s.storedOutputs(ctx, v.options.File)
 	if err := outputs.Each(func(int, []byte) error { return nil }); err != nil { // Unlike CheckFiles, this names the chunk.
 		return err
 	}
@@ -163,12 +174,9 @@ func (v *verifier) checkSubjects(ctx context.Context) error {
 	return err
 }
 
-// checkOutputsFile looks for bytes that belong to no chunk. checkSubjects has read all others.
+// checkOutputsFile looks for bytes that belong to no chunk. Other steps compare the rest with their digests.
 func (v *verifier) checkOutputsFile(context.Context) error {
-	size := int64(0)
-	for _, chunk := range v.claim.Unstored() {
-		size += int64(v.claim.Outputs[chunk].Size)
-	}
+	_, size := v.claim.locations()
 	name := v.options.File + OutputsSuffix
 	switch info, err := os.Stat(name); {
 	case size == 0:
@@ -177,7 +185,7 @@ func (v *verifier) checkOutputsFile(context.Context) error {
 		}
 	case err != nil:
 		return err
-	case info.Size() != size:
+	case info.Size() > size:
 		return Differencef("%s has data after the output of the last chunk", name)
 	}
 	return nil
@@ -196,6 +204,9 @@ func (v *verifier) checkOmissions() error {
 func (v *verifier) checkChunks(ctx context.Context) error {
 	// The recorded limit is untrusted. A file may only raise the default, because a lower one would excuse omissions.
 	limit := uint64(sandbox.DefaultMaxOutput)
+	for _, output := range v.claim.Intermediate {
+		limit = max(limit, output.Size)
+	}
 	for _, output := range v.claim.Outputs {
 		limit = max(limit, output.Size)
 		if output.Failure != "" {
@@ -216,7 +227,9 @@ func (v *verifier) checkChunks(ctx context.Context) error {
 	if v.joins() {
 		return v.checkJoined(ctx, boxes)
 	}
-	return v.computeSample(ctx, boxes, v.work.Stages, v.compareResult)
+	return v.computeSample(ctx, boxes, v.work.Stages, func(i int, name string, res sandbox.Result) error {
+		return v.compareResult(v.claim.Outputs[i], name, res)
+	})
 }
 
 // draw marks size of the chunks, uniformly at random. The author of a statement cannot predict which.
@@ -279,8 +292,7 @@ func (v *verifier) eachChunk(ctx context.Context, do func(i int, name string, da
 	return nil
 }
 
-func (v *verifier) compareResult(chunk int, name string, res sandbox.Result) (err error) {
-	want := v.claim.Outputs[chunk]
+func (v *verifier) compareResult(want Output, name string, res sandbox.Result) (err error) {
 	switch omitted, failed := want.Failure != "", res.Status != sandbox.OK; {
 	case omitted && !failed:
 		err = unless(v.otherLimit, Differencef("%s was omitted as failed, but it succeeds on this machine", name))
@@ -292,16 +304,34 @@ func (v *verifier) compareResult(chunk int, name string, res sandbox.Result) (er
 	return unless(v.otherCode, err)
 }
 
-// checkJoined computes a whole pipeline. One wrong chunk can change all that a later stage joins, so a sample would say
-// nothing about the subjects.
-func (v *verifier) checkJoined(ctx context.Context, boxes pool) error {
-	if v.report.Checked < v.report.Chunks {
-		return Uncheckedf("the files match their digests, but no chunk was checked: a stage joins intermediate outputs, "+
-			"which were not kept; to compute the whole run, set --sample %d", v.report.Chunks)
-	}
+// checkIntermediate computes the sample through the stages before the first join, and returns the outcomes of all chunks.
+func (v *verifier) checkIntermediate(ctx context.Context, boxes pool, stages []*Program) (*level, error) {
 	l := v.options.newLevel(v.report.Chunks)
-	err := v.computeSample(ctx, boxes, v.work.Stages[:1], func(i int, _ string, res sandbox.Result) error { return l.put(i, res) })
-	for _, p := range v.work.Stages[1:] {
+	_, kept := v.claim.storedOutputs(ctx, v.options.File)
+	if len(kept.List) == 0 {
+		if v.report.Checked < v.report.Chunks {
+			return nil, Uncheckedf("the files match their digests, but no chunk was checked: a stage joins intermediate outputs, "+
+				"which were not kept; to compute the whole run, set --sample %d", v.report.Chunks)
+		}
+		return l, v.computeSample(ctx, boxes, stages, func(i int, _ string, res sandbox.Result) error { return l.put(i, res) })
+	}
+	if err := l.load(kept); err != nil {
+		return nil, err
+	}
+	return l, v.computeSample(ctx, boxes, stages, func(i int, name string, res sandbox.Result) error {
+		return v.compareResult(kept.List[i], name, res)
+	})
+}
+
+// checkJoined checks a pipeline in which a stage joins outputs. From that stage on, it computes every chunk: one of them
+// can stand for the whole input, so a sample of them would bound nothing.
+func (v *verifier) checkJoined(ctx context.Context, boxes pool) error {
+	join := slices.IndexFunc(v.work.Stages, (*Program).Joins)
+	l, err := v.checkIntermediate(ctx, boxes, v.work.Stages[:join])
+	if err != nil {
+		return err
+	}
+	for _, p := range v.work.Stages[join:] {
 		if err == nil {
 			l, err = v.computeStage(ctx, boxes, p, l)
 		}
@@ -310,9 +340,9 @@ func (v *verifier) checkJoined(ctx context.Context, boxes pool) error {
 		err = Differencef("the last stage has %s, but the file has %d", phrase.Count(len(l.results), "chunk"), len(v.claim.Outputs))
 	}
 	for i := 0; err == nil && i < len(l.results); i++ {
-		err = v.compareResult(i, fmt.Sprintf("chunk %d of the last stage", i), l.results[i])
+		err = v.compareResult(v.claim.Outputs[i], fmt.Sprintf("chunk %d of the last stage", i), l.results[i])
 	}
-	return unless(cmp.Or(v.otherCode, v.otherLimit), cmp.Or(err, v.checkOmissions()))
+	return unless(cmp.Or(v.otherCode, v.otherLimit, v.otherGroups), cmp.Or(err, v.checkOmissions()))
 }
 
 // computeStage returns the results of a later stage, given those of the previous one.

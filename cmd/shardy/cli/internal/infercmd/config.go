@@ -16,6 +16,9 @@ const maxConfigBytes = 16 << 20
 // configFiles returns the configuration in --model-config, or else that beside the model or its tokenizer.
 func configFiles(a *core.App, model string, f *inferFlags) modelconfig.Files {
 	files := modelconfig.Files{Read: func(path string) ([]byte, error) {
+		if f.Replay != nil && f.Replay.Root.Confine(path) != nil { // If the run had read it, it would be an input in the root.
+			return nil, os.ErrNotExist
+		}
 		info, err := os.Stat(path)
 		if err != nil {
 			return nil, err

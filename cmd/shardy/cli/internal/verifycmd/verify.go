@@ -41,6 +41,7 @@ type flags struct {
 	sample    uint32
 	memoryMiB uint32
 	details   bool
+	root      string
 }
 
 // result is the output of --json.
@@ -69,6 +70,7 @@ func Command(a *core.App) *cobra.Command {
 	c.Flags().Uint32Var(&f.sample, "sample", 0,
 		"number of chunks to compute (default: enough to show that fewer than 5% are wrong, which is about 60)")
 	c.Flags().Uint32Var(&f.memoryMiB, "memory", 4096, "memory for the chunks that are computed at once, in MiB")
+	c.Flags().StringVar(&f.root, "root", "", "the `DIRECTORY` that the recorded paths must not leave (default: that of FILE)")
 	c.Flags().BoolVar(&f.details, "details", false,
 		"print the notes and errors of the recorded command, which may quote the files that it reads")
 	return c
@@ -112,15 +114,17 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 		Sample:   f.sample,
 		Versions: workcmd.ReleaseVersions(),
 	}
-	if err := os.Chdir(core.DirOf(options.File) + s.Directory); err != nil {
-		return report, err
-	}
 	defer func() { err = cmp.Or(err, os.Chdir(start)) }()
-	confined, err := f.confine(ctx, a, s)
+	dir := core.DirOf(options.File)
+	root, err := s.Enter(absolute(start, cmp.Or(f.root, dir)), dir)
 	if err != nil {
 		return report, err
 	}
-	r := &workcmd.Replay{Recorded: &s.Run, Machine: options.Machine, Runtimes: absolute(start, runtimes)}
+	confined, err := f.confine(ctx, a, s, root)
+	if err != nil {
+		return report, err
+	}
+	r := &workcmd.Replay{Recorded: &s.Run, Root: root, Machine: options.Machine, Runtimes: absolute(start, runtimes)}
 	r.Check = func(w provenance.Work) (err error) {
 		report, err = provenance.Verify(ctx, s, w, options)
 		return err
@@ -142,7 +146,7 @@ func absolute(dir, name string) string {
 }
 
 // confine compares the inputs with their digests, and returns an App that can read no other file.
-func (f *flags) confine(ctx context.Context, a *core.App, s *provenance.Statement) (*core.App, error) {
+func (f *flags) confine(ctx context.Context, a *core.App, s *provenance.Statement, root provenance.Root) (*core.App, error) {
 	if err := provenance.CheckFiles(ctx, s.Inputs); err != nil {
 		return nil, err
 	}
@@ -156,7 +160,7 @@ func (f *flags) confine(ctx context.Context, a *core.App, s *provenance.Statemen
 		}
 	}
 	confined.Files.Seal(func(name string, known bool) error {
-		switch err := provenance.CheckPath(name); {
+		switch err := root.CheckPath(name); {
 		case err != nil:
 			return err
 		case !known && !f.details && !filepath.IsLocal(s.Locate(name)): // The name may come from a private directory.

@@ -261,8 +261,11 @@ func paramValues(list *written.Value) (string, error) {
 // isPackagePath reports whether the value of the key "package" is a path, as opposed to the name of an installed
 // package.
 func isPackagePath(dir, value string) bool {
+	if !pythonjob.IsName(value) {
+		return true
+	}
 	_, err := os.Stat(resolve(dir, value))
-	return err == nil || !pythonjob.IsName(value)
+	return err == nil
 }
 
 var zeroFraction = regexp.MustCompile(`\.0+$`)

@@ -29,30 +29,56 @@ func isRecorded(c *cobra.Command, flag, poolFlag string) bool {
 // A CommandRecord is a command line for a provenance file.
 type CommandRecord struct{ words, paths []string }
 
-// inputPaths returns the paths of the inputs that the command line of c names.
-func (f *RunFlags) inputPaths(c *cobra.Command, program string) []string {
+// typedPaths returns the paths that the command line of c names.
+func (f *RunFlags) typedPaths(c *cobra.Command, program string) []string {
 	paths := append([]string{program}, f.stages.reduce...)
 	c.Flags().Visit(func(flag *pflag.Flag) {
 		for _, value := range flagValues(flag) {
-			switch flag.Name {
-			case "input":
-				if value != "-" { // A program may have no input.
-					paths = append(paths, value)
-				}
-			case "data", "template":
-				paths = append(paths, value[strings.Index(value, "=")+1:])
-			case "canary", "params", "stdin-template", "package", "then", "classes", "tokenizer", "model-config":
-				paths = append(paths, value)
-			}
+			paths = append(paths, setting{flag: flag.Name, value: value}.path())
 		}
 	})
 	return paths
 }
 
-// checkPaths applies provenance.CheckPath to the paths that are set.
-func checkPaths(paths []string) error {
+// path returns the path of the input or output that a setting names, or "".
+func (s setting) path() string {
+	switch s.flag {
+	case "input", "output":
+		if s.value != "-" { // A program may have no input, and CheckRecordedOutput explains the other case.
+			return s.value
+		}
+	case "data", "template":
+		return s.value[strings.Index(s.value, "=")+1:]
+	case "canary", "params", "stdin-template", "package", "then", "classes", "tokenizer", "model-config":
+		return s.value
+	}
+	return ""
+}
+
+// paths returns the paths that a pipeline file names, except for those that the command line overrides.
+func (p pipelineFile) paths(overridden func(flag string) bool) (paths []string) {
+	settings := slices.Concat(p.settings, p.stages[0].settings)
+	settings = slices.DeleteFunc(settings, func(s setting) bool { return overridden(s.flag) })
+	for i, stage := range p.stages {
+		paths = append(paths, stage.program)
+		if i > 0 {
+			settings = append(settings, stage.settings...)
+		}
+	}
+	for _, s := range settings {
+		paths = append(paths, s.path())
+	}
+	return paths
+}
+
+// checkPaths applies provenance.CheckPath to the paths that are set. In a replay, it also confines them.
+func (f *RunFlags) checkPaths(paths ...string) error {
+	check := provenance.CheckPath
+	if f.Replay != nil {
+		check = f.Replay.Root.CheckPath
+	}
 	for _, path := range paths {
-		if err := provenance.CheckPath(cmp.Or(path, ".")); err != nil {
+		if err := check(cmp.Or(path, ".")); err != nil {
 			return err
 		}
 	}
@@ -64,7 +90,7 @@ func (f *RunFlags) CheckRecordedOutput() error {
 	if f.Output == "" || f.Output == "-" {
 		return provenance.Uncheckedf("a provenance file needs an --output with a relative path")
 	}
-	return provenance.CheckPath(f.Output)
+	return f.checkPaths(f.Output)
 }
 
 // RecordedCommand returns the command line of c for a provenance file. poolFlag is the name of its flag for the pool of
@@ -90,7 +116,7 @@ func (f *RunFlags) RecordedCommand(c *cobra.Command, args []string, poolFlag str
 	if len(args) > 1 {
 		words = slices.Concat(words, []string{"--"}, args[1:])
 	}
-	return CommandRecord{words: words, paths: f.inputPaths(c, args[0])}
+	return CommandRecord{words: words, paths: f.typedPaths(c, args[0])}
 }
 
 // ParseRecorded sets the flags of c from a recorded command, and returns its arguments. It refuses a flag that overrides
@@ -114,5 +140,5 @@ func (f *RunFlags) ParseRecorded(c *cobra.Command, command []string, poolFlag st
 	if err != nil {
 		return nil, provenance.Uncheckedf("this release does not accept the recorded command: %.200s", err)
 	}
-	return flags.Args(), checkPaths(f.inputPaths(c, flags.Arg(0)))
+	return flags.Args(), f.checkPaths(f.typedPaths(c, flags.Arg(0))...)
 }

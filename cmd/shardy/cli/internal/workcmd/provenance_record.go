@@ -11,17 +11,18 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
@@ -35,7 +36,7 @@ type Recorder struct {
 	provenance.Statement
 	file   string
 	chunks []*provenance.Sum // each is set when its chunk is read
-	joins  bool              // see RunFlags.joinsOutputs
+	joined int               // see RunFlags.stageBeforeJoin
 	stderr bool              // the output shows the standard error of failed tasks
 }
 
@@ -77,10 +78,10 @@ func (f *RunFlags) StartRecording(a *core.App, command CommandRecord) error {
 	case !utf8.ValidString(strings.Join(command.words, " ")):
 		return core.Usagef("--provenance needs a command line in UTF-8")
 	}
-	if err := cmp.Or(f.CheckRecordedOutput(), checkPaths(command.paths)); err != nil {
+	if err := cmp.Or(f.CheckRecordedOutput(), f.checkPaths(command.paths...)); err != nil {
 		return core.Usage(err)
 	}
-	r := &Recorder{file: f.provenance, joins: f.joinsOutputs(), stderr: f.hasTable() && f.lastStage().keepStderr}
+	r := &Recorder{file: f.provenance, joined: f.stageBeforeJoin(), stderr: f.hasTable() && f.lastStage().keepStderr}
 	r.Command = command.words
 	r.Versions = ReleaseVersions()
 	if err := cmp.Or(r.locate(f.Output), f.checkProvenanceOutside(), a.DeclareOutput(r.file+provenance.OutputsSuffix)); err != nil {
@@ -230,7 +231,11 @@ func (r *Recorder) Finish(ctx context.Context, a *core.App, api *core.Client, id
 	if err := r.write(ctx, a, api, convert); err != nil {
 		return fmt.Errorf("the output is complete, but %s was not written: %w; the same command reuses the verified chunks", r.file, err)
 	}
-	a.Logf("to check the output on any machine: shardy verify %s", quoting.Shell(r.file))
+	words := []string{r.file}
+	if root := r.NeededRoot(); root != "" {
+		words = append(words, "--root", root)
+	}
+	a.Logf("to check the output on any machine: shardy verify %s", shellWords(words))
 	return nil
 }
 
@@ -243,6 +248,7 @@ func (r *Recorder) describeDeployment(ctx context.Context, api *core.Client) err
 		return err
 	}
 	r.Versions.Orchestrator = status.Version
+	r.InputLimit = policy.Policy.GetMaxInputBytes()
 	r.OutputLimit = policy.Policy.GetMaxOutputBytes()
 	r.Resumed = res.Pipeline.GetResumptions() > 0
 	return nil
@@ -257,7 +263,7 @@ func (r *Recorder) write(ctx context.Context, a *core.App, api *core.Client, con
 		return err
 	}
 	defer store.Close()
-	if err := r.download(ctx, api, store); err != nil {
+	if err := r.download(ctx, a, api, store); err != nil {
 		return err
 	}
 	outputs := provenance.Outputs{List: r.Outputs, Read: func(chunk int) ([]byte, error) {
@@ -277,22 +283,98 @@ func (r *Recorder) write(ctx context.Context, a *core.App, api *core.Client, con
 	return core.WriteFile(ctx, r.file, data)
 }
 
-// download sets r.Outputs, and stores their content.
-func (r *Recorder) download(ctx context.Context, api *core.Client, store *sweep.Store) error {
-	put := func(input *uint32, chunk uint32, output provenance.Output, data []byte) error {
-		if input != nil && !r.joins {
-			chunk = *input
-		}
-		if chunk >= MaxChunks {
-			return errors.New("the pipeline has an outcome that belongs to none of its chunks")
-		}
-		for len(r.Outputs) <= int(chunk) {
-			r.Outputs = append(r.Outputs, provenance.Output{})
-		}
-		r.Outputs[chunk] = output
-		return store.Put(int(chunk), string(data))
+// download sets r.Outputs and r.Intermediate, and stores their content by the numbers of Statement.Unstored.
+func (r *Recorder) download(ctx context.Context, a *core.App, api *core.Client, store *sweep.Store) error {
+	last := outcomeList{outputs: &r.Outputs, store: store}
+	if err := last.addResults(ctx, api, api.Results(ctx, r.Pipeline)); err != nil {
+		return err
 	}
-	for res, err := range api.Results(ctx, r.Pipeline) {
+	if r.joined < 0 {
+		return r.addFailures(ctx, api, last)
+	}
+	intermediate := outcomeList{outputs: &r.Intermediate, store: store, first: len(r.Outputs)}
+	err := intermediate.addResults(ctx, api, r.intermediateResults(ctx, api))
+	if errors.Is(err, errNoIntermediate) {
+		r.Intermediate = nil
+		warn(a, err.Error())
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return r.addFailures(ctx, api, intermediate)
+}
+
+var errNoIntermediate = errors.New("an orchestrator of an earlier release does not send intermediate outputs, " +
+	"so shardy verify must compute the whole run: upgrade it, and repeat the command")
+
+// intermediateResults is like Client.Results for the stage before the first join.
+func (r *Recorder) intermediateResults(ctx context.Context, api *core.Client) iter.Seq2[*operatorv1.ChunkResult, error] {
+	req := &operatorv1.WatchResultsRequest{Id: r.Pipeline, Stage: new(uint32(r.joined))}
+	open := func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
+		return api.WatchResults(ctx, req)
+	}
+	followsJoin := func(res *operatorv1.ChunkResult) bool { return res.InputChunk == nil }
+	return func(yield func(*operatorv1.ChunkResult, error) bool) {
+		for res, err := range client.Stream(ctx, api.Client, open) {
+			if slices.ContainsFunc(res.GetResults(), followsJoin) { // The orchestrator has ignored the stage.
+				err = errNoIntermediate
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			req.Cursor = max(req.Cursor, res.Cursor)
+			for _, result := range res.Results {
+				if !yield(result, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// addFailures adds the failures of all stages before the first join.
+func (r *Recorder) addFailures(ctx context.Context, api *core.Client, to outcomeList) error {
+	for c, err := range api.FailedChunks(ctx, r.Pipeline) {
+		if err != nil {
+			return err
+		}
+		if c.InputChunk == nil {
+			continue
+		}
+		output := provenance.Output{Failure: cmp.Or(c.Cause, unknownCause)}
+		if r.stderr {
+			output.Stderr, _ = link.SplitErrors(c.Stderr)
+		}
+		if err := to.put(*c.InputChunk, output, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// An outcomeList fills one list of a statement.
+type outcomeList struct {
+	outputs *provenance.List[provenance.Output]
+	store   *sweep.Store
+	first   int // the number of the list's first output in store
+}
+
+func (l outcomeList) put(chunk uint32, output provenance.Output, data []byte) error {
+	if chunk >= MaxChunks {
+		return errors.New("the pipeline has an outcome that belongs to none of its chunks")
+	}
+	for len(*l.outputs) <= int(chunk) {
+		*l.outputs = append(*l.outputs, provenance.Output{})
+	}
+	(*l.outputs)[chunk] = output
+	return l.store.Put(l.first+int(chunk), string(data))
+}
+
+// addResults numbers the results by the chunks of the input, unless they follow a join.
+func (l outcomeList) addResults(ctx context.Context, api *core.Client, results iter.Seq2[*operatorv1.ChunkResult, error]) error {
+	for res, err := range results {
 		output := provenance.Output{Failure: unknownCause}
 		var data []byte
 		if err == nil && res.Output != nil {
@@ -305,22 +387,7 @@ func (r *Recorder) download(ctx context.Context, api *core.Client, store *sweep.
 		if err != nil {
 			return err
 		}
-		if err := put(res.InputChunk, res.Chunk, output, data); err != nil {
-			return err
-		}
-	}
-	if r.joins { // The failures of earlier stages belong to no output.
-		return nil
-	}
-	for c, err := range api.FailedChunks(ctx, r.Pipeline) {
-		if err != nil {
-			return err
-		}
-		output := provenance.Output{Failure: cmp.Or(c.Cause, unknownCause)}
-		if r.stderr {
-			output.Stderr, _ = link.SplitErrors(c.Stderr)
-		}
-		if err := put(c.InputChunk, c.Chunk, output, nil); err != nil {
+		if err := l.put(*cmp.Or(res.InputChunk, &res.Chunk), output, data); err != nil {
 			return err
 		}
 	}
@@ -361,6 +428,6 @@ func (r *Recorder) writeOutputs(ctx context.Context, a *core.App, outputs proven
 			return out.Finish(err)
 		}
 	}
-	a.Logf("%s has the outputs before their conversion: keep it beside %s", name, r.file)
+	a.Logf("%s has the outputs before they were converted or joined: keep it beside %s", name, r.file)
 	return out.Finish(nil)
 }

@@ -15,6 +15,7 @@ import (
 // A Replay derives the work of a recorded command, without an orchestrator and without writing its output.
 type Replay struct {
 	Recorded *provenance.Run // untrusted
+	Root     provenance.Root // A path from the command or its inputs MUST pass it before any access.
 	Machine  provenance.Machine
 	Runtimes string // the absolute path of the directory with this machine's runtimes
 	// Check receives the work, which is valid only during the call.

@@ -197,6 +197,9 @@ func (f *RunFlags) readPipelineFile(
 	} else if slices.ContainsFunc(p.settings, func(s setting) bool { return s.flag == "param" }) {
 		a.AddNotes("--param replaces all parameters of the key \"param\" in " + name)
 	}
+	if err == nil && f.Replay != nil {
+		err = f.checkPaths(p.paths(f.Changed)...)
+	}
 	if err == nil {
 		file, err = p.apply(f, c.Flags())
 	}

@@ -119,8 +119,11 @@ func (f *RunFlags) lastStage() *RunFlags {
 
 // joinsOutputs reports whether a stage concatenates outputs, so that the last outputs do not
 // correspond to the chunks of the input.
-func (f *RunFlags) joinsOutputs() bool {
-	return slices.ContainsFunc(f.later, func(s *localStage) bool { return s.feed != eventv1.StageFeed_STAGE_FEED_EACH })
+func (f *RunFlags) joinsOutputs() bool { return f.stageBeforeJoin() >= 0 }
+
+// stageBeforeJoin returns the number of the first stage whose outputs are concatenated by the next one, or -1.
+func (f *RunFlags) stageBeforeJoin() int {
+	return slices.IndexFunc(f.later, func(s *localStage) bool { return s.feed != eventv1.StageFeed_STAGE_FEED_EACH })
 }
 
 // read reads the stage's module and applies its settings and defaults.

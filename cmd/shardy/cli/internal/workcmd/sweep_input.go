@@ -15,7 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -67,11 +66,16 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 	if err != nil {
 		return p, core.Usage(err)
 	}
+	if err := r.confineValues(axes); err != nil {
+		return p, err
+	}
 	p.tasks, err = sweep.NewPlan(ctx, grid, r.command, MaxInput-chunkEnvBytes)
 	if err != nil {
 		return p, cmp.Or(context.Cause(ctx), core.Usage(err))
 	}
-	p.notes = p.tasks.Notes
+	if f.Replay == nil { // A note says whether a value is the path of a file on this machine.
+		p.notes = p.tasks.Notes
+	}
 	if !f.sweep.hasParameters() {
 		p.Names = names
 	}
@@ -80,6 +84,29 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 	f.env = nil
 	f.inChunks = true
 	return p, nil
+}
+
+// confineValues confines the values of --path in a replay. A plan looks for a value from a file in two directories
+// before it calls open. The file's directory and the current one must therefore both be safe starting points.
+func (r *sweepReader) confineValues(axes []sweep.Axis) error {
+	replay := r.flags.Replay
+	if replay == nil || len(r.command.Paths) == 0 {
+		return nil
+	}
+	for _, axis := range axes {
+		for i := 0; axis.Dir != "" && i < axis.Len; i++ {
+			values, err := axis.Values(i)
+			for column, value := range values {
+				if slices.Contains(r.command.Paths, axis.Names[column]) {
+					err = cmp.Or(err, replay.Root.Confine(value), replay.Root.Confine(axis.Dir+value))
+				}
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // claim must precede the reading of a file that a flag names, because that may be standard input.
@@ -233,7 +260,7 @@ func (r *sweepReader) readTable(expected []string) (axis sweep.Axis, err error) 
 // open implements sweep.Command.Open.
 func (r *sweepReader) open(name string) (files []sweep.File, err error) {
 	if r.app.OnlyFiles {
-		if err := provenance.CheckPath(name); err != nil {
+		if err := r.flags.checkPaths(name); err != nil {
 			return nil, core.Usage(err)
 		}
 	}
