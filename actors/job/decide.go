@@ -13,6 +13,15 @@ import (
 
 // Decide returns the facts, effects and reply for a command under the current rules.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	d, err := decideV6(s, cmd)
+	if c := cmd.GetReviewJob(); err == nil && c.GetSample() != "" && s.Phase == DeadLettered {
+		return s.reviewFailure(c)
+	}
+	return d, err
+}
+
+// decideV6 decides under rules version 6, in which a dead letter ignores the checks of a sample.
+func decideV6(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	d, err := decideV5(s, cmd)
 	for _, fact := range d.Facts {
 		if f, ok := fact.(*eventv1.RefereeDecided); ok {

@@ -149,7 +149,7 @@ var EntityType = actors.EntityType[State]{
 	Name:        actors.JobType,
 	Declaration: declaration,
 	Zero:        func(id string) State { return State{ID: id} },
-	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: Decide},
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: decideV6, 7: Decide},
 	Evolve:      Evolve,
 	React:       React,
 	Done:        Done,

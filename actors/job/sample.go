@@ -11,6 +11,8 @@ import (
 
 // This file has a job's part in the sample of its pipeline; see package sample.
 
+const whySampled = "it is in the sample of a pipeline"
+
 // isSampled reports whether a job belongs to a pipeline with a sample.
 func isSampled(spec *eventv1.JobSpec) bool {
 	return spec.GetSampling() != eventv1.Sampling_SAMPLING_UNSPECIFIED
@@ -33,7 +35,7 @@ func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decisi
 		return actors.Decision{}, nil
 	}
 	request := &eventv1.RefereeRequested{
-		Why:    "it is in the sample of a pipeline",
+		Why:    whySampled,
 		Again:  true,
 		Sample: c.Sample,
 		Whole:  len(s.Refuted) > 0,
@@ -45,6 +47,23 @@ func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decisi
 	}
 	d.Facts = slices.Insert(d.Facts, 0, events.Fact(request))
 	return d, nil
+}
+
+// reviewFailure counts a false failure against the workers that have voted for it. The job stays a dead letter, because
+// the pipeline takes the output from its own record of the check.
+func (s State) reviewFailure(c *eventv1.ReviewJob) (actors.Decision, error) {
+	r := c.Ruling
+	if err := checkReferee(r); err != nil {
+		return actors.Decision{}, err
+	}
+	voted := s.DeadLetter.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && !s.referee.reviewed
+	if !voted || r.Status != eventv1.ResultStatus_RESULT_STATUS_OK || r.Misfit != 0 {
+		return actors.Decision{}, nil
+	}
+	request := &eventv1.RefereeRequested{Why: whySampled, Again: true, Sample: c.Sample}
+	finding := &eventv1.RefereeDecided{Outcome: r.Outcome, Status: r.Status, Output: r.Output, Fuel: r.Fuel, Refutes: true, Again: true}
+	finding.Caught = s.round().workers(s.round().refutedBy(finding))
+	return actors.Decision{Facts: []events.Fact{request, finding}}, nil
 }
 
 // checksFailures reports whether the referee is asked before the votes make the job a dead letter.

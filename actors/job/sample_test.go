@@ -40,6 +40,14 @@ func TestRefereeChecksAnAgreedFailure(t *testing.T) {
 	trap := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Fuel: 5}
 
 	trapped(timed).When(referee("x")).ThenTypes("RefereeDecided", "TaskVerified")
+	refuted := &eventv1.Tally{Refuted: 1}
+	trapped(timed).When(busy).When(&eventv1.ReviewJob{Sample: id, Ruling: trap}).Nothing().
+		When(sampleCheck("x")).ThenTypes("RefereeRequested", "RefereeDecided").IsDone(true).
+		Effects(
+			actors.CountWork{Worker: replicaCommand(0, "").Worker, Delta: refuted},
+			actors.CountWork{Worker: replicaCommand(1, "").Worker, Delta: refuted},
+		).
+		When(sampleCheck("x")).Nothing()
 	trapped(bounded).When(busy).ThenTypes().IsDone(false)
 	for _, ruling := range []*eventv1.RecordReferee{busy, trap} {
 		s := trapped(timed).When(ruling).State().(job.State)
