@@ -129,20 +129,20 @@ func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []by
 // Tick returns overdue loans, ends those that were not renewed, frees the credits of orphaned tasks
 // that have finished, and announces the waiting slots to the other members.
 func (l *Loans) Tick(now time.Time) {
-	l.returnOverdue(now)
+	wants := slices.DeleteFunc(l.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return IsForeign(w.Job) })
+	l.returnOverdue(now, len(wants) > 0)
 	l.expire(now)
 	l.orphans.release()
 	l.updateClasses()
-	l.announce(now)
+	l.announce(now, wants)
 }
 
 // announce sends the slots that wait here to the other members, and renews the loans that this
 // process holds.
-func (l *Loans) announce(now time.Time) {
+func (l *Loans) announce(now time.Time, wants []dispatch.Want) {
 	if len(l.peers) == 0 {
 		return
 	}
-	wants := slices.DeleteFunc(l.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return IsForeign(w.Job) })
 	since := make(map[dispatch.Slot]time.Time, len(wants))
 	hasNew := false
 	for _, w := range wants {
@@ -178,15 +178,18 @@ func (l *Loans) announce(now time.Time) {
 }
 
 // returnOverdue marks the loans of workers that were borrowed for maxLoanAge, and returns the idle
-// ones among them.
-func (l *Loans) returnOverdue(now time.Time) {
+// ones among them. If no slot needs a worker, it returns all idle loans, which another member may be waiting for.
+func (l *Loans) returnOverdue(now time.Time, needed bool) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
 		if now.Sub(b.since) >= maxLoanAge {
 			b.since = now
 			b.overdue = len(b.loans)
 		}
-		n := min(int(l.matcher.Idle([]byte(key))), b.overdue)
+		n := int(l.matcher.Idle([]byte(key)))
+		if needed {
+			n = min(n, b.overdue)
+		}
 		if n == 0 {
 			continue
 		}
