@@ -85,7 +85,7 @@ func (p *Plan) attachValues(param int) error {
 			if _, known := p.attachments[param][value]; known {
 				continue
 			}
-			source, err := locate(axis.Dir, value)
+			source, err := p.command.locate(axis.Dir, value)
 			if err != nil {
 				return err
 			}
@@ -101,15 +101,15 @@ func (p *Plan) attachValues(param int) error {
 
 // locate returns the file that a path from a file in dir names. People write such paths relative to that file or to the
 // current directory, so either is accepted if it is unambiguous.
-func locate(dir, name string) (string, error) {
+func (c Command) locate(dir, name string) (string, error) {
 	if name == "" {
 		return "", errors.New("a value is empty: want the path of a file or a directory")
 	}
 	if dir == "" || filepath.IsAbs(name) {
 		return name, nil
 	}
-	beside, besideErr := os.Stat(dir + name)
-	here, hereErr := os.Stat(name)
+	beside, besideErr := c.Stat(dir + name)
+	here, hereErr := c.Stat(name)
 	switch {
 	case hereErr != nil:
 		return dir + name, nil

@@ -2,7 +2,6 @@ package sweep
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -89,8 +88,8 @@ func (p *Plan) noteUnsent() {
 			if !p.used[param] || p.attachments[param] != nil {
 				continue
 			}
-			source, _ := locate(axis.Dir, value)
-			if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() {
+			source, _ := p.command.locate(axis.Dir, value)
+			if info, err := p.command.Stat(source); err == nil && info.Mode().IsRegular() {
 				p.note("%s is passed as a text: to send that file to the workers, add --path %s",
 					value, quoting.Shell(axis.Names[i]))
 			}

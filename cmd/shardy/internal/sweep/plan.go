@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -41,6 +42,8 @@ type Command struct {
 	Files map[string]File
 	// Open returns the file at a path, or those below it.
 	Open func(path string) ([]File, error)
+	// Stat is like os.Stat. It is applied to values that may be paths.
+	Stat func(path string) (fs.FileInfo, error)
 	// IsTaken reports whether a task cannot have a file at a relative path.
 	IsTaken func(path string) bool
 }

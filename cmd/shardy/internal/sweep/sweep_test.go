@@ -160,7 +160,7 @@ func FuzzTableAxis(f *testing.F) {
 
 func TestChunkDependsOnlyOnValues(t *testing.T) {
 	chunk := func(task int, params ...string) string {
-		return string(must(must(NewPlan(t.Context(), grid(params...), Command{Args: []string{"{r}"}}, 1000)).Chunk(task)))
+		return string(must(must(NewPlan(t.Context(), grid(params...), Command{Stat: os.Stat, Args: []string{"{r}"}}, 1000)).Chunk(task)))
 	}
 	const want = "SHARDY_PARAM_r=b\x00SHARDY_PARAM_s=1\x00=ab\x00\x00"
 	if a, b := chunk(2, "r=a,b", "s=1..2"), chunk(5, "s=0..2", "r=c,a,b"); a != want || b != want {
@@ -223,7 +223,7 @@ func FuzzTable(f *testing.F) {
 
 func TestDoubtfulValuesGetANote(t *testing.T) {
 	for values, want := range map[string]string{"3,#3.5": "misread", `"1,200.5"`: "misread", "1..3,2": "repeated", "a,b": ""} {
-		notes := strings.Join(must(NewPlan(t.Context(), grid("r="+values), Command{Args: []string{"{r}"}}, 1000)).Notes, "")
+		notes := strings.Join(must(NewPlan(t.Context(), grid("r="+values), Command{Stat: os.Stat, Args: []string{"{r}"}}, 1000)).Notes, "")
 		if !strings.Contains(notes, want) || want == "" && notes != "" {
 			t.Errorf("%s: got %q", values, notes)
 		}

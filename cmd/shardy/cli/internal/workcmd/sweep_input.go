@@ -54,7 +54,7 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 	if _, err := f.settings(); err != nil {
 		return p, err
 	}
-	r.command = sweep.Command{Args: f.args, Env: f.env, Paths: f.sweep.paths, Open: r.open, IsTaken: r.isTaken}
+	r.command = sweep.Command{Args: f.args, Env: f.env, Paths: f.sweep.paths, Open: r.open, Stat: r.stat, IsTaken: r.isTaken}
 	if err := r.readTexts(); err != nil {
 		return p, err
 	}
@@ -66,16 +66,11 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 	if err != nil {
 		return p, core.Usage(err)
 	}
-	if err := r.confineValues(axes); err != nil {
-		return p, err
-	}
 	p.tasks, err = sweep.NewPlan(ctx, grid, r.command, MaxInput-chunkEnvBytes)
 	if err != nil {
 		return p, cmp.Or(context.Cause(ctx), core.Usage(err))
 	}
-	if f.Replay == nil { // A note says whether a value is the path of a file on this machine.
-		p.notes = p.tasks.Notes
-	}
+	p.notes = p.tasks.Notes
 	if !f.sweep.hasParameters() {
 		p.Names = names
 	}
@@ -86,27 +81,12 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 	return p, nil
 }
 
-// confineValues confines the values of --path in a replay. A plan looks for a value from a file in two directories
-// before it calls open. The file's directory and the current one must therefore both be safe starting points.
-func (r *sweepReader) confineValues(axes []sweep.Axis) error {
-	replay := r.flags.Replay
-	if replay == nil || len(r.command.Paths) == 0 {
-		return nil
+// stat implements sweep.Command.Stat. In a replay, no file exists outside the root.
+func (r *sweepReader) stat(name string) (fs.FileInfo, error) {
+	if replay := r.flags.Replay; replay != nil && replay.Root.Confine(name) != nil {
+		return nil, fs.ErrNotExist
 	}
-	for _, axis := range axes {
-		for i := 0; axis.Dir != "" && i < axis.Len; i++ {
-			values, err := axis.Values(i)
-			for column, value := range values {
-				if slices.Contains(r.command.Paths, axis.Names[column]) {
-					err = cmp.Or(err, replay.Root.Confine(value), replay.Root.Confine(axis.Dir+value))
-				}
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return os.Stat(name)
 }
 
 // claim must precede the reading of a file that a flag names, because that may be standard input.
