@@ -111,11 +111,9 @@ func (c Command) locate(dir, name string) (string, error) {
 	beside, besideErr := c.Stat(dir + name)
 	here, hereErr := c.Stat(name)
 	switch {
-	case hereErr != nil:
-		return dir + name, nil
-	case errors.Is(besideErr, fs.ErrNotExist):
+	case errors.Is(besideErr, fs.ErrNotExist) && !errors.Is(hereErr, fs.ErrNotExist):
 		return name, nil
-	case besideErr == nil && !os.SameFile(beside, here):
+	case besideErr == nil && hereErr == nil && !os.SameFile(beside, here):
 		return "", fmt.Errorf("both %s and %s exist: write an absolute path, or run the command in %s", dir+name, name, dir)
 	}
 	return dir + name, nil

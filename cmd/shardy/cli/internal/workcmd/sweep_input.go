@@ -81,10 +81,12 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 	return p, nil
 }
 
-// stat implements sweep.Command.Stat. In a replay, no file exists outside the root.
+// stat implements sweep.Command.Stat. A replay does not look outside its root.
 func (r *sweepReader) stat(name string) (fs.FileInfo, error) {
-	if replay := r.flags.Replay; replay != nil && replay.Root.Confine(name) != nil {
-		return nil, fs.ErrNotExist
+	if replay := r.flags.Replay; replay != nil {
+		if err := replay.Root.Confine(name); err != nil {
+			return nil, err
+		}
 	}
 	return os.Stat(name)
 }
