@@ -231,7 +231,11 @@ func (r failureReport) printSweepSteps(repeats bool, limit string) {
 	case p.Resumable && (limit != "" || !repeats): // With other memory, a new pipeline could reuse nothing.
 		a.Logf("to compute the rest: %s", resume(limit))
 	case repeats && int(p.Failed) < r.tasks:
-		a.Logf("to get a table with rows for the failed tasks: %s", r.typed.with(a, "--max-failures", fmt.Sprint(r.tasks)))
+		command := r.typed.with(a, "--max-failures", fmt.Sprint(r.tasks))
+		if p.Resumable && p.Resumptions > 0 { // The original command lacks the limits that were raised since.
+			command = resume(fmt.Sprint(" --max-failures ", r.tasks))
+		}
+		a.Logf("to get a table with rows for the failed tasks: %s", command)
 	}
 }
 

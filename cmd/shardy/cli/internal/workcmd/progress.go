@@ -89,8 +89,13 @@ func (p *progress) text() string {
 	if s.Reused > 0 {
 		reused = fmt.Sprintf("%d reused, ", s.Reused)
 	}
-	return fmt.Sprintf("stage %d/%d [%-*s] %d/%s verified, %d failed, %s%s%s", s.Stage+1, s.Stages, width,
-		barFill[:min(full, width)], s.Settled-min(s.Failed, s.Settled), chunkTotal(s), s.Failed, reused, time.Since(p.begin).Round(100*time.Millisecond), estimate)
+	counts := fmt.Sprintf("%d/%s verified, %d failed", s.Settled-min(s.Failed, s.Settled), chunkTotal(s), s.Failed)
+	if s.Stage > 0 && s.Failed > 0 {
+		// Failed includes the earlier stages, so it does not tell how many chunks of this stage are verified.
+		counts = fmt.Sprintf("%d/%s settled, %d failed in total", s.Settled, chunkTotal(s), s.Failed)
+	}
+	return fmt.Sprintf("stage %d/%d [%-*s] %s, %s%s%s", s.Stage+1, s.Stages, width,
+		barFill[:min(full, width)], counts, reused, time.Since(p.begin).Round(100*time.Millisecond), estimate)
 }
 
 // chunkTotal returns the number of chunks in the current stage, with a plus sign if more will follow.

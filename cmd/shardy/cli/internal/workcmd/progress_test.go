@@ -1,9 +1,25 @@
 package workcmd
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
+
+func TestProgressDoesNotSubtractFailuresOfEarlierStages(t *testing.T) {
+	for want, s := range map[string]*operatorv1.Pipeline{
+		"27/30 verified, 3 failed,":       {Stages: 2, Chunks: 30, Settled: 30, Failed: 3},
+		"1/1 verified, 0 failed,":         {Stage: 1, Stages: 2, Chunks: 1, Settled: 1},
+		"1/1 settled, 3 failed in total,": {Stage: 1, Stages: 2, Chunks: 1, Settled: 1, Failed: 3},
+	} {
+		p := progress{first: s, last: s}
+		if got := p.text(); !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
+		}
+	}
+}
 
 func TestEstimateText(t *testing.T) {
 	for _, c := range []struct {
