@@ -47,6 +47,7 @@ type workerService struct {
 	live         func(key []byte) (Live, bool) // may be nil
 	pools        *pools.Directory              // may be nil
 	entities     *entityReader
+	describer    *pipelineDescriber
 }
 
 func newWorkerService(c *components) *workerService {
@@ -57,6 +58,7 @@ func newWorkerService(c *components) *workerService {
 		live:         c.deps.Live,
 		pools:        c.deps.Pools,
 		entities:     c.entities,
+		describer:    c.describer,
 	}
 }
 
@@ -233,6 +235,10 @@ func (svc *workerService) BanWorker(
 	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
 		BanWorker: &eventv1.BanWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
+	if caught := svc.describer.caught; err == nil && caught != nil {
+		// The caller may list the marked pipelines next. The ban holds even if this wait for the projection fails.
+		_, _, _ = caught(ctx, 0, true)
+	}
 	return &operatorv1.BanWorkerResponse{}, err
 }
 

@@ -9,15 +9,17 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-// A Mark counts the unchecked outcomes of a pipeline that depend on caught workers. It is zero if there are none.
+// A Mark counts the unchecked outcomes of a pipeline that depend on caught workers.
 type Mark struct {
 	Chunks  uint32
 	Workers [][]byte
+	deleted bool // The pipeline cannot be repaired, but its user may have kept the output.
 }
 
-// OfPipeline returns the mark of a pipeline. Only a completed one that still has its content is marked.
+// OfPipeline returns the mark of a pipeline. Only a completed one is marked.
 func OfPipeline(s *pipeline.State, caught [][]byte) (m Mark) {
-	if s.Phase == pipeline.Completed && s.Deleted == nil {
+	if s.Phase == pipeline.Completed {
+		m.deleted = s.Deleted != nil
 		m.Chunks, m.Workers = s.Suspects(caught)
 	}
 	return m
@@ -28,6 +30,10 @@ func (m Mark) Qualify(statement, id string) string {
 	if m.Chunks == 0 {
 		return statement
 	}
-	return fmt.Sprintf("%s; but it has %s of %s caught or banned since then: run shardy pipeline recheck %s",
-		statement, phrase.Count(int(m.Chunks), "unchecked result"), phrase.Count(len(m.Workers), "worker"), id)
+	remedy := "run shardy pipeline recheck " + id
+	if m.deleted {
+		remedy = "its content is deleted, so submit it again"
+	}
+	return fmt.Sprintf("%s; but it has %s of %s caught or banned since then: %s",
+		statement, phrase.Count(int(m.Chunks), "unchecked result"), phrase.Count(len(m.Workers), "worker"), remedy)
 }

@@ -49,6 +49,8 @@ func TestEveryViewMarksTheResultsOfABannedWorker(t *testing.T) {
 	change("ban", 0, "of 2 workers caught or banned")
 	wantText(t, s.MustRun("job", "result", job, "--json").ErrOut, `{"warning":"this is an unchecked result`)
 	wantText(t, s.MustRun("audit", "explain", done.ID, "--json").Out, `"suspect_chunks":12`)
+	s.MustRun("pipeline", "delete", done.ID, "--yes")
+	wantText(t, s.MustRun("pipeline", "recheck").Out, "12 unchecked results", "submit it again")
 	s.Stop()
 	wantText(t, s.MustRun("audit", "explain", done.ID, "--data-dir", s.Dir, "--json").Out,
 		`"suspect_chunks":12`, "12 unchecked results of 2 workers")

@@ -198,7 +198,13 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
 	}
 	limit := r.higherLimit(ctx, repeating)
-	if r.output != nil && p.Settled > p.Failed && (p.Resumable || p.MoreChunks) && !r.output.toDir() {
+	failedHere := p.Failed // That includes the earlier stages.
+	for _, c := range failed {
+		if c.Stage < p.Stage {
+			failedHere--
+		}
+	}
+	if r.output != nil && p.Settled > failedHere && (p.Resumable || p.MoreChunks) && !r.output.toDir() {
 		a.Logf("to download the verified outputs: %s", CommandLine(a, "pipeline output %s --partial%s", p.Id, r.output.arguments()))
 	}
 	if r.attach != "" {
@@ -213,7 +219,7 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		a.Logf("add%s and run %s", limit, r.again)
 	case repeating != nil:
 		a.Logf("after you have mended the input, run %s; verified chunks are reused", r.again)
-		if resumable && repeating.InputChunk != nil && p.Chunks > p.Failed {
+		if resumable && repeating.InputChunk != nil && p.Chunks > failedHere {
 			a.Logf("to omit the failed chunks instead: %s", CommandLine(a, "pipeline resume %s --max-failures %d%s", p.Id, p.Failed, r.output.arguments()))
 		}
 	}

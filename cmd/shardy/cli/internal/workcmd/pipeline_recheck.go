@@ -34,7 +34,7 @@ func pipelineRecheck(a *core.App) *cobra.Command {
 			return err
 		}
 		if !dryRun {
-			err = recheck(ctx, a, api, pipelines)
+			err = recheck(ctx, a, api, pipelines, len(args) > 0)
 		}
 		row := func(p *operatorv1.Pipeline) []any {
 			return []any{p.Id, p.Name, p.Tenant, p.SuspectChunks, statementOf(p)}
@@ -75,14 +75,18 @@ func pipelinesToRecheck(ctx context.Context, api *core.Client, args []string) (f
 }
 
 // recheck runs all the pipelines at once, and replaces each by its last state.
-func recheck(ctx context.Context, a *core.App, api *core.Client, pipelines []*operatorv1.Pipeline) error {
+func recheck(ctx context.Context, a *core.App, api *core.Client, pipelines []*operatorv1.Pipeline, named bool) error {
 	errs := make([]error, len(pipelines))
 	for i, p := range pipelines {
+		if p.Deleted != nil && !named { // It stays on the list for ever, so it must not fail every later call.
+			warn(a, "pipeline "+p.Id+" is deleted and cannot be repaired: submit it again if you use its output")
+			continue
+		}
 		_, errs[i] = api.ResumePipeline(ctx, &operatorv1.ResumePipelineRequest{Id: p.Id, Recheck: true})
 	}
 	for i, before := range pipelines {
 		var after *operatorv1.Pipeline
-		if errs[i] == nil {
+		if errs[i] == nil && before.Deleted == nil {
 			after, errs[i] = watchPipeline(ctx, a, api, before.Id, newProgress(a))
 		}
 		pipelines[i] = cmp.Or(after, before)
