@@ -26,7 +26,7 @@ from ._packages import read_packages
 from ._process import PerProcess
 from ._report import Report
 from ._runtime import Runtime
-from ._scheduler import Scheduler
+from ._scheduler import More, Scheduler
 from ._seeds import Default, choose_seeds
 
 P = ParamSpec("P")
@@ -109,12 +109,12 @@ class Executor(concurrent.futures.Executor):
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         """Wait for all calls, or cancel them if the block has raised an exception."""
         self._shutdown(wait=True, cancel=error is not None)
-        if error is None:
+        if error is None or (isinstance(error, SystemExit) and not error.code):
             self._check_corrections()
 
     @property
     def report(self) -> Report:
-        """The sums over all pipelines so far. The bound is the weakest, and caught_workers the largest number, of any one pipeline."""
+        """The sums over all pipelines so far. max_wrong_per_million and caught_workers are the highest of any one pipeline."""
         return self._totals.report()
 
     @property
@@ -124,10 +124,16 @@ class Executor(concurrent.futures.Executor):
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Schedule fn(*args, **kwargs). Raise TransferError if the function or an argument cannot be sent."""
+        return self._submit(fn, args, kwargs, series=None)
+
+    def _submit(self, fn: Callable[..., T], args: tuple[Any, ...], kwargs: dict[str, Any], series: int | None) -> Future[T]:
+        """Schedule a call, alone or in a series whose later calls wait for results."""
         with self._lock.get():
             function = Function(self._preparer.get(), fn)
             future: Future[T] = Future(args, kwargs, function.argument(args, kwargs), next(self._submissions) << ITEM_BITS)
-        self._queue(function, [future])
+        if series is not None:
+            future._series = series
+        self._queue(function, [future], More.NEVER if series is None else More.AFTER_RESULTS)
         return future
 
     def preview(self, fn: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Preview:
@@ -141,14 +147,11 @@ class Executor(concurrent.futures.Executor):
         """Schedule the calls of map(fn, *iterables), and return their futures. The function is captured only once."""
         futures: list[Future[T]] = []
         try:
-            for part in self._slices(fn, iterables, MAX_SIZE, eager=True):
+            for part in self._slices(fn, iterables, MAX_SIZE, More.AT_ONCE):
                 futures += part
         except BaseException:
             _cancel(futures)
             raise
-        finally:
-            if futures:
-                self._scheduler.get().end_map(futures[0])
         return futures
 
     def map(
@@ -157,7 +160,7 @@ class Executor(concurrent.futures.Executor):
         """Yield the results of fn for the items in order. Closing the iterator, or an exception from it, cancels the other calls.
 
         All items are read at once unless buffersize limits the calls whose results have not been yielded. chunksize has no effect,
-        because the executor chooses the size of batches.
+        because the executor chooses the size of batches. The last result waits for the end of the referee's checks.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
         if buffersize is None:
@@ -165,7 +168,7 @@ class Executor(concurrent.futures.Executor):
         if buffersize < 1:
             raise ValueError(f"buffersize is {buffersize}: want None or at least 1")
         step = min(-(-buffersize // 2), MAX_SIZE)
-        slices = self._slices(fn, iterables, step, eager=False)
+        slices = self._slices(fn, iterables, step, More.AFTER_RESULTS if buffersize > 1 else More.NEVER)
         return self._results(collections.deque(next(slices, ())), slices, buffersize - step, deadline)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -192,34 +195,34 @@ class Executor(concurrent.futures.Executor):
         if self._scheduler.get().corrections:
             raise self._scheduler.get().correction()
 
-    def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int, eager: bool) -> Iterator[list[Future[T]]]:
-        """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each.
-
-        eager says that the caller takes all slices without waiting for a result, and then calls end_map.
-        """
+    def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int, more: More) -> Iterator[list[Future[T]]]:
+        """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each."""
         if not iterables:
             raise TypeError("map needs at least one iterable")
         with self._lock.get():
             function = Function(self._preparer.get(), fn)
         futures: list[Future[T]] = []
         held = 0
-        for ordinal, args in enumerate(zip(*iterables, strict=False), next(self._submissions) << ITEM_BITS):
+        series = next(self._submissions)
+        for ordinal, args in enumerate(zip(*iterables, strict=False), series << ITEM_BITS):
             with self._lock.get():
                 argument = function.argument(args, {})
             futures.append(Future(args, {}, argument, ordinal))
             held += len(argument) if type(argument) is bytes else 0
             if len(futures) == size or held >= SLICE_BYTES or function.is_full():
-                self._queue(function, futures, more=eager)
+                self._queue(function, futures, more)
                 if function.is_full():
                     with self._lock.get():
                         function = Function(self._preparer.get(), fn)
                 yield futures
                 futures, held = [], 0
         if futures:
-            self._queue(function, futures)
+            self._queue(function, futures, More.NEVER)
+        self._scheduler.get().end_series(series)
+        if futures:
             yield futures
 
-    def _queue(self, function: Function, futures: list[Future[Any]], more: bool = False) -> None:
+    def _queue(self, function: Function, futures: list[Future[Any]], more: More) -> None:
         with self._lock.get():
             setup, last = function.setup(), self._last_setup
             # Equal setups and equal code become one object, so that a loop of submit keeps one copy of a large value.
@@ -235,26 +238,27 @@ class Executor(concurrent.futures.Executor):
     def _results(
         self, futures: collections.deque[Future[T]], slices: Iterator[list[Future[T]]], refill_at: int, deadline: float | None
     ) -> Generator[T, None, None]:
-        checks: set[threading.Event] = set()  # one for each pipeline that may still correct a yielded value
         try:
             while True:
                 while len(futures) <= refill_at and (more := next(slices, None)):
                     futures += more
                 if not futures:
                     break
-                value = futures[0].result(None if deadline is None else deadline - time.monotonic())
-                ended = futures.popleft()._checks_ended
-                if ended and ended not in checks:
-                    checks = {other for other in checks if not other.is_set()} | {ended}
+                # A caller such as zip never asks for a value after the last one, so this is the last chance to raise an error.
+                if len(futures) == 1:
+                    futures[0]._wait(_remaining(deadline))
+                    self._scheduler.get().await_checks(futures[0]._series, _remaining(deadline))
+                    self._check_corrections()
+                value = futures[0].result(_remaining(deadline))
+                futures.popleft()
                 self._check_corrections()
                 yield value
-            for ended in checks:
-                if not ended.wait(None if deadline is None else deadline - time.monotonic()):
-                    raise concurrent.futures.TimeoutError("the referee is still checking the results")
-            self._check_corrections()
-            self._scheduler.get().notices.show(ordinal=-1)  # These are only the warnings.
         finally:
             _cancel(futures)
+
+
+def _remaining(deadline: float | None) -> float | None:
+    return None if deadline is None else deadline - time.monotonic()
 
 
 def _cancel(futures: Iterable[Future[Any]]) -> None:

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import os
-import threading
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -21,7 +20,6 @@ class Future(concurrent.futures.Future[T]):
     corrected = False  # The outcome was replaced after the call was done.
     _notices: Notices | None = None
     _seen = False  # The outcome has been read; guarded by _condition.
-    _checks_ended: threading.Event | None = None  # set only if the outcome was delivered before its pipeline ended
 
     def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
         super().__init__()
@@ -29,6 +27,7 @@ class Future(concurrent.futures.Future[T]):
         self.keywords = keywords
         self._argument = argument
         self._ordinal = ordinal  # It identifies the call within its executor, and seeds its random numbers.
+        self._series = ordinal >> ITEM_BITS  # The calls of a series, such as a map, share a pipeline if they can.
         self._setup: Setup | None = None
         self._on_cancel: Callable[[], None] | None = None  # set while the call is open in a run
         self._pid = os.getpid()
@@ -45,6 +44,11 @@ class Future(concurrent.futures.Future[T]):
         if self._notices:
             self._notices.show(self._ordinal)
         return error
+
+    def _wait(self, timeout: float | None) -> None:
+        """Wait for the outcome without reading it."""
+        self._require_reachable()
+        super().exception(timeout)
 
     def _require_reachable(self) -> None:
         """Refuse to wait in the child of a fork, which lacks the thread that would deliver the outcome."""

@@ -40,9 +40,13 @@ def may_release(status: Progress, quiet: bool) -> bool:
 
 
 class Hold:
-    """Reads results for a caller that cannot take them back. It delivers them at the pipeline's end, or as may_release allows."""
+    """Reads results for a caller that cannot take them back. It delivers them at the pipeline's end, or as may_release allows.
 
-    def __init__(self, channel: Channel, pipeline: str, seconds: float, stop: Stop) -> None:
+    feedback says that the input may not end until results are delivered.
+    """
+
+    def __init__(self, channel: Channel, pipeline: str, seconds: float, stop: Stop, *, feedback: bool = False) -> None:
+        self._feedback = feedback
         self._channel = channel
         self._pipeline = pipeline
         self._seconds = seconds
@@ -104,7 +108,7 @@ class Hold:
             return
         self.status = read_progress(self._channel, self._pipeline, self._stop)
         pause = max(STATUS_SECONDS, (time.monotonic() - now) / STATUS_SHARE)
-        if may_release(self.status, quiet=now >= next(reversed(self._due.values()))):
+        if may_release(self.status, quiet=self._feedback and now >= next(reversed(self._due.values()))):
             for chunk in list(itertools.takewhile(lambda chunk: self._due[chunk] <= now, self._due)):
                 del self._due[chunk]
                 self._delivered.add(chunk)

@@ -1,12 +1,14 @@
 """A backend that runs the tasks of joblib.Parallel through an Executor."""
 
 import concurrent.futures
+import contextlib
 import copy
 import dataclasses
 import importlib
 import inspect
 import itertools
-from collections.abc import Callable, Mapping
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from ._executor import Executor
@@ -15,11 +17,13 @@ from ._options import Options
 # joblib keeps two groups of tasks open for each job, and does not use a backend that has only one job.
 MIN_JOBS = 16
 GROUP_TASKS = 64
+SERIES = 0  # An executor serves only one Parallel, whose calls do not overlap.
 
 # joblib passes these to every backend. They concern local processes.
 _LOCAL_ARGUMENTS = ("context", "max_nbytes", "mmap_mode", "prefer", "require", "temp_folder", "verbose")
 
-Group = concurrent.futures.Future[list[concurrent.futures.Future[Any]]]
+Calls = list[concurrent.futures.Future[Any]]
+Group = concurrent.futures.Future[Calls]
 
 
 def register_joblib(**arguments: Any) -> None:
@@ -43,6 +47,61 @@ def _merged(outer: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, Any
     return merged
 
 
+class _Groups:
+    """Runs the groups of tasks of one Parallel. It is safe for concurrent use.
+
+    The last open group is done only when the referee's checks have ended. Waiting at shutdown would be too late, because
+    joblib returns results before that from a generator or within a with block.
+    """
+
+    def __init__(self, executor: Executor) -> None:
+        self.executor = executor
+        self._lock = threading.Lock()
+        self._open = 0  # guarded by _lock
+
+    def submit(self, group: Group, tasks: Iterable[Any]) -> None:
+        """Submit the tasks one by one, so that jobs do not need joblib."""
+        calls: Calls = [self.executor._submit(function, args, kwargs, SERIES) for function, args, kwargs in tasks]
+        finished = itertools.count(1)
+        with self._lock:
+            self._open += 1
+
+        def finish(_: object) -> None:
+            if next(finished) == len(calls):
+                self._finish(group, calls)
+
+        for call in calls:
+            call.add_done_callback(finish)
+
+    def end(self) -> None:
+        """Stop waiting for further tasks. If some follow nevertheless, they may need another pipeline."""
+        self.executor._scheduler.get().end_series(SERIES)
+
+    def _finish(self, group: Group, calls: Calls) -> None:
+        with self._lock:
+            self._open -= 1
+            others = self._open
+        if not others:  # The current thread follows a pipeline, and so cannot wait for its end.
+            threading.Thread(target=self._deliver_last, args=(group, calls), name="shardy-joblib", daemon=True).start()
+            return
+        self._deliver(group, calls)
+        with self._lock:
+            replaced = self._open > others
+        if not replaced:  # While joblib has tasks, it submits a group for each one that it receives.
+            self.end()
+
+    def _deliver_last(self, group: Group, calls: Calls) -> None:
+        self.executor._scheduler.get().await_checks(SERIES, None)
+        self._deliver(group, calls)
+
+    def _deliver(self, group: Group, calls: Calls) -> None:
+        scheduler = self.executor._scheduler.get()
+        if scheduler.corrections:
+            group.set_exception(scheduler.correction())
+        else:
+            group.set_result(calls)
+
+
 class _Backend:
     """The methods of the backend. Its base class exists only once joblib has been imported."""
 
@@ -62,7 +121,7 @@ class _Backend:
         outer = active._configured if isinstance(active, _Backend) else {}
         self._configured: dict[str, Any] = _merged(_merged(self.registered, outer), arguments)
         self._arguments = self._configured
-        self._executor: Executor | None = None
+        self._groups: _Groups | None = None
 
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **arguments: Any) -> int:
         """Receive the arguments of Parallel."""
@@ -71,7 +130,7 @@ class _Backend:
         if parallel is not None and parallel is not self.parallel:
             own = copy.copy(self)
             own.parallel = parallel
-            own._executor = None
+            own._groups = None
             raise importlib.import_module("joblib.parallel").FallbackToBackend(own)
         given = {name: value for name, value in arguments.items() if name not in _LOCAL_ARGUMENTS}
         self._arguments = _merged(self._configured, given)
@@ -86,27 +145,24 @@ class _Backend:
         return GROUP_TASKS
 
     def submit(self, func: Any, callback: Callable[[Group], object]) -> Group:
-        """Submit the tasks of a group one by one, so that jobs do not need joblib."""
         group: Group = concurrent.futures.Future()
         group.add_done_callback(callback)
         try:
-            self._executor = self._executor or Executor(**self._arguments)
-            calls: list[concurrent.futures.Future[Any]]
-            calls = [self._executor.submit(function, *args, **kwargs) for function, args, kwargs in func.items]
+            self._groups = self._groups or _Groups(Executor(**self._arguments))
+            self._groups.submit(group, func.items)
         except Exception as error:  # joblib also submits from callbacks, where an exception would be lost.
             group.set_exception(error)
-            return group
-        finished = itertools.count(1)
-
-        def finish(_: object) -> None:
-            if next(finished) == len(calls):
-                group.set_result(calls)
-
-        for call in calls:
-            call.add_done_callback(finish)
         return group
 
     apply_async = submit  # the name before joblib 1.5
+
+    @contextlib.contextmanager
+    def retrieval_context(self) -> Iterator[None]:
+        """joblib has submitted its first tasks. They are all that it has unless they fill its window."""
+        window = 2 * self.effective_n_jobs(self.parallel.n_jobs)
+        if self._groups and (self.parallel.pre_dispatch == "all" or self.parallel.n_dispatched_tasks < window):
+            self._groups.end()
+        yield
 
     def retrieve_result_callback(self, group: Group) -> list[Any]:
         return [call.result() for call in group.result()]
@@ -118,7 +174,7 @@ class _Backend:
         self._shutdown(cancel=False)
 
     def _shutdown(self, cancel: bool) -> None:
-        executor = self._executor
-        self._executor = None
-        if executor:
-            executor.shutdown(cancel_futures=cancel)
+        groups = self._groups
+        self._groups = None
+        if groups:
+            groups.executor.shutdown(cancel_futures=cancel)

@@ -22,6 +22,7 @@ from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
 from ._native import ADVICE, refusal
 from ._pages import split_last
+from ._report import CAUGHT
 from ._text import escape, escape_lines
 
 MAX_PENDING_BYTES = 16 << 20
@@ -142,10 +143,11 @@ class Notices:
                     self._warnings.append(PlatformWarning(f"{function} {message.format(escape(detail))}"))
 
     def add_unverified(self, message: str) -> None:
-        """Keep the first message that is not empty as a VerificationWarning."""
+        """Keep the first message that is not empty as a VerificationWarning. An earlier one does not hide a catch."""
+        kind = "caught" if message == CAUGHT else "unverified"
         with self._lock:
-            if message and "unverified" not in self._warned:
-                self._warned.add("unverified")
+            if message and kind not in self._warned:
+                self._warned.add(kind)
                 self._warnings.append(VerificationWarning(message))
 
     def add_text(self, ordinal: int, pieces: list[Piece]) -> None:

@@ -145,7 +145,7 @@ class Pipeline:
         return self._status(stop)
 
     def _in_order(self, held: Reorderer, seconds: float, stop: Stop) -> Generator[Result, None, Progress]:
-        hold = Hold(self._channel, self.id, seconds, stop)
+        hold = Hold(self._channel, self.id, seconds, stop, feedback=True)
         with contextlib.closing(hold.early()) as early:
             for result in itertools.chain(early, hold.rest()):
                 held.add(result)

@@ -25,7 +25,7 @@ from ._notices import Notices, split_notes
 from ._outcomes import RemoteError, decode_value, remote_error, split_output
 from ._pages import MAX_PAGES, join_pages, read_page
 from ._pipeline import Pipeline, abandon
-from ._report import NOT_COMPLETED, Totals
+from ._report import CAUGHT, NOT_COMPLETED, Report, Totals
 from ._results import Result, job_failure
 from ._stop import Stop, Stopped
 from ._wave import Batch, Input, Upload, Wave
@@ -78,7 +78,6 @@ class Run:
         self._shipped = shipped
         self._fuel_limit = fuel_limit
         self._totals = totals
-        self._ended = threading.Event()
         # Only the run's thread writes these fields.
         self._delivered: dict[int, _Delivery] = {}  # by chunk, for those that are not open
         self._retries: list[Batch] = []  # those that the owner has not received yet
@@ -89,6 +88,9 @@ class Run:
         self.open: dict[int, Batch] = {}  # the batches without an outcome, by chunk
         self.chunks = 0
         self.bytes = 0
+        self.added_at = 0.0  # the time of the latest wave
+        self.answered_at = 0.0  # the time of the latest result
+        self.provisional: set[int] = set()  # the series that have received outcomes before the pipeline's end
         self._wanted: dict[int, Batch] = {}  # It includes every open call that is not done.
         self._computing: set[int] = set()  # the chunks for which no result has arrived
         self._doubtful: set[int] = set()  # those of them that are parts of a failed batch, and can be divided again
@@ -110,6 +112,7 @@ class Run:
         self.input.waves.append(wave)
         self.chunks += len(batches)
         self.bytes += size
+        self.added_at = time.monotonic()
         self._stop_if_unwanted()
 
     def computing(self) -> int:
@@ -163,7 +166,7 @@ class Run:
                     for result in results:
                         self._receive_early(pipeline, result)
             self.input.end()
-            self._totals.ended(upload.chunks, hold.status.report)
+            self._count(upload.number, upload.chunks, hold.status.report)
             self._receive_rest(pipeline, hold)
         except BaseException:
             if self.open or not upload.complete:
@@ -186,10 +189,15 @@ class Run:
                 self._settle(call, None, None, error)
 
     def finish(self) -> None:
-        """Announce that no further correction will arrive."""
+        """Warn if outputs were delivered without a bound."""
         if any(delivery.output and any(delivery.calls) for delivery in self._delivered.values()):
             self._owner.notices.add_unverified(self._warning)
-        self._ended.set()
+
+    def _count(self, number: int, chunks: int, report: Report | None) -> None:
+        """Add a pipeline that has ended to the totals. Its catches have corrected none of those that ended before it."""
+        if report and report.caught_workers and self._totals.has_unchecked():
+            self._owner.notices.add_unverified(CAUGHT)
+        self._totals.ended(number, chunks, report)
 
     def _note_arrival(self, result: Result) -> None:
         # Dividing a failed batch delivers nothing, so it need not be held. Its parts can then still join this pipeline.
@@ -201,14 +209,15 @@ class Run:
         if wave := self._unmeasured.get(result.chunk):
             self._measure(wave, result)
         with self._changed:
+            self.answered_at = time.monotonic()
             self._computing.discard(result.chunk)
             self._doubtful.discard(result.chunk)
             if self.input.more and not self._computing:
                 self._changed.notify_all()
 
     def _receive_early(self, pipeline: str, result: Result) -> None:
-        for call in self.open.get(result.chunk, ()):
-            call._checks_ended = self._ended
+        with self._changed:
+            self.provisional.update(call._series for call in self.open.get(result.chunk, ()))
         self._receive(pipeline, result)
         self._send_retries()
         self._stop_if_unwanted()
@@ -219,6 +228,8 @@ class Run:
             self._warning = self._totals.warning_for(report)
         # A pipeline that was cancelled may still have the outputs of a caught worker.
         suspect = hold.status.state != "completed" and report and report.caught_workers
+        if suspect:
+            self._warning = CAUGHT
         for result in hold.rest():
             if result.ok:
                 if suspect:
@@ -334,14 +345,14 @@ class Run:
         _, groups = decode(wave.chunks()[result.chunk - wave.first].data)
         chunks = [Chunk(encode((page, groups))) for page in range(1, count)]
         submitted = _submit.submit(self._channel, self._spec, chunks, Stop(), patient=True)["id"]
-        self._totals.submitted(len(chunks))
+        number = self._totals.submitted(len(chunks))
         try:
             hold = Hold(self._channel, submitted, math.inf, self.stop)
             results = {result.chunk: result for result in itertools.chain(hold.early(), hold.rest())}
         except BaseException:
             abandon(self._channel, submitted, "the calls were cancelled")
             raise
-        self._totals.ended(len(chunks), hold.status.report)
+        self._count(number, len(chunks), hold.status.report)
         if hold.status.state != "completed":
             raise DecodeError(f"pipeline {submitted}, which computes the rest of this large result, did not complete")
         self._owner.notices.add_unverified(self._totals.warning_for(hold.status.report))

@@ -1,12 +1,15 @@
 """Groups an executor's calls into batches, waves and runs, and follows each run in a thread.
 
-A run is one pipeline, and so has one sample. It takes the calls that are waiting when it begins, the rest of their maps,
+A run is one pipeline, and so has one sample. It takes the calls that are waiting when it begins, the rest of their series,
 and retries. Its results may be held until it completes, so the end of its input MUST NOT depend on their delivery.
 """
 
 import atexit
 import collections
+import concurrent.futures
 import contextlib
+import enum
+import math
 import os
 import threading
 import time
@@ -17,7 +20,7 @@ from ._batching import STALL, Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
 from ._errors import APIError, CorrectedError, Error
-from ._future import ITEM_BITS, Future
+from ._future import Future
 from ._installed import Installed
 from ._notices import Notices
 from ._options import Options, pipeline_spec
@@ -42,6 +45,7 @@ RUN_BYTES = 256 << 20  # A run keeps its input, because it must send it again af
 RUN_BATCHES = 1 << 16  # A pipeline can have that many parts.
 CALL_BYTES = 100  # the memory that a run needs for each call beyond its arguments
 READ_SECONDS = 1.0  # the time for which an idle run waits for a map's next slice, whose items may depend on its results
+OPEN_SECONDS = 12 * 3600  # The orchestrator fails a pipeline whose open input gets no part for a day.
 LINGER = 0.002  # seconds for which a loop of submit can fill a wave
 BATCHES_PER_WORKER = 8
 MAX_RECOVERIES = 2
@@ -55,8 +59,25 @@ def _size(call: Future[Any]) -> int:
     return len(call._argument) if type(call._argument) is bytes else 8
 
 
-def _submission(call: Future[Any]) -> int:
-    return call._ordinal >> ITEM_BITS
+class More(enum.Enum):
+    """Says when the further calls of a series follow."""
+
+    NEVER = enum.auto()
+    AT_ONCE = enum.auto()
+    AFTER_RESULTS = enum.auto()  # The caller keeps only a window of calls open.
+
+
+def open_until(more: More, added_at: float, answered_at: float, hold: float) -> float:
+    """Return the time until which a run that has all its results waits for further calls of a series.
+
+    A window advances when its results are delivered, which is after the hold or at the pipeline's end. Waiting for the
+    hold would slow quick calls down many times, so their pipeline ends instead.
+    """
+    if more is More.AT_ONCE:
+        return added_at + READ_SECONDS
+    if more is More.AFTER_RESULTS and answered_at - added_at >= hold:
+        return answered_at + hold + READ_SECONDS
+    return -math.inf
 
 
 class Lane:
@@ -68,7 +89,8 @@ class Lane:
         self.waiting: collections.deque[Future[Any]] = collections.deque()
         self.retries: collections.deque[Batch] = collections.deque()
         self.runs: set[Run] = set()
-        self.newest = 0  # the highest number of a submission so far
+        self.expected: dict[int, More] = {}  # the series that have further calls
+        self.newest = 0  # the highest number of a series so far
         self.admitted = 0  # the value of newest when the latest run began
         self.position = 0  # the number of calls that have left waiting
         self.last_sent = 0.0
@@ -88,7 +110,7 @@ class Lane:
 
     def next_is_admitted(self) -> bool:
         """Report whether a call is waiting, and belongs to the latest run."""
-        return bool(self.waiting) and _submission(self.waiting[0]) <= self.admitted
+        return bool(self.waiting) and self.waiting[0]._series <= self.admitted
 
     def is_stalled(self, now: float) -> bool:
         """Report whether the samples are slow because of their calls, and not because workers are still starting."""
@@ -122,7 +144,7 @@ class Lane:
                 setup = call._setup
                 parts = (*setup.steps, setup.initializer, setup.function)
                 size += sum(len(part) if type(part) is bytes else 9 for part in parts)
-            if (batch and size > BATCH_BYTES) or _submission(call) > self.admitted:
+            if (batch and size > BATCH_BYTES) or call._series > self.admitted:
                 break
             self.waiting.popleft()
             self.position += 1
@@ -208,15 +230,14 @@ class Scheduler:
         self.waiting_bytes = 0
         self._lanes: dict[Code, Lane] = {}
         self._runs: set[Run] = set()
-        self._reading: dict[int, tuple[Lane, float]] = {}  # by submission, the lane and the time of an incomplete map's latest slice
         self.cancelled = False  # cancel_all was called.
         self._dispatching = False
         self._closed = False
 
-    def add(self, code: Code, calls: Batch, more: bool) -> None:
+    def add(self, code: Code, calls: Batch, more: More) -> None:
         """Queue calls. This blocks while too many are waiting, except in a callback, on which the others may depend.
 
-        more says that further calls of the same map follow, until end_map is called.
+        The calls belong to one series, to which more applies until end_series is called.
         """
         with self.changed:
             if not self._in_callback():
@@ -227,9 +248,9 @@ class Scheduler:
             if not lane.waiting:
                 self.changed.notify_all()
             lane.waiting += calls
-            lane.newest = max(lane.newest, _submission(calls[0]))
-            if more:
-                self._reading[_submission(calls[0])] = lane, time.monotonic()
+            lane.newest = max(lane.newest, calls[0]._series)
+            if more is not More.NEVER:
+                lane.expected[calls[0]._series] = more
             self.waiting_calls += len(calls)
             self.waiting_bytes += sum(map(_size, calls))
             if not self._dispatching:
@@ -237,11 +258,21 @@ class Scheduler:
                 self._dispatching = True
                 atexit.register(self._cancel_at_exit)
 
-    def end_map(self, call: Future[Any]) -> None:
-        """Record that the map to which a call belongs has no further ones."""
+    def end_series(self, series: int) -> None:
+        """Stop waiting for further calls of a series."""
         with self.changed:
-            if self._reading.pop(_submission(call), None):
-                self.changed.notify_all()
+            for lane in self._lanes.values():
+                if lane.expected.pop(series, None):
+                    self.changed.notify_all()
+
+    def await_checks(self, series: int, timeout: float | None) -> None:
+        """Wait until no pipeline can correct the outcomes that a series has received."""
+        with self.changed:
+            runs = {run for run in self._runs if series in run.provisional}
+            for run in runs:
+                run.input.end()  # Another series could keep it open for ever.
+            if not self.changed.wait_for(lambda: runs.isdisjoint(self._runs), timeout):
+                raise concurrent.futures.TimeoutError("the referee is still checking the results")
 
     def correction(self) -> CorrectedError:
         """Return the error that names the corrections."""
@@ -333,6 +364,8 @@ class Scheduler:
                 run.input.end()
                 run = None
             if not run:
+                if not lane.waiting:
+                    lane.expected.clear()  # A series may have been abandoned. The next calls of any other announce it again.
                 if len(self._runs) >= MAX_RUNS or sum(other.bytes for other in self._runs) >= MAX_RUNNING_BYTES:
                     return
                 lane.admitted = lane.newest
@@ -348,13 +381,17 @@ class Scheduler:
             self.changed.notify_all()
 
     def _continues(self, lane: Lane, run: Run) -> bool:
-        """Decide whether a run's input stays open. It ends early, because the referee wastes checks on one that grows."""
-        if run.bytes >= RUN_BYTES or run.chunks >= RUN_BATCHES or run.is_blocked():
+        """Decide whether a run's input stays open. It ends early, because the referee takes a smaller sample until then."""
+        now = time.monotonic()
+        if run.bytes >= RUN_BYTES or run.chunks >= RUN_BATCHES or run.is_blocked() or now - run.added_at > OPEN_SECONDS:
             return False
         if lane.retries or lane.waiting:
             return bool(lane.retries) or lane.next_is_admitted()
-        slices = [at for submission, (other, at) in self._reading.items() if other is lane and submission <= lane.admitted]
-        return run.expects_retries() or any(run.computing() or time.monotonic() - at < READ_SECONDS for at in slices)
+        expected = {more for series, more in lane.expected.items() if series <= lane.admitted}
+        if run.computing():
+            return bool(expected) or run.expects_retries()
+        hold = math.inf if self._options.max_wrong_per_million else self._hold
+        return any(now < open_until(more, run.added_at, run.answered_at, hold) for more in expected)
 
     def _start_run(self, lane: Lane) -> Run:
         shipped = self._packages.files(lane.code.installed).keys() | dict(lane.code.files).keys()

@@ -95,7 +95,7 @@ class Upload:
         self.pipeline: str = _submit.submit(channel, spec, chunks, Stop(), patient=True)["id"]
         self.chunks = len(chunks)  # the number that the orchestrator has accepted
         self.complete = not more  # The orchestrator knows that the input has ended.
-        totals.submitted(len(chunks))
+        self.number = totals.submitted(len(chunks))
         self._thread = threading.Thread(target=self._run, name="shardy-upload", daemon=True)
         if more:
             self._thread.start()

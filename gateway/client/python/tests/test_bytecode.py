@@ -56,7 +56,6 @@ class BytecodeTest(unittest.TestCase):
         channel = CompilingChannel(checked=None)
         self.assertEqual((len(channel.compile()), channel.bounds), (2, [1, 0]))
         totals = channel.runtime.totals
-        totals.submitted(1)
-        totals.ended(1, shardy.Report(chunks=1, sampled=1, max_wrong_per_million=0))
+        totals.ended(totals.submitted(1), 1, shardy.Report(chunks=1, sampled=1, max_wrong_per_million=0))
         self.assertIn("the result rests on votes alone", totals.statement())
         self.assertEqual(totals.report().max_wrong_per_million, 1_000_000)

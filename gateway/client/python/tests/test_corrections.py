@@ -1,5 +1,6 @@
 """Tests how results are held and corrected, with a channel whose pipelines the test controls."""
 
+import itertools
 import math
 import queue
 import unittest
@@ -13,7 +14,7 @@ from shardy._hold import may_release
 from shardy._options import pipeline_spec
 from shardy._pages import with_lengths, write_page
 from shardy._progress import parse_progress
-from shardy._report import Totals
+from shardy._report import Totals, most_wrong
 from shardy._stop import Stop
 from shardy._submit import submit
 from shardy._wire import BlobRef, Message, to_base64
@@ -155,8 +156,9 @@ class ExecutorCorrectionTest(unittest.TestCase):
 
     def test_map_ends_only_after_its_pipelines(self) -> None:
         channel = ScriptedChannel()
-        values = channel.executor(0).map(abs, [1])
+        values = channel.executor(0).map(abs, [1, 2])
         channel.send(0, -1)
+        channel.send(1, 2)
         self.assertEqual(next(values), -1)
         with self.assertLogs("shardy"), self.assertRaises(shardy.CorrectedError):
             channel.send(0, 1)
@@ -172,12 +174,30 @@ class ExecutorCorrectionTest(unittest.TestCase):
 
 
 class StatementTest(unittest.TestCase):
+    def test_widened_bounds_keep_their_share_of_the_risk(self) -> None:
+        for chunks, sampled, risk in itertools.product((30, 1000), (1, 7, 29), (0.045, 0.0025)):
+            misses = [math.comb(chunks - wrong, sampled) / math.comb(chunks, sampled) for wrong in range(chunks + 1)]
+            bound = next(wrong for wrong, miss in enumerate(misses) if miss <= risk)
+            report = shardy.Report(chunks=chunks, checked=sampled, sampled=sampled, max_wrong_per_million=-(-bound * 10**6 // chunks))
+            self.assertEqual(most_wrong(report, 1), bound - 1)
+            self.assertLessEqual(sum(misses[most_wrong(report, number) + 1] for number in range(2, 2000)), risk / 5)
+
+    def test_small_pipeline_hardly_weakens_the_combined_bound(self) -> None:
+        totals = Totals()
+        for chunks, sampled, bound in ((990, 100, 30_304), (10, 2, 800_000)):
+            report = shardy.Report(chunks=chunks, checked=sampled, sampled=sampled, max_wrong_per_million=bound, confidence_percent=95)
+            totals.ended(totals.submitted(chunks), chunks, report)
+        want = "checked 102 of 1,000 chunks at random, 0 wrong: in 2 pipelines together, fewer than 3.8% are wrong, with 94% confidence"
+        self.assertEqual(totals.statement(), want)
+        totals.submitted(1000)
+        self.assertEqual(totals.report().combined_wrong_per_million, 519_000)
+
     def test_totals_claim_the_weakest_bound(self) -> None:
         totals = Totals()
-        for bound in (30_000, 10_000):
-            totals.submitted(1000)
-            totals.ended(1000, shardy.Report(chunks=1000, sampled=100, max_wrong_per_million=bound, confidence_percent=95))
-        self.assertIn("200 of 2,000 chunks at random, 0 wrong: in each pipeline, fewer than 3% are wrong", totals.statement())
+        for bound in (10_000, 30_000):
+            report = shardy.Report(chunks=1000, sampled=100, max_wrong_per_million=bound, confidence_percent=95)
+            totals.ended(totals.submitted(1000), 1000, report)
+        self.assertRegex(totals.statement(), "200 of 2,000 chunks at random, 0 wrong: .*; in each pipeline, fewer than 3% are wrong")
         totals.submitted(5)
         self.assertIn("1 of 3 pipelines rest on votes alone", totals.statement())
         self.assertEqual(totals.report().max_wrong_per_million, 1_000_000)

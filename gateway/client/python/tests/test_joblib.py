@@ -16,8 +16,9 @@ class ReportingExecutor(concurrent.futures.ThreadPoolExecutor):
     def __init__(self, options: Options | None = None, seed: int = 0) -> None:
         super().__init__(1)
         self._settings = (options or Options()).pool, seed
+        self._scheduler = mock.Mock(get=lambda: mock.Mock(corrections={}))
 
-    def submit(self, *_: Any, **__: Any) -> Any:
+    def _submit(self, *_: Any) -> Any:
         return super().submit(lambda: self._settings)
 
 

@@ -5,6 +5,7 @@ import importlib.util
 import itertools
 import math
 import queue
+import sys
 import threading
 import unittest
 import warnings
@@ -17,6 +18,7 @@ import shardy
 from shardy import _joblib, _scheduler
 from shardy._batching import MAX_SIZE, TARGET_FUEL
 from shardy._codec import decode, encode
+from shardy._hold import HOLD_SECONDS
 from shardy._pages import with_lengths, write_page
 from shardy._stop import Stop
 from shardy._wire import BlobRef, Message, from_base64, to_base64
@@ -112,6 +114,21 @@ class FakeOrchestrator(test_corrections.ScriptedChannel):
         return [pipeline.state for pipeline in self.pipelines]
 
 
+class LateReferee(FakeOrchestrator):
+    """Once an input has ended, the referee finds the result for item 0 wrong."""
+
+    parallel: Any = None  # Results wait until this instance of joblib.Parallel has filled its window.
+
+    def stream(self, *args: Any) -> Iterator[Message]:
+        wait_for(lambda: not self.parallel or self.parallel.n_dispatched_tasks >= 2 * _joblib.MIN_JOBS, "the first tasks")
+        yield from super().stream(*args)
+        pipeline = self.pipelines[int(args[1]()["id"])]
+        for chunk, items in enumerate(pipeline.batches):
+            if 0 in items and pipeline.state == "COMPLETED":
+                pipeline.answer(chunk, [item + 1 for item in items])
+                yield pipeline.results.get()
+
+
 class RunTest(unittest.TestCase):
     def check_map(self, pool: shardy.Executor, count: int, buffersize: int | None = None) -> None:
         self.assertEqual(list(pool.map(abs, range(count), timeout=TIMEOUT, buffersize=buffersize)), list(range(count)))
@@ -156,6 +173,26 @@ class RunTest(unittest.TestCase):
         with site.executor(math.inf) as pool:
             self.assertEqual(list(pool.map(abs, items(), timeout=TIMEOUT)), list(range(MAX_SIZE + 1)))
             self.check_map(pool, 100, buffersize=10)
+
+    @mock.patch.object(_scheduler, "READ_SECONDS", math.inf)
+    def test_window_that_outlasts_the_hold_has_one_pipeline(self) -> None:
+        site = FakeOrchestrator()
+        with site.executor(0) as pool:
+            self.check_map(pool, 100, buffersize=10)
+        self.assertEqual(site.states(), ["COMPLETED"])
+
+    def test_window_of_quick_calls_does_not_wait_for_the_hold(self) -> None:
+        for (hold, bound), buffersize in itertools.product(((10 * TIMEOUT, 0), (0, 250_000)), (1, 2, 10)):
+            with mock.patch.object(_scheduler, "READ_SECONDS", math.inf), FakeOrchestrator().executor(hold, max_wrong_per_million=bound) as pool:
+                self.check_map(pool, 25, buffersize)
+
+    @mock.patch.object(_scheduler, "OPEN_SECONDS", 0.1)
+    def test_input_ends_before_the_orchestrator_gives_up_on_it(self) -> None:
+        site = FakeOrchestrator()
+        pool = site.executor(HOLD_SECONDS)
+        self.addCleanup(pool.shutdown, cancel_futures=True)
+        pool.submit_all(abs, [HANGS] * 50)
+        wait_for(lambda: site.pipelines and not site.pipelines[0].more, "the end of the input")
 
     def test_map_does_not_wait_for_a_later_one(self) -> None:
         site = FakeOrchestrator()
@@ -233,6 +270,47 @@ class RunTest(unittest.TestCase):
         self.assertEqual([future.result() for future in futures[3:8]], [3, 40, 60, 70, 8])
 
 
+class LastResultTest(unittest.TestCase):
+    def test_last_value_of_a_map_waits_for_the_checks(self) -> None:
+        site = LateReferee()
+        pool = site.executor(HOLD_SECONDS)
+        with pool._scheduler.get().changed:  # The calls share a pipeline, which the last one keeps running.
+            impatient = pool.map(abs, [7], timeout=0)
+            values = pool.map(abs, [0, 1], timeout=TIMEOUT)
+            pool.submit(abs, HANGS)
+        self.assertEqual(next(values), 0)
+        with self.assertRaisesRegex(concurrent.futures.TimeoutError, "still checking"):
+            next(impatient)
+        with self.assertLogs("shardy"), self.assertRaises(shardy.CorrectedError):
+            site.pipelines[0].answer(3, [2])
+            site.pipelines[0].state = "COMPLETED"
+            next(values)
+
+    def test_successful_exit_does_not_hide_a_correction(self) -> None:
+        site = LateReferee()
+        with self.assertLogs("shardy"), self.assertRaises(BaseException) as caught, site.executor(0) as pool:
+            pool.submit_all(abs, [0, HANGS])[0].result(TIMEOUT)
+            site.pipelines[0].answer(1, [2])
+            site.pipelines[0].state = "COMPLETED"
+            wait_for(lambda: not pool._scheduler.get()._runs, "the end of the run")
+            sys.exit(0)
+        self.assertIsInstance(caught.exception, shardy.CorrectedError)
+
+    @unittest.skipUnless(importlib.util.find_spec("joblib"), "this Python lacks joblib")
+    @mock.patch.object(_scheduler, "READ_SECONDS", math.inf)
+    def test_joblib_waits_for_the_checks_of_one_pipeline(self) -> None:
+        joblib = importlib.import_module("joblib")
+        shardy.register_joblib()
+        for return_as in ("list", "generator"):
+            site = LateReferee()
+            pool = site.executor(0)
+            with mock.patch.object(_joblib, "Executor", return_value=pool), joblib.Parallel(backend="shardy", return_as=return_as) as parallel:
+                site.parallel = parallel
+                with self.assertLogs("shardy"), self.assertRaises(shardy.CorrectedError):
+                    list(zip(range(200), parallel(map(joblib.delayed(abs), range(200))), strict=False))
+            self.assertEqual(site.states(), ["COMPLETED"])
+
+
 class VerificationTest(unittest.TestCase):
     def check_warns(self, action: Callable[[], object], *patterns: str) -> None:
         with warnings.catch_warnings(record=True) as caught:
@@ -263,6 +341,17 @@ class VerificationTest(unittest.TestCase):
         pool = FakeOrchestrator().executor(0)
         pool.submit_all(abs, [1, HANGS])[0].result(TIMEOUT)
         self.check_warns(lambda: pool.shutdown(cancel_futures=True), "did not complete")
+
+    def test_catch_warns_of_unchecked_results_in_earlier_pipelines(self) -> None:
+        def check(checked: int, *patterns: str) -> None:
+            site = FakeOrchestrator(sampled=checked, checked=checked)
+            with site.executor(HOLD_SECONDS) as pool:
+                self.check_warns(lambda: list(pool.map(abs, range(3))))
+                site.sample["caughtWorkers"] = 1
+                self.check_warns(lambda: list(pool.map(abs, range(3))), *patterns)
+
+        check(3)
+        check(2, "a worker was caught")
 
     def test_failed_call_does_not_warn(self) -> None:
         channel = test_corrections.ScriptedChannel()
