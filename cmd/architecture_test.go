@@ -56,7 +56,7 @@ var importers = map[string][]string{
 	"github.com/gorilla/websocket":      {"gateway/socket"},
 	"github.com/cockroachdb/pebble":     {"events/pebblelog", "events/x/saved", "events/internal/guardedfs"},
 	"modernc.org/sqlite":                {"projections/readmodel"},
-	"golang.org/x/mod":                  {"projections/transparency", "projections/audit", "actors/ledger", "actors/checkpoint"},
+	"golang.org/x/mod":                  {"projections/transparency", "projections/audit", "actors/ledger", "actors/checkpoint", "events/x/version"},
 	"github.com/prometheus":             {"projections/metrics"},
 	"go.opentelemetry.io":               {"projections/traces"},
 	"github.com/chromedp":               {"gateway/browser", "projections/dashboard", "cmd"},

@@ -41,6 +41,8 @@ type Config struct {
 	// OperatorName and OperatorDescription tell contributors for whom they compute. Each is optional, and one line of
 	// at most 80 and 400 characters.
 	OperatorName, OperatorDescription string
+	// OfferedRelease is the version of the worker that the operator offers for download, such as v1.2.3, if any.
+	OfferedRelease string
 
 	// Referees lists the public keys of workers that receive the referee's checks and no other
 	// tasks.

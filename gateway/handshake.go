@@ -190,7 +190,7 @@ func (s *session) sendWelcome(held []uint64) {
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true,
 		},
 		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
-		OperatorName: cfg.OperatorName, OperatorDescription: cfg.OperatorDescription,
+		OperatorName: cfg.OperatorName, OperatorDescription: cfg.OperatorDescription, OfferedRelease: cfg.OfferedRelease,
 	}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)

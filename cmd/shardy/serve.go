@@ -40,6 +40,8 @@ type serveFlags struct {
 	referees, mirrors               []string
 	secureCookies, browsers         bool
 	operatorName                    string
+	operatorSite                    string
+	public                          bool
 	operatorDescription             string
 	releaseDir                      string
 	leaderboard                     bool
@@ -94,6 +96,10 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 		"public name of this deployment's operator, shown on /join and by workers; at most 80 characters")
 	flags.StringVar(&f.operatorDescription, "operator-description", "",
 		"public description of the operator and the purpose of its work; at most 400 characters")
+	flags.StringVar(&f.operatorSite, "operator-site", "",
+		"URL of the project's own site, to which the public pages link")
+	flags.BoolVar(&f.public, "public", false,
+		"show the project and the progress of its titled runs at / instead of the login, unless workers need an invitation")
 	flags.StringVar(&f.releaseDir, "release-dir", "",
 		"directory of a release, whose archives of shardy-worker are offered on /join")
 	flags.BoolVar(&f.leaderboard, "leaderboard", true,
@@ -151,7 +157,8 @@ func groupServeFlags(cmd *cobra.Command) {
 	flaggroup.Add(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
 		"backup-every", "backup-passphrase-file")
 	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror")
-	flaggroup.Add(cmd, "Public page", "operator-name", "operator-description", "leaderboard", "release-dir")
+	flaggroup.Add(cmd, "Public page", "public", "operator-name", "operator-description", "operator-site",
+		"leaderboard", "release-dir")
 	flaggroup.Add(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
 		"handshakes-per-ip", "ping-interval", "drop-grace")
 	flaggroup.Add(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
@@ -301,6 +308,8 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	cfg.ReleaseDir = f.releaseDir
 	cfg.Door.OperatorName = f.operatorName
 	cfg.Door.OperatorDescription = f.operatorDescription
+	cfg.OperatorSite = f.operatorSite
+	cfg.Public = f.public
 	cfg.NoLeaderboard = !f.leaderboard
 	cfg.Door.Origins = f.workerOrigins
 	cfg.RequireInvitation = f.requireInvitation

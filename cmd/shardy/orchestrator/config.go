@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/x/publictext"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -69,6 +70,10 @@ type Config struct {
 	ReleaseDir string
 	// NoLeaderboard disables the public page with the fleet's totals.
 	NoLeaderboard bool
+	// Public shows the project's page at / to clients that are not logged in, unless workers need an invitation.
+	Public bool
+	// OperatorSite is the URL of the project's own site, to which the public pages link. It is optional.
+	OperatorSite string
 	// Sandbox configures the child processes that validate modules and run the referee.
 	Sandbox sandbox.Config
 	// Runtimes, if not nil, registers runtimes when a client first asks for them.
@@ -166,6 +171,9 @@ func (c Config) Validate() error {
 		if err := c.Cluster.validate(given); err != nil {
 			return err
 		}
+	}
+	if err := publictext.CheckSite(c.OperatorSite); err != nil {
+		return fmt.Errorf("%w: --operator-site %w", ErrConfig, err)
 	}
 	if err := c.Backup.validate(c.DataDir); err != nil {
 		return err

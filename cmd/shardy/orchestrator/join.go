@@ -10,10 +10,6 @@ import (
 
 // addJoinPage registers the page that turns a browser tab into a worker.
 func (o *Orchestrator) addJoinPage(routes routeTable) error {
-	release, err := o.cfg.openRelease()
-	if err != nil {
-		return err
-	}
 	style, mark := dashboard.Look()
 	page, err := browser.New(browser.Config{
 		Style:               style,
@@ -21,7 +17,7 @@ func (o *Orchestrator) addJoinPage(routes routeTable) error {
 		OperatorName:        o.cfg.Door.OperatorName,
 		OperatorDescription: o.cfg.Door.OperatorDescription,
 		HasLeaderboard:      o.hasLeaderboard,
-		Release:             release,
+		Release:             o.release,
 		Mirrors:             o.cfg.Door.Mirrors,
 	})
 	if err != nil {
@@ -34,7 +30,7 @@ func (o *Orchestrator) addJoinPage(routes routeTable) error {
 
 // openRelease returns the workers that the page offers, or nil if it offers none.
 func (c Config) openRelease() (*workeroffer.Release, error) {
-	if c.ReleaseDir == "" {
+	if c.ReleaseDir == "" || c.NoBrowsers {
 		return nil, nil
 	}
 	release, err := workeroffer.Open(c.ReleaseDir, c.SecureCookies)

@@ -26,6 +26,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
+	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/pools"
@@ -56,6 +57,7 @@ type Orchestrator struct {
 	host       *host.Host
 	pools      *pools.Directory
 	gateway    *gateway.Gateway
+	release    *workeroffer.Release // nil if no workers are offered
 	api        *operator.API
 	dashboard  *dashboard.Dashboard
 	challenges *challenges
@@ -246,7 +248,14 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		return err
 	}
 	o.challenges = newChallenges(groupKey, blobStore{o.gate.Store()})
+	o.release, err = o.cfg.openRelease()
+	if err != nil {
+		return err
+	}
 	cfg := o.cfg.Door
+	if o.release != nil {
+		cfg.OfferedRelease = o.release.Version()
+	}
 	cfg.Key = o.storage.key
 	cfg.GroupKey = groupKey
 	cfg.Node = o.cfg.Node

@@ -8,6 +8,7 @@ package publictext
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -66,4 +67,19 @@ func (l Limit) OrEmpty(text string) string {
 func visible(r rune) bool {
 	const blankBraille = '\u2800'
 	return unicode.IsPrint(r) && r != blankBraille && !unicode.Is(unicode.Other_Default_Ignorable_Code_Point, r)
+}
+
+const siteURL Limit = 200
+
+// CheckSite returns an error that completes a sentence about the text, unless it is empty or a URL to which a public
+// page may link.
+func CheckSite(text string) error {
+	if text == "" {
+		return nil
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil {
+		return errors.New("must be a URL such as https://example.org, without a user or password")
+	}
+	return siteURL.Check(text)
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/x/version"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -34,13 +35,15 @@ const (
 var (
 	checksumLine = regexp.MustCompile(`^([0-9a-f]{64}) [ *](.+)$`)
 	// archiveName admits only names that need no quoting in a shell or URL.
-	archiveName = regexp.MustCompile(`^shardy-worker_[0-9A-Za-z.-]+_(linux|darwin|windows)_(amd64|arm64)\.(tar\.gz|zip)$`)
+	archiveName = regexp.MustCompile(
+		`^shardy-worker_([0-9A-Za-z.-]+)_(linux|darwin|windows)_(amd64|arm64)\.(tar\.gz|zip)$`)
 )
 
 type archive struct {
-	name, system, architecture string
-	sum                        string // SHA-256, in hexadecimal
-	data                       []byte
+	name, version        string
+	system, architecture string
+	sum                  string // SHA-256, in hexadecimal
+	data                 []byte
 }
 
 // A Release holds one worker archive for each of its platforms. It is safe for concurrent use.
@@ -75,6 +78,15 @@ func Open(dir string, https bool) (*Release, error) {
 	return &Release{archives: archives, https: https, downloads: make(chan struct{}, maxDownloads)}, nil
 }
 
+// Version returns the version of the workers, such as v1.2.3. It returns "" if they have no common version.
+func (rel *Release) Version() string {
+	first := rel.archives[0].version
+	if slices.ContainsFunc(rel.archives, func(a archive) bool { return a.version != first }) {
+		return ""
+	}
+	return version.Parse(first)
+}
+
 func readFile(name string) ([]byte, error) {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -102,7 +114,7 @@ func parseChecksums(text string) ([]archive, error) {
 		if name == nil {
 			return nil, fmt.Errorf("line %d: %q is not the name of a worker archive", i+1, fields[2])
 		}
-		a := archive{name: name[0], system: name[1], architecture: name[2], sum: fields[1]}
+		a := archive{name: name[0], version: name[1], system: name[2], architecture: name[3], sum: fields[1]}
 		if seen[a.platform()] {
 			return nil, fmt.Errorf("line %d: a second worker for %s; list only one release", i+1, a.platform())
 		}

@@ -964,8 +964,10 @@ type Welcome struct {
 	Pool                string   `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`                                                           // The pool for which the worker computes in this session, if any.
 	OperatorName        string   `protobuf:"bytes,14,opt,name=operator_name,json=operatorName,proto3" json:"operator_name,omitempty"`                      // The operator's own, unverified name, of at most 80 characters.
 	OperatorDescription string   `protobuf:"bytes,15,opt,name=operator_description,json=operatorDescription,proto3" json:"operator_description,omitempty"` // At most 400 characters.
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The version of the worker that the operator offers on /join, such as v1.2.3. Empty if it offers none.
+	OfferedRelease string `protobuf:"bytes,16,opt,name=offered_release,json=offeredRelease,proto3" json:"offered_release,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -1050,6 +1052,13 @@ func (x *Welcome) GetOperatorName() string {
 func (x *Welcome) GetOperatorDescription() string {
 	if x != nil {
 		return x.OperatorDescription
+	}
+	return ""
+}
+
+func (x *Welcome) GetOfferedRelease() string {
+	if x != nil {
+		return x.OfferedRelease
 	}
 	return ""
 }
@@ -2529,7 +2538,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x13max_bytes_in_flight\x18\x03 \x01(\x04R\x10maxBytesInFlight\x12(\n" +
 	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
-	"longQueues\"\xb1\x02\n" +
+	"longQueues\"\xda\x02\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
@@ -2538,7 +2547,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x0epartial_result\x18\x05 \x01(\v2\x19.shardy.worker.v1.PartialR\rpartialResult\x12\x12\n" +
 	"\x04pool\x18\x06 \x01(\tR\x04pool\x12#\n" +
 	"\roperator_name\x18\x0e \x01(\tR\foperatorName\x121\n" +
-	"\x14operator_description\x18\x0f \x01(\tR\x13operatorDescription\"?\n" +
+	"\x14operator_description\x18\x0f \x01(\tR\x13operatorDescription\x12'\n" +
+	"\x0foffered_release\x18\x10 \x01(\tR\x0eofferedRelease\"?\n" +
 	"\tProfileV2\x122\n" +
 	"\aprofile\x18\x01 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\"\xdb\x01\n" +
 	"\x12BenchmarkChallenge\x122\n" +

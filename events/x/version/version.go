@@ -1,0 +1,22 @@
+// Package version compares the semantic versions of releases.
+package version
+
+import (
+	"strings"
+
+	"golang.org/x/mod/semver"
+)
+
+const maxBytes = 64
+
+// Parse returns a version such as 1.2.3 or v1.2.3-rc.1+dirty with its "v" and without its build suffix. It returns ""
+// for any other text.
+func Parse(text string) string {
+	if len(text) > maxBytes {
+		return ""
+	}
+	return semver.Canonical("v" + strings.TrimPrefix(text, "v"))
+}
+
+// Older reports whether version a precedes version b. A text that is no version precedes all versions.
+func Older(a, b string) bool { return semver.Compare(Parse(a), Parse(b)) < 0 }
