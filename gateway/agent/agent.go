@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"net/url"
 	"runtime"
 	"strings"
@@ -70,6 +71,9 @@ type Agent struct {
 	welcome    atomic.Pointer[workerv1.Welcome] // that of the latest session
 	benchmarks atomic.Int64                     // measurements of the speed that are in progress
 
+	health    health
+	recordDue chan struct{} // has capacity 1; makes followRecord fetch the record
+
 	quit     chan struct{} // closed by Quit
 	quitOnce sync.Once     // guards the closing of quit
 }
@@ -92,6 +96,7 @@ func New(cfg Config) (*Agent, error) {
 		pool:      pool,
 		blobs:     newBlobStore(cfg),
 		writers:   crew.New(2),
+		recordDue: make(chan struct{}, 1),
 		quit:      make(chan struct{}),
 	}
 	if a.key == nil {
@@ -130,6 +135,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.watchPayment(ctx)()
 	var runners sync.WaitGroup
 	a.tasks.startRunners(func() { runners.Go(func() { a.tasks.runLoop(runCtx) }) })
+	if a.cfg.FollowRecord {
+		runners.Go(func() { a.followRecord(runCtx) })
+	}
 	defer a.writers.Close()
 	defer a.blobs.mirrors.CloseIdleConnections()
 	defer a.blobs.routes.closeIdleConnections()
@@ -176,6 +184,9 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		}
 		if last != nil && last.left.Load() && stable {
 			continue
+		}
+		if err != nil && (last == nil || !last.left.Load()) {
+			a.health.setError(err)
 		}
 		// An orchestrator that stopped responding may still accept connections, so try another.
 		if last != nil && last.silent.Load() && a.gateways.advance() {
@@ -347,10 +358,22 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
 		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: dial, WriteTimeout: writeTimeout, Traffic: &a.blobs.traffic})
 	if err != nil {
-		return nil, err
+		return nil, adviseOnAddress(u, err)
 	}
 	s.conn = conn
 	return s, nil
+}
+
+// adviseOnAddress adds a remedy to an HTTP status 404. A path is not refused in advance, because a proxy may serve an
+// orchestrator below any.
+func adviseOnAddress(u *url.URL, err error) error {
+	if refused, ok := errors.AsType[*socket.ErrRefused](err); !ok || refused.Status != http.StatusNotFound {
+		return err
+	}
+	if base, ok := strings.CutSuffix(u.String(), "/join"); ok {
+		return fmt.Errorf("%w: %s is a page for browsers; use the address %s", err, u, base)
+	}
+	return fmt.Errorf("%w: no orchestrator accepts workers at %s; check the address", err, u)
 }
 
 // dialer returns the function that opens the session's connection, and notes where that ends.

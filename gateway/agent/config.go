@@ -116,6 +116,10 @@ type Config struct {
 	// Each agent needs its own.
 	Payment *pay.Watcher
 
+	// FollowRecord makes the agent fetch its record from the operator now and then, so that Status has the numbers of
+	// agreed and contradicted results. The operator could repeat such a request at the worker's other operators.
+	FollowRecord bool
+
 	// OnReceipt, if set, is called with every receipt that the orchestrator signs. It runs on the
 	// goroutine that reads the socket, so it MUST NOT wait for the agent. It MUST NOT modify its
 	// argument.

@@ -156,6 +156,7 @@ func (s *session) handshake() error {
 		return s.errorFor(in.Message)
 	}
 	a.welcome.Store(welcome)
+	a.health.setStanding("", "") // The orchestrator repeats a drain that still applies.
 	s.limits = welcome.GetLimits()
 	s.offer.turnaround = time.Since(asked)
 	s.partialResult = welcome.GetPartialResult()
@@ -226,7 +227,7 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 		case *workerv1.FromOrchestrator_Receipts:
 			s.handleReceipts(k.Receipts)
 		case *workerv1.FromOrchestrator_Drain:
-			s.agent.cfg.Log.Info("the orchestrator asked this worker to drain", "reason", k.Drain.GetReason())
+			s.agent.noteDrain(k.Drain)
 			if len(k.Drain.GetDoors()) > 0 && !s.moving {
 				s.moving = true
 				s.agent.gateways.learn(k.Drain.GetDoors(), s.serverKey)
@@ -239,7 +240,9 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 }
 
 func (s *session) handleAdmitted(m *workerv1.Admitted) {
-	s.admitted.Store(true)
+	if !s.admitted.Swap(true) {
+		s.agent.health.setError(nil)
+	}
 	s.tier.Store(m.GetTier())
 	if s.gpuBenchmarked.Swap(false) {
 		s.agent.gpuRunner.setBenchmarkResult(m.GetProven().GetGpuMops() > 0)

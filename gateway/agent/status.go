@@ -32,7 +32,9 @@ func (a *Agent) Status() activity.Status {
 		Failed:       tt.stats.Failed,
 		Bytes:        a.blobs.traffic.Load(),
 		Benchmarking: a.benchmarks.Load() > 0,
+		HandedBack:   tt.stats.HandedBack,
 	}
+	a.health.describe(&status)
 	if a.cfg.Payment != nil {
 		status.Pay = a.cfg.Payment.Status()
 	}

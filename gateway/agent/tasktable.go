@@ -51,6 +51,7 @@ type Stats struct {
 	Taken, Recorded, Rejected, Stale, Failed, Cancelled uint64
 	Receipted                                           uint64 // results for which a signed receipt arrived
 	Forged                                              uint64 // receipts that failed verification
+	HandedBack                                          uint64 // tasks that were returned unfinished
 	Held                                                int    // tasks that the agent holds now
 }
 
@@ -231,6 +232,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 	case err != nil:
 		tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", err)
 		tt.stats.Failed++
+		tt.agent.health.setError(fmt.Errorf("a task failed: %w", err))
 		it.failure = err
 	default:
 		it.result = result
@@ -449,6 +451,7 @@ func (tt *taskTable) removeUnfinished(all bool) (tokens []uint64, left int) {
 			tt.remove(token)
 		}
 	}
+	tt.stats.HandedBack += uint64(len(tokens))
 	return tokens, len(tt.byToken)
 }
 

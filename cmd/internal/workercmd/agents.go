@@ -150,6 +150,7 @@ func (s *agentSet) configFor(o *operators.Operator) (cfg agent.Config, err error
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]
 	cfg.Invitation = o.Invitation
+	cfg.FollowRecord = !o.Discovered
 	cfg.Payment = pay.NewWatcher(s.wallet, o.Discovered)
 	if o.Discovered {
 		cfg.PrivateMirrors = s.operators.Discovery.AllowPrivate

@@ -64,8 +64,28 @@ type Status struct {
 
 	Benchmarking bool `json:"benchmarking"`
 
+	Standing       Standing `json:"standing,omitempty"`
+	StandingReason string   `json:"standing_reason,omitempty"`
+	// Agreed and Contradicted are from the operator's record, which covers earlier starts too. They may be minutes old.
+	Agreed       uint64 `json:"agreed"`
+	Contradicted uint64 `json:"contradicted"`
+	HandedBack   uint64 `json:"handed_back"` // tasks that were returned because of a pause or a delay
+	// LastError is the latest failure of a connection, a task or the cache. An admission clears it.
+	LastError      string    `json:"last_error,omitempty"`
+	LastErrorAt    time.Time `json:"last_error_at,omitzero"`
+	OfferedRelease string    `json:"offered_release,omitempty"` // the version of the worker that the operator offers
+
 	Pay pay.Status `json:"pay"`
 }
+
+// A Standing says why an operator gives the worker no tasks. It is empty for a worker in good standing.
+type Standing string
+
+const (
+	Drained     Standing = "drained"
+	Quarantined Standing = "quarantined"
+	Banned      Standing = "banned"
+)
 
 // A Task is a task that has started.
 type Task struct {

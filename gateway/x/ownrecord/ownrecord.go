@@ -56,6 +56,11 @@ const maxResponseBytes = 16 << 10
 
 // Fetch asks the orchestrator with the given base URL for a worker's record. Its texts are safe to print.
 func Fetch(ctx context.Context, server string, key ed25519.PrivateKey) (Record, error) {
+	return FetchVia(ctx, http.DefaultTransport, server, key)
+}
+
+// FetchVia is like Fetch with the given transport.
+func FetchVia(ctx context.Context, via http.RoundTripper, server string, key ed25519.PrivateKey) (Record, error) {
 	at := time.Now().Unix()
 	query := fmt.Sprintf("?key=%x&at=%d&signature=%x", key.Public(), at, ed25519.Sign(key, SignedText(at)))
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(server, "/")+Path+query, nil)
@@ -63,7 +68,10 @@ func Fetch(ctx context.Context, server string, key ed25519.PrivateKey) (Record, 
 		return Record{}, errors.Unwrap(err) // The outer error would repeat the signature.
 	}
 	// A redirect could lead to the worker's own network.
-	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	client := http.Client{
+		Transport:     via,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	res, err := client.Do(req)
 	if err != nil {
 		return Record{}, errors.Unwrap(err)
