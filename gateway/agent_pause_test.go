@@ -35,7 +35,7 @@ func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
 		},
 		"stopped": {
 			pace: activity.Stopped, length: time.Minute, timeLimit: 10 * time.Second,
-			stripped: eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
+			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -76,4 +76,34 @@ func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestThrottledAgentDeclaresItsShareAndHandsBackOnlyTheLateTask(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		r.host.executionTimeout = time.Minute
+		runner := &reverseRunner{hold: make(chan struct{}), began: make(chan string, 2)}
+		key, a, _ := startAgent(t, r, func(cfg *agent.Config) {
+			cfg.Runner = runner
+			cfg.Runners = 2
+			cfg.Dial = r.dialer
+			cfg.HTTP = &http.Client{Transport: &http.Transport{DialContext: r.dialer, DisableKeepAlives: true}}
+		})
+		r.host.waitReady(t, key)
+		a.SetPace(activity.Reduced)
+		a.SetCPUShare(30)
+		r.host.eventually(t, "the share", func() bool { return r.host.ready[string(key)].CPUShare == 30 })
+		for _, job := range []string{"late", "kept"} {
+			r.host.submit(job, r.spec(t, []byte(job)))
+			r.host.dispatch(t, job, 0, key)
+			time.Sleep(35 * time.Second)
+		}
+		f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress("late", 0), nil)
+		if status := a.Status(); f.Counts || status.HandedBack != 1 || len(status.Running) != 1 {
+			t.Fatalf("stripped: %v; status: %+v", f, status)
+		}
+		close(runner.hold)
+		factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("kept", 0), nil)
+	})
 }

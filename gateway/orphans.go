@@ -179,7 +179,7 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	s.work.mu.Unlock()
 	switch {
 	case x != nil && x.failed != nil:
-		s.work.stripFailedTask(t, x.failed.GetDetail(), nil)
+		s.work.stripFailedTask(t, x.failed, nil)
 	case x != nil && x.resultDropped:
 		s.sends.sendTask(t)
 	// The member that received the acknowledgement may have died before recording it.

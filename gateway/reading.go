@@ -83,7 +83,7 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 	case *workerv1.FromWorker_TaskFailed:
 		s.work.handleTaskFailed(m.TaskFailed)
 	case *workerv1.FromWorker_Credits:
-		s.handleCredits(m.Credits.GetCredits())
+		s.handleCredits(m.Credits)
 	case *workerv1.FromWorker_Drain:
 		s.work.handleDrain()
 	case *workerv1.FromWorker_BenchmarkAnswer:
@@ -96,11 +96,15 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 
 // handleCredits stores the worker's credits, and gives back the waiting tasks that exceed them. A
 // worker with many credits lowers them when its inputs turn out to be large.
-func (s *session) handleCredits(credits uint32) {
+func (s *session) handleCredits(m *workerv1.Credits) {
 	var excess []actors.Task
 	s.work.updateStatus(func(w *workStatus) {
 		earlier := w.credits
-		w.credits = min(credits, s.gw.cfg.MaxCredits)
+		w.credits = min(m.GetCredits(), s.gw.cfg.MaxCredits)
+		if m.GetCpuShare() != w.cpuShare {
+			w.cpuShare = m.GetCpuShare()
+			w.published.worker = false
+		}
 		excess = s.sends.removeWaitingLocked(func(*task) bool { return len(s.work.tasks.inFlight) > int(w.credits) })
 		s.takeBack.watchQueueLocked(earlier)
 	})

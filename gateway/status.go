@@ -19,6 +19,8 @@ type workStatus struct {
 	worker        dispatch.Worker
 	admittedChunk uint64          // the largest input, before the bandwidth is considered
 	credits       uint32          // the number of tasks that the worker last offered to hold
+	cpuShare      uint32          // as the worker last declared it
+	handedBack    bool            // the worker has handed a task back within handBackPause
 	draining      bool            // the worker receives no new tasks
 	leaving       bool            // the worker itself has asked to drain
 	unresponsive  bool            // the worker missed ackDeadline, and receives no new tasks until it sends a message
@@ -65,6 +67,8 @@ func (w *workStatus) withheld() string {
 		return "reconnecting"
 	case !w.admitted() || w.paused:
 		return "being benchmarked"
+	case w.handedBack:
+		return "short of CPU time (a task was handed back)"
 	case w.trial.active && w.trial.left == 0 && !w.worker.Referee:
 		return "on trial until earlier results are verified"
 	}
@@ -104,6 +108,7 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	if credits > 0 && !w.published.worker {
 		d := w.worker
 		d.Credits = credits
+		d.CPUShare = w.cpuShare
 		d.Draining = w.draining
 		d.Quarantined = w.standing.Quarantine != nil
 		o.WorkerReady(d)

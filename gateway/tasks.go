@@ -127,15 +127,35 @@ func (ws *workState) handleTaskFailed(m *workerv1.TaskFailed) {
 		ws.gw.count.stale.Add(1)
 		return
 	}
-	ws.stripFailedTask(t.Task, m.GetDetail(), ws.departure(t))
+	departure := ws.departure(t)
+	// The gateway cannot see that a task waits behind those of other operators.
+	departure.Started = departure.Started && !m.GetNotStarted()
+	ws.stripFailedTask(t.Task, m, departure)
 }
 
-// stripFailedTask gives a task back. ifLeaving describes it in case the worker is leaving, and may be nil.
-func (ws *workState) stripFailedTask(t actors.Task, detail string, ifLeaving *eventv1.Departure) {
+// handBackPause is the time for which a worker gets no tasks after it has handed one back. A hand-back is free of
+// blame, so a worker could otherwise sift through tasks faster than by reconnecting.
+const handBackPause = time.Second
+
+func (ws *workState) pauseAfterHandBack() {
+	ws.updateStatus(func(w *workStatus) {
+		if !w.handedBack {
+			w.handedBack = true
+			time.AfterFunc(handBackPause, func() { ws.updateStatus(func(w *workStatus) { w.handedBack = false }) })
+		}
+	})
+}
+
+// stripFailedTask gives a task back. ifLeaving describes it in case the worker is leaving or hands the task
+// back, and may be nil.
+func (ws *workState) stripFailedTask(t actors.Task, m *workerv1.TaskFailed, ifLeaving *eventv1.Departure) {
+	detail := m.GetDetail()
 	ws.mu.Lock()
 	leaving := ws.status.draining || ws.status.leaving
 	ws.mu.Unlock()
-	if !leaving {
+	if m.GetHandedBack() {
+		ws.pauseAfterHandBack()
+	} else if !leaving {
 		ws.gw.stripFailed(t, clip(detail))
 		return
 	}

@@ -27,3 +27,19 @@ func TestDefaultPolicyAllowsTenMinutes(t *testing.T) {
 		}
 	}
 }
+
+func TestDeclaredShareStretchesTimeoutsAtMostFourfold(t *testing.T) {
+	m := New(Config{})
+	timeout := func(run time.Duration, share uint32) uint32 {
+		m.Ready(Worker{Key: []byte("w"), Tier: 1, FuelPerMs: 1, CPUShare: share})
+		j := &job{terms: m.terms.termsOf(&eventv1.JobSpec{FuelLimit: uint64(run.Milliseconds())}, policy.Default().Standard)}
+		return m.timeouts.executionTimeoutMs(j, &slot{}, m.roster.workers["w"])
+	}
+	for _, run := range []time.Duration{time.Minute, 20 * time.Minute} {
+		for share, factor := range map[uint32]uint32{1: 4, 25: 4, 50: 2, 100: 1, 1 << 31: 1} {
+			if got, want := timeout(run, share), factor*timeout(run, 0); got != want {
+				t.Errorf("a task of %s gets %d ms at a share of %d, want %d", run, got, share, want)
+			}
+		}
+	}
+}

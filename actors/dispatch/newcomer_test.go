@@ -34,3 +34,26 @@ func TestOnlyANewNetworkGetsATaskWhileTheFleetIsBusy(t *testing.T) {
 		t.Errorf("a new key in the same network has earned %q", formatPlacements(placed))
 	}
 }
+
+func TestWorkerWithoutCreditsEarnsOneToken(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	for i := range 21 {
+		w := worker(fmt.Sprint(i))
+		w.Group = fmt.Sprint("network", i)
+		w.Credits = 5
+		m.Ready(w)
+	}
+	shared := []byte("0")
+	m.Credits(shared, 0)
+	for i := range 200 {
+		m.Seek(seek(fmt.Sprint("job", i), 0))
+	}
+	m.Match(7, 100_000_000, 200)
+	for _, want := range []int{1, 0} {
+		m.Credits(shared, 5)
+		if placed := m.Match(7, 100_000_000, 200); len(placed) != want {
+			t.Fatalf("placed %q, want %d tasks", formatPlacements(placed), want)
+		}
+		m.Credits(shared, 0)
+	}
+}

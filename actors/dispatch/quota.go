@@ -118,6 +118,15 @@ func (c *workerGroup) grantTurn() {
 	c.refresh()
 }
 
+// resume gives a group the token, but no savings, that its network has earned while it offered no credits. A worker
+// with several operators offers a core only briefly, which is too short to earn one.
+func (c *workerGroup) resume(former *workerGroup) {
+	if former.bucket == c.bucket && !c.bucket.cap.borrowed {
+		c.due = min(c.due, max(former.due, c.bucket.clock))
+		c.refresh()
+	}
+}
+
 // A newcomer is a network that has connected for the first time.
 type newcomer struct {
 	id    identity

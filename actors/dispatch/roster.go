@@ -55,6 +55,9 @@ func (ro *roster) connect(w *worker, r Worker) {
 		}
 	}
 	w.connected = true
+	if w.group != r.Group {
+		delete(ro.fleet.pausedGroups, w.networkID())
+	}
 	w.group = r.Group
 	w.draining = r.Draining
 	w.quarantined = r.Quarantined
@@ -64,6 +67,7 @@ func (ro *roster) connect(w *worker, r Worker) {
 	w.claimedCores = claimed
 	w.fuelPerMs = r.FuelPerMs
 	w.mflops = r.MFlops
+	w.cpuShare = r.CPUShare
 	w.throughput = r.Throughput
 	ro.setCredits(w, r.Credits)
 	if w.peers != nil {
@@ -88,6 +92,7 @@ func (ro *roster) connect(w *worker, r Worker) {
 func (ro *roster) disconnect(w *worker) {
 	ro.removeFromBucket(w)
 	ro.stays.end(w, ro.clock.nowUs)
+	delete(ro.fleet.pausedGroups, w.networkID())
 	delete(ro.workers, w.key)
 	ro.connected--
 	if w.draining {
@@ -116,10 +121,14 @@ func (ro *roster) drain(w *worker, on bool) {
 // network still counts for a while; see pauseGraceUs.
 func (ro *roster) changeCredits(w *worker, n uint32) {
 	c := w.peers
+	former := ro.fleet.pausedGroups[w.networkID()]
 	ro.setCredits(w, n)
 	ro.updateAvailability(w)
 	if c != nil && n == 0 {
-		ro.fleet.beginPause(c.id, w.cap, ro.clock.nowUs)
+		ro.fleet.beginPause(c, w.cap, ro.clock.nowUs)
+	}
+	if former != nil && w.peers != nil {
+		w.peers.resume(former)
 	}
 }
 
@@ -209,14 +218,20 @@ func (ro *roster) updateAvailability(w *worker) {
 	w.peers.markBusy(w)
 }
 
-// addToBucket adds a worker to its group, creating the group and the bucket if necessary.
-func (ro *roster) addToBucket(w *worker) {
-	w.cap.lacks = ro.stays.lacks(w, ro.clock.nowUs)
-	p := ro.index.bucket(w.cap)
+// networkID returns the identity of the worker's workerGroup.
+func (w *worker) networkID() identity {
 	id := identity{group: quorum.PrimaryPart(w.group)}
 	if id.group == "" {
 		id.key = w.key
 	}
+	return id
+}
+
+// addToBucket adds a worker to its group, creating the group and the bucket if necessary.
+func (ro *roster) addToBucket(w *worker) {
+	w.cap.lacks = ro.stays.lacks(w, ro.clock.nowUs)
+	p := ro.index.bucket(w.cap)
+	id := w.networkID()
 	c := p.groups[id]
 	if c == nil {
 		c = &workerGroup{group: id.group, id: id, bucket: p, allAt: len(p.all), idleAt: -1}

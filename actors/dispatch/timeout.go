@@ -62,17 +62,30 @@ func (t *timeouts) ackTimeoutMs(j *job, sl *slot) uint32 {
 // executionTimeoutMs returns the execution timeout of a slot on a worker. It is the sum of the
 // predicted run time multiplied by the policy's slack, the transfer times and the worker's backlog.
 // The sum is raised to the policy's minimum, multiplied by timeoutFactor, and capped at the
-// policy's maximum.
+// policy's maximum. The run time, the backlog and the maximum are stretched by the worker's CPU share.
 func (t *timeouts) executionTimeoutMs(j *job, sl *slot, w *worker) uint32 {
 	limit := uint64(j.terms.maxExecutionMs)
 	if limit == 0 {
 		limit = policy.MaxTimeoutMs
 	}
-	hi, run := bits.Mul64(runMs(j.terms.fuel, w.fuelPerMs), uint64(max(j.terms.slack, 1)))
+	limit = min(w.stretch(limit), policy.MaxTimeoutMs)
+	hi, run := bits.Mul64(w.stretch(runMs(j.terms.fuel, w.fuelPerMs)), uint64(max(j.terms.slack, 1)))
 	if hi != 0 || run > limit {
 		return uint32(limit)
 	}
-	sum := run + t.transferMs(j) + t.sharedMs(j, w) + min(w.queuedMs, math.MaxUint32)
+	sum := run + t.transferMs(j) + t.sharedMs(j, w) + w.stretch(min(w.queuedMs, math.MaxUint32))
 	firstMs := max(sum, uint64(j.terms.minExecutionMs))
 	return uint32(min(firstMs*sl.timeoutFactor(), limit))
+}
+
+// minCPUShare limits a false claim to four times the usual timeout. The default slack covers honest shares below it.
+const minCPUShare = 25
+
+// stretch returns the time in which a worker computes for ms. Only timeouts use it: the search for stragglers ignores
+// the claim, so it cannot delay a spare.
+func (w *worker) stretch(ms uint64) uint64 {
+	if w.cpuShare == 0 || w.cpuShare >= 100 {
+		return ms
+	}
+	return ms * 100 / uint64(max(w.cpuShare, minCPUShare))
 }

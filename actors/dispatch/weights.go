@@ -85,9 +85,10 @@ type fleet struct {
 	// networks that are measured first have no advantage.
 	medianCores float64
 
-	pauses      list.List // of pause, oldest first
-	pauseOf     map[identity]*list.Element
-	pausedByCap map[capacity]int64 // the number of pauses
+	pauses       list.List // of pause, oldest first
+	pauseOf      map[identity]*list.Element
+	pausedGroups map[identity]*workerGroup // the last group of each connected network that has withdrawn its credits
+	pausedByCap  map[capacity]int64        // the number of pauses
 }
 
 // A pause records that the last available worker of a network has no credits.
@@ -102,6 +103,7 @@ func newFleet() *fleet {
 	return &fleet{
 		networks: map[identity]*network{}, debts: debts, medianSpeed: 1, highSpeed: 1,
 		pauseOf: map[identity]*list.Element{}, pausedByCap: map[capacity]int64{},
+		pausedGroups: map[identity]*workerGroup{},
 	}
 }
 
@@ -116,6 +118,7 @@ func (f *fleet) join(c *workerGroup, nowUs int64) {
 			f.newcomers = append(f.newcomers, newcomer{id: c.id, dueUs: nowUs + firstTokenUs})
 		}
 		f.endPause(c.id)
+		delete(f.pausedGroups, c.id)
 		f.networks[c.id] = n
 		f.all = append(f.all, n)
 	}
@@ -243,8 +246,9 @@ func (f *fleet) findMedianCores() float64 {
 }
 
 // beginPause keeps counting a network that has just lost its last available worker.
-func (f *fleet) beginPause(id identity, c capacity, nowUs int64) {
-	if f.networks[id] == nil {
+func (f *fleet) beginPause(last *workerGroup, c capacity, nowUs int64) {
+	if id := last.id; f.networks[id] == nil {
+		f.pausedGroups[id] = last
 		f.pauseOf[id] = f.pauses.PushBack(pause{id: id, cap: c, untilUs: nowUs + pauseGraceUs})
 		f.pausedByCap[c]++
 	}

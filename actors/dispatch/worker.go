@@ -18,6 +18,7 @@ type Worker struct {
 	FuelPerMs   uint64 // measured; 0 is treated as 1
 	Credits     uint32 // slots that it accepts at once, capped by Config.MaxCredits
 	Cores       uint32 // tasks that it runs at once, as it claims; 0 if unknown
+	CPUShare    uint32 // percentage of the time for which it computes, as it claims; 0 means 100
 	Draining    bool
 	Quarantined bool   // the reason why it is draining
 	HasOwner    bool   // Group includes an owner; used only for explanations
@@ -49,6 +50,7 @@ type worker struct {
 	cap          capacity
 	fuelPerMs    uint64
 	mflops       uint64
+	cpuShare     uint32
 	credits      uint32
 	inflight     uint32
 	queuedMs     uint64 // predicted total run time of the slots that it holds

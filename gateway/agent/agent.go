@@ -109,6 +109,7 @@ func New(cfg Config) (*Agent, error) {
 	a.gateways = a.blobs.gateways
 	a.tasks = newTaskTable(a)
 	a.blobs.onDownload = a.tasks.reportDownload
+	a.blobs.onDiskError = a.handleDiskError
 	return a, nil
 }
 
@@ -364,10 +365,14 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	return s, nil
 }
 
-// adviseOnAddress adds a remedy to an HTTP status 404. A path is not refused in advance, because a proxy may serve an
-// orchestrator below any.
+// adviseOnAddress adds a remedy to an HTTP status 308 or 404. A path is not refused in advance, because a proxy may
+// serve an orchestrator below any.
 func adviseOnAddress(u *url.URL, err error) error {
-	if refused, ok := errors.AsType[*socket.ErrRefused](err); !ok || refused.Status != http.StatusNotFound {
+	refused, ok := errors.AsType[*socket.ErrRefused](err)
+	if ok && refused.Status == http.StatusPermanentRedirect && u.Scheme == "http" {
+		return fmt.Errorf("%w: workers follow no redirects; try the address https://%s", err, u.Hostname())
+	}
+	if !ok || refused.Status != http.StatusNotFound {
 		return err
 	}
 	if base, ok := strings.CutSuffix(u.String(), "/join"); ok {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -33,6 +34,8 @@ type blobStore struct {
 	ranking  mirror.Ranking
 	// onDownload is called when a request for a blob starts, and at every reportInterval during it.
 	onDownload func(name [32]byte)
+	// onDiskError is called when a download cannot be stored. repeated means that the blob was downloaded before.
+	onDiskError func(err error, repeated bool)
 
 	traffic    atomic.Int64 // the bytes of all requests and sessions
 	unfinished unfinishedDownload
@@ -43,6 +46,9 @@ type blobStore struct {
 	cached map[[32]byte][]byte // guarded by mu
 	order  [][32]byte          // keys of cached, oldest first; guarded by mu
 	size   uint64              // total bytes in cached; guarded by mu
+
+	unsaved    map[[32]byte]bool // blobs that could not be written to the disk cache; guarded by mu
+	prefetched [32]byte          // the name of the last shared data that prefetch has seen; guarded by mu
 
 	loads map[[32]byte]*moduleLoad // modules that the runner has loaded or is loading; guarded by mu
 	locks map[[32]byte]*blobLock   // blobs that are being read or downloaded; guarded by mu
@@ -63,13 +69,15 @@ type transport interface {
 
 func newBlobStore(cfg Config) *blobStore {
 	l := &blobStore{
-		cfg:        cfg,
-		gateways:   newGatewayList(cfg),
-		onDownload: func([32]byte) {},
-		cached:     make(map[[32]byte][]byte),
-		loads:      make(map[[32]byte]*moduleLoad),
-		locks:      make(map[[32]byte]*blobLock),
-		loading:    semaphore.NewWeighted(maxLoads),
+		cfg:         cfg,
+		gateways:    newGatewayList(cfg),
+		onDownload:  func([32]byte) {},
+		onDiskError: func(error, bool) {},
+		unsaved:     make(map[[32]byte]bool),
+		cached:      make(map[[32]byte][]byte),
+		loads:       make(map[[32]byte]*moduleLoad),
+		locks:       make(map[[32]byte]*blobLock),
+		loading:     semaphore.NewWeighted(maxLoads),
 	}
 	exceptions := mirror.GuardConfig{Traffic: &l.traffic}
 	if !cfg.PublicOnly {
@@ -98,15 +106,16 @@ func (l *blobStore) get(ctx context.Context, ref blobRef) ([]byte, error) {
 		return data, nil
 	}
 	data, err := l.readFromDisk(name)
-	if err != nil {
+	onDisk := err == nil
+	if !onDisk {
 		if data, err = l.fetch(ctx, ref); err != nil {
 			return nil, err
 		}
-		l.writeToDisk(name, data)
+		onDisk = l.save(name, data)
 	}
 	// Most blobs with a ticket are shared data, which is large and of which each sandbox has a copy.
-	// They are cached in memory only if there is no disk cache.
-	if ref.ticket == "" || l.cfg.CacheDir == "" {
+	// They are cached in memory only if they are not on disk.
+	if ref.ticket == "" || !onDisk {
 		l.addToMemory(name, data)
 	}
 	return data, nil
@@ -187,15 +196,49 @@ func (l *blobStore) readFromDisk(name [32]byte) ([]byte, error) {
 	return data, nil
 }
 
-// writeToDisk adds a blob to the disk cache. Errors are ignored, because the caller already has the
-// blob.
-func (l *blobStore) writeToDisk(name [32]byte, data []byte) {
-	if l.cfg.CacheDir == "" || os.MkdirAll(l.cfg.CacheDir, 0o700) != nil {
-		return
+// save adds a downloaded blob to the disk cache, if there is one, and reports whether it is there.
+func (l *blobStore) save(name [32]byte, data []byte) bool {
+	if l.cfg.CacheDir == "" {
+		return false
+	}
+	err := l.writeToDisk(name, data)
+	l.mu.Lock()
+	repeated := l.unsaved[name]
+	delete(l.unsaved, name)
+	if err != nil && len(l.unsaved) < maxKnownLoads {
+		l.unsaved[name] = true
+	}
+	l.mu.Unlock()
+	if err != nil {
+		l.onDiskError(err, repeated)
+	}
+	return err == nil
+}
+
+// fullCacheHold is the time without new tasks after neither the disk nor the memory could keep a blob.
+const fullCacheHold = time.Hour
+
+// handleDiskError tells the owner that the cache does not work, and keeps that from multiplying the downloads.
+func (a *Agent) handleDiskError(err error, repeated bool) {
+	a.cfg.Log.Warn("cannot write to the cache directory; using memory instead", "error", err)
+	a.health.setError(fmt.Errorf("cannot write to the cache directory: %w", err))
+	if repeated {
+		a.tasks.mu.Lock()
+		defer a.tasks.mu.Unlock()
+		a.tasks.holdFor(fullCacheHold, "the tasks' data does not fit into the cache; free some disk space")
+	}
+}
+
+func (l *blobStore) writeToDisk(name [32]byte, data []byte) error {
+	if int64(len(data)) > l.cfg.DiskBytes {
+		return fmt.Errorf("a file of %d bytes exceeds the cache limit of %d", len(data), l.cfg.DiskBytes)
+	}
+	if err := os.MkdirAll(l.cfg.CacheDir, 0o700); err != nil {
+		return err
 	}
 	f, err := os.CreateTemp(l.cfg.CacheDir, ".blob-*")
 	if err != nil {
-		return
+		return err
 	}
 	_, err = f.Write(data)
 	if err = errors.Join(err, f.Close()); err == nil {
@@ -203,8 +246,8 @@ func (l *blobStore) writeToDisk(name [32]byte, data []byte) {
 	}
 	if err != nil {
 		_ = os.Remove(f.Name())
-		l.cfg.Log.Debug("cannot write blob to the disk cache", "error", err)
-		return
+		return err
 	}
 	sandbox.TrimCache(l.cfg.CacheDir, l.cfg.DiskBytes)
+	return nil
 }

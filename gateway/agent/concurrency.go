@@ -43,10 +43,33 @@ func (a *Agent) setConnected(connected bool) {
 	}
 }
 
-// lastDelayed returns the last time at which the worker's other operators kept all of this one's tasks waiting.
-func (a *Agent) lastDelayed() time.Time {
+// limitChanged returns a channel that receives a value when the worker's other operators leave this one more or fewer
+// cores. It is nil if there can be no others.
+func (a *Agent) limitChanged() <-chan struct{} {
 	if a.pool == nil {
-		return time.Time{}
+		return nil
 	}
-	return a.pool.member.LastDelayed()
+	return a.pool.member.LimitChanged()
 }
+
+// noteQueue tells the sandboxes whether more tasks will follow. The caller holds mu.
+func (tt *taskTable) noteQueue() {
+	if pool := tt.agent.pool; pool != nil {
+		pool.member.SetQueued(len(tt.queue) > 0)
+	}
+}
+
+// setWaiting records that a task begins or ends to wait for a core.
+func (tt *taskTable) setWaiting(it *heldTask, waiting bool) {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	if waiting {
+		it.waitingSince = time.Now()
+	} else if !it.waitingSince.IsZero() {
+		it.started = it.started.Add(time.Since(it.waitingSince))
+		it.waitingSince = time.Time{}
+	}
+}
+
+// running reports whether the task has left the queue and does not wait for a core. The caller holds taskTable.mu.
+func (it *heldTask) running() bool { return it.stop != nil && it.waitingSince.IsZero() }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
@@ -60,33 +61,34 @@ func TestChallengesAreBoundedAboveAFullBatch(t *testing.T) {
 func TestOnlyATaskThatOthersDelayedIsHandedBackAtItsDeadline(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		set := sharing.NewSet(1)
-		joinWithEndlessCall := func() *sharing.Member {
+		joinWithEndlessCall := func(kind fairshare.Kind) *sharing.Member {
 			m, err := set.Join(1, sandbox.Config{})
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(m.Close)
-			go m.Do(t.Context(), func(ctx context.Context, _ *sandbox.Sandbox) error {
+			go m.Do(t.Context(), kind, func(ctx context.Context, _ *sandbox.Sandbox) error {
 				<-ctx.Done()
 				return nil
 			})
 			return m
 		}
 		_, key, _ := ed25519.GenerateKey(nil)
-		a, err := New(Config{Server: "http://a", Key: key, Runner: NewSharedPool(joinWithEndlessCall())})
+		a, err := New(Config{Server: "http://a", Key: key, Runner: NewSharedPool(joinWithEndlessCall(fairshare.Task))})
 		if err != nil {
 			t.Fatal(err)
 		}
 		assign := &workerv1.TaskAssign{ExecutionTimeoutMs: 10_000}
 		a.tasks.byToken[1] = &heldTask{assign: assign, arrived: time.Now(), limitFrom: time.Now()}
 		time.Sleep(9500 * time.Millisecond)
-		if leave, again := a.tasks.checkPace(); leave || again == nil {
+		if leave, again := a.tasks.checkPace(nil); leave || again == nil {
 			t.Fatal("a task that has a core must be kept and watched")
 		}
-		joinWithEndlessCall()
+		joinWithEndlessCall(fairshare.Urgent)
+		a.tasks.byToken[2] = &heldTask{assign: assign, arrived: time.Now(), limitFrom: time.Now()}
 		time.Sleep(200 * time.Millisecond)
-		if leave, _ := a.tasks.checkPace(); !leave {
-			t.Fatal("the task will miss its deadline")
+		if late, _ := a.tasks.lateTasks(time.Now()); len(late) != 1 || late[0] != a.tasks.byToken[1] {
+			t.Fatalf("%d tasks are late, want only the older one", len(late))
 		}
 	})
 }

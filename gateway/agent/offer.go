@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -49,6 +50,26 @@ func (tt *taskTable) wantedCredits(s *session) int {
 	if !tt.pause.wantsTasks() {
 		return 0
 	}
+	return min(tt.creditsAlone(s), tt.startLimit())
+}
+
+// startLimit returns the number of tasks that run or can start soon, given the worker's other operators and its CPU
+// share. The caller holds mu.
+func (tt *taskTable) startLimit() int {
+	limit := fairshare.Unlimited
+	if pool := tt.agent.pool; pool != nil {
+		limit = pool.member.Limit()
+	}
+	// An older orchestrator does not know that a queued task waits longer at a lower share.
+	run := tt.meter.run.value
+	if tt.pause.cpuShare != 0 && tt.agent.cfg.Prefetch == 0 && (run == 0 || run >= fairshare.Soon) {
+		limit = min(limit, tt.runners)
+	}
+	return limit
+}
+
+// creditsAlone returns the credits for an operator that has the whole worker. The caller holds mu.
+func (tt *taskTable) creditsAlone(s *session) int {
 	if !s.adaptsCredits() {
 		return s.initialCredits()
 	}
@@ -68,9 +89,15 @@ func (tt *taskTable) adjustCredits() {
 		return
 	}
 	n, sent := tt.wantedCredits(s), s.offer.sent
-	if n != sent && (s.offer.review == nil || n > sent+sent/2 || n < sent/4) {
+	if n != sent && (s.offer.review == nil || n > sent+sent/2 || n < sent/4 || n == tt.startLimit()) {
 		tt.sendCredits(s, n)
 	}
+}
+
+func (tt *taskTable) applyStartLimit() {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	tt.adjustCredits()
 }
 
 // sendCredits sends credits. The caller holds mu, which keeps the messages in order.
@@ -79,7 +106,8 @@ func (tt *taskTable) sendCredits(s *session, n int) {
 		return
 	}
 	s.offer.sent = n
-	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: uint32(n)}}})
+	credits := &workerv1.Credits{Credits: uint32(n), CpuShare: tt.pause.cpuShare}
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: credits}})
 	tt.scheduleReview(s)
 }
 
@@ -89,7 +117,7 @@ func (tt *taskTable) scheduleReview(s *session) {
 	if !tt.pause.wantsTasks() {
 		return
 	}
-	sent, initial := s.offer.sent, s.initialCredits()
+	sent, initial := s.offer.sent, min(s.initialCredits(), tt.startLimit())
 	if s.offer.review == nil && !tt.draining && (sent > initial || sent < initial && len(tt.byToken) == 0) {
 		s.offer.review = time.AfterFunc(reviewInterval, func() { tt.reviewCredits(s) })
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -22,6 +23,9 @@ type Task struct {
 	FuelLimit uint64
 	MaxOutput uint64        // in bytes; 0 selects the runner's default
 	Timeout   time.Duration // 0 selects the runner's default
+
+	// onWait is called when the task begins and ends to wait for a core. It is nil for a benchmark.
+	onWait func(waiting bool)
 }
 
 // Result is the outcome of running a module on an input. It is deterministic: every machine
@@ -81,7 +85,7 @@ func NewSharedPool(member *sharing.Member) *SandboxPool {
 // Confinement starts one child process and reports how it is confined. The others are alike.
 func (p *SandboxPool) Confinement(ctx context.Context) (sandbox.Confinement, error) {
 	var c sandbox.Confinement
-	err := p.member.Do(ctx, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+	err := p.member.Do(ctx, fairshare.Urgent, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
 		c, err = s.Confinement(ctx)
 		return err
 	})
@@ -91,7 +95,9 @@ func (p *SandboxPool) Confinement(ctx context.Context) (sandbox.Confinement, err
 // Load implements Runner. It compiles the module in one sandbox to detect errors. The other
 // sandboxes compile it when they first need it.
 func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) error {
-	err := p.member.Do(ctx, func(ctx context.Context, s *sandbox.Sandbox) error { return s.Load(ctx, name, module) })
+	err := p.member.Do(ctx, fairshare.Urgent, func(ctx context.Context, s *sandbox.Sandbox) error {
+		return s.Load(ctx, name, module)
+	})
 	if err != nil {
 		return err
 	}
@@ -113,8 +119,15 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 
 // Run implements Runner.
 func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
+	kind := fairshare.Task
+	if t.onWait == nil {
+		kind = fairshare.Urgent
+		t.onWait = func(bool) {}
+	}
+	t.onWait(true)
 	var r Result
-	err := p.member.Do(ctx, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+	err := p.member.Do(ctx, kind, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+		t.onWait(false)
 		r, err = p.runIn(ctx, s, t)
 		return err
 	})

@@ -342,13 +342,15 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 		case <-done:
 			s.drain(sessionCtx)
 			return
+		case <-s.agent.limitChanged():
+			s.agent.tasks.applyStartLimit()
 		case <-paceDue:
 			s.requestPaceCheck()
 		case <-s.paceCheck:
 			var leave bool
-			leave, paceDue = s.agent.tasks.checkPace()
+			leave, paceDue = s.agent.tasks.checkPace(s)
 			if leave {
-				s.agent.cfg.Log.Info("handing back all tasks because of a pause, a CPU limit or other operators")
+				s.agent.cfg.Log.Info("leaving the orchestrator because of a pause or late tasks")
 				s.left.Store(true)
 				s.drain(sessionCtx)
 				return

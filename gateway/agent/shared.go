@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"iter"
+	"os"
 
 	"github.com/shardy-network/orchestrator/actors/x/attest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -10,7 +11,7 @@ import (
 )
 
 // shared describes the data that is placed before a task's input, or returns nil if there is none.
-// The data is downloaded only when a sandbox needs it.
+// The data is read only when a sandbox needs it.
 func (l *blobStore) shared(list []*workerv1.SharedData, mirrors []string) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
@@ -22,13 +23,7 @@ func (l *blobStore) shared(list []*workerv1.SharedData, mirrors []string) *sandb
 	x.Load = func(ctx context.Context) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
 			for _, b := range list {
-				part, err := l.get(ctx, blobRef{
-					name:         [32]byte(b.GetSha256()),
-					size:         b.GetSize(),
-					ticket:       b.GetTicket(),
-					mirrors:      mirrors,
-					mirrorTicket: b.GetMirrorTicket(),
-				})
+				part, err := l.get(ctx, sharedRef(b, mirrors))
 				if !yield(part, err) || err != nil {
 					return
 				}
@@ -36,6 +31,50 @@ func (l *blobStore) shared(list []*workerv1.SharedData, mirrors []string) *sandb
 		}
 	}
 	return x
+}
+
+func sharedRef(b *workerv1.SharedData, mirrors []string) blobRef {
+	return blobRef{
+		name:         [32]byte(b.GetSha256()),
+		size:         b.GetSize(),
+		ticket:       b.GetTicket(),
+		mirrors:      mirrors,
+		mirrorTicket: b.GetMirrorTicket(),
+	}
+}
+
+// prefetch downloads a task's shared data x into a cache, so that the task holds no core meanwhile. Data that fits into
+// no cache is left for the sandbox to load.
+func (l *blobStore) prefetch(ctx context.Context, x *sandbox.Shared, m *workerv1.TaskAssign) error {
+	if x == nil {
+		return nil
+	}
+	for _, b := range m.GetShared() {
+		if !l.shouldPrefetch(x) {
+			return nil
+		}
+		ref := sharedRef(b, m.GetMirrors())
+		if _, err := os.Stat(l.path(ref.name)); err == nil && l.cfg.CacheDir != "" {
+			continue
+		}
+		if _, err := l.get(ctx, ref); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.prefetched = x.Name
+	return nil
+}
+
+func (l *blobStore) shouldPrefetch(x *sandbox.Shared) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	capacity := l.cfg.CacheBytes
+	if l.cfg.CacheDir != "" && len(l.unsaved) == 0 {
+		capacity = uint64(l.cfg.DiskBytes)
+	}
+	return x.Name != l.prefetched && x.Size <= min(capacity, l.cfg.MaxAllocation)
 }
 
 // sharedHashes returns the SHA-256 of each part of the shared data. The wire reader has checked

@@ -21,18 +21,19 @@ func (a *Agent) Status() activity.Status {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	status := activity.Status{
-		Server:       a.cfg.Server,
-		Name:         phrase.Clip(welcome.GetOperatorName(), maxShownName),
-		Description:  phrase.Clip(welcome.GetOperatorDescription(), maxShownDescription),
-		Holds:        slices.Sorted(maps.Values(tt.pause.holds)),
-		Running:      []activity.Task{},
-		Held:         len(tt.byToken),
-		Recorded:     tt.stats.Recorded,
-		Rejected:     tt.stats.Rejected,
-		Failed:       tt.stats.Failed,
-		Bytes:        a.blobs.traffic.Load(),
-		Benchmarking: a.benchmarks.Load() > 0,
-		HandedBack:   tt.stats.HandedBack,
+		Server:         a.cfg.Server,
+		Name:           phrase.Clip(welcome.GetOperatorName(), maxShownName),
+		Description:    phrase.Clip(welcome.GetOperatorDescription(), maxShownDescription),
+		Holds:          slices.Sorted(maps.Values(tt.pause.holds)),
+		Running:        []activity.Task{},
+		Held:           len(tt.byToken),
+		Recorded:       tt.stats.Recorded,
+		Rejected:       tt.stats.Rejected,
+		Failed:         tt.stats.Failed,
+		Bytes:          a.blobs.traffic.Load(),
+		Benchmarking:   a.benchmarks.Load() > 0,
+		HandedBack:     tt.stats.HandedBack,
+		OfferedRelease: phrase.Clip(welcome.GetOfferedRelease(), maxShownName),
 	}
 	a.health.describe(&status)
 	if a.cfg.Payment != nil {
@@ -43,7 +44,7 @@ func (a *Agent) Status() activity.Status {
 		status.Tier = tt.session.tier.Load()
 	}
 	for _, it := range tt.byToken {
-		if it.stop != nil {
+		if it.running() {
 			title := phrase.Clip(it.assign.GetTitle(), maxShownName)
 			status.Running = append(status.Running, activity.Task{Title: title, Started: it.started})
 		}

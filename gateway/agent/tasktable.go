@@ -59,8 +59,9 @@ type Stats struct {
 type heldTask struct {
 	assign *workerv1.TaskAssign
 	input  []byte
-	// arrived and started are the times at which the task joined and left the queue.
+	// arrived and started are the times at which the task joined and left the queue. A wait for a core is added to started.
 	arrived, started time.Time
+	waitingSince     time.Time // zero unless it waits for a core; guarded by taskTable.mu
 
 	limitFrom time.Time            // the estimated start of its time limit; guarded by taskTable.mu
 	cancelled bool                 // removed from the table; guarded by taskTable.mu
@@ -104,6 +105,7 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 		tt.queue = slices.DeleteFunc(tt.queue, func(it *heldTask) bool { return it.cancelled })
 	}
 	tt.queue = append(tt.queue, it)
+	tt.noteQueue()
 	tt.stats.Taken++
 	if len(tt.byToken) == 1 {
 		tt.session.requestPaceCheck()
@@ -143,6 +145,7 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 		it := tt.queue[0]
 		tt.queue[0] = nil
 		tt.queue = tt.queue[1:]
+		tt.noteQueue()
 		if it.cancelled {
 			continue
 		}
@@ -167,6 +170,7 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: it.input,
 		FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
 		Timeout: time.Duration(m.GetExecutionTimeoutMs()) * time.Millisecond,
+		onWait:  func(waiting bool) { tt.setWaiting(it, waiting) },
 	}
 	blobs := tt.agent.blobs
 	t.Shared = blobs.shared(m.GetShared(), m.GetMirrors())
@@ -179,6 +183,11 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 	for retried := false; ; retried = true {
 		if err := blobs.load(ctx, module); err != nil {
 			return Result{}, began, err
+		}
+		if tt.agent.pool != nil {
+			if err := blobs.prefetch(ctx, t.Shared, m); err != nil {
+				return Result{}, began, fmt.Errorf("shared data: %w", err)
+			}
 		}
 		began = time.Now()
 		r, err := tt.agent.cfg.Runner.Run(ctx, t)
@@ -435,9 +444,15 @@ func (tt *taskTable) detach(s *session) {
 func (tt *taskTable) drain(s *session) (paused bool) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	tt.draining = true
-	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "stopping"}}})
+	tt.drainLocked(s)
 	return tt.pause.paused()
+}
+
+func (tt *taskTable) drainLocked(s *session) {
+	if !tt.draining {
+		tt.draining = true
+		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "stopping"}}})
+	}
 }
 
 // removeUnfinished removes the tasks that are waiting to run and, if all is set, the running ones
@@ -446,7 +461,7 @@ func (tt *taskTable) removeUnfinished(all bool) (tokens []uint64, left int) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for token, it := range tt.byToken {
-		if it.result == nil && (all || it.stop == nil) {
+		if it.result == nil && (all || !it.running()) {
 			tokens = append(tokens, token)
 			tt.remove(token)
 		}

@@ -1,18 +1,17 @@
 // Package fairshare divides a worker's cores and sandboxes between operators. A call is a task, a benchmark or a
-// compilation. It needs a sandbox from its start to its end, and is suspended while it has no core. Each operator's
-// oldest calls run first.
+// compilation. It needs a sandbox from its start to its end, and is suspended while it has no core.
 //
 // Whatever the other operators do, these rules hold for a connected one:
 //
-//   - Every operator has a sandbox, so its oldest call never waits for the end of another's, and is never restarted.
-//   - Operators with calls get CPU time in proportion to their shares. Nobody can save up an unused share.
-//   - An operator with a call older than LongCall gets at least one core, or an equal part of the cores if there are
-//     too few. This takes precedence over the shares, because an orchestrator sets deadlines as if a worker ran its
-//     tasks in order on one core.
+//   - A task that has started keeps its core for MaxTurn. Only urgent calls interrupt it, within a small budget.
+//   - A free core goes to the operator that has used the least time for its share, so the shares hold over several
+//     tasks. An operator without work saves nothing up.
+//   - An operator is asked only for the tasks that can start soon; see Operator.Limit.
+//   - Every operator has a sandbox, so its oldest call is never restarted.
 package fairshare
 
 import (
-	"cmp"
+	"math"
 	"slices"
 	"time"
 )
@@ -20,48 +19,87 @@ import (
 const (
 	// MaxShare is the largest share. The smallest is 1.
 	MaxShare = 1000
-	// Slice is the time for which a plan is valid while operators compete.
-	Slice = 50 * time.Millisecond
-	// LongCall is the age from which a call's deadline matters more than the shares.
-	LongCall = time.Second
-	// moveAfter is how long an operator waits for an unused sandbox of another. A move replaces the process, which
-	// is not worthwhile for the gap between two tasks.
+	// Unlimited is the Limit of an operator that may queue tasks as if it were alone.
+	Unlimited = math.MaxInt32
+	// Tick is the time for which a plan is valid while operators compete.
+	Tick = 100 * time.Millisecond
+	// MaxTurn keeps an endless task from holding a core. It is the default policy's longest time limit.
+	MaxTurn = time.Hour
+	// Soon is a wait that endangers no deadline. The default policy allows at least ten seconds.
+	Soon = 2 * time.Second
+
+	// answerTimeout is how long a core is reserved for a task that an operator has been asked for.
+	answerTimeout = 500 * time.Millisecond
+	// Tasks below shortTask need a queue, because a round trip for each would waste much of the time.
+	shortTask = 250 * time.Millisecond
+	// Behind tasks above longTask, it costs little to reserve a core for an operator that probably has no work.
+	longTask = time.Minute
+	// moveAfter is how long an operator without work keeps its sandboxes. A move replaces the process, which is not
+	// worthwhile for the gap between two tasks.
 	moveAfter = 100 * time.Millisecond
-	// EvictAfter is how long an operator waits for a sandbox that another uses beyond its share.
-	EvictAfter = 3 * time.Second
+	// An operator's urgent calls have precedence for urgentBurst, and then for one part in urgentRatio of the time.
+	urgentBurst = 20 * time.Second
+	urgentRatio = 100
 )
 
-// Demand describes an operator's calls.
-type Demand struct {
-	Calls   int
-	Started int           // the calls that have a sandbox
-	Oldest  time.Duration // the age of the oldest call
-	// Disconnected means that the operator may never collect the results. It gets only cores that no other wants.
-	Disconnected bool
+// A Kind says whether a call can wait for other operators' tasks.
+type Kind int
+
+const (
+	Task   Kind = iota
+	Urgent      // a benchmark or a compilation, for which an orchestrator allows only seconds
+)
+
+// A Call is a request for a core. The caller sets Kind, and Plan sets the other fields.
+type Call struct {
+	Kind
+	Started   bool // it has a sandbox; if Plan clears this, the call must be aborted
+	Runs      bool // it has a core
+	Preferred bool // it is urgent, and within its operator's budget
+
+	age time.Duration // the time for which it has had a core
+	ran time.Duration // the part of age in which the scheduler was not suspended
 }
 
-// An Operator is one party of a Scheduler. The caller sets Demand, and Plan sets the other fields.
+// An Operator is one party of a Scheduler. The caller sets Queued and Disconnected, and Plan sets the other fields.
 type Operator struct {
-	Demand
-	Sandboxes int // started calls beyond this number must be aborted
-	Cores     int // the number of calls that run; at most Calls and Sandboxes
+	Queued bool // it has tasks that are not calls yet
+	// Disconnected means that the operator may never collect the results. It soon gets only cores that no other wants.
+	Disconnected bool
 
-	share   int
-	rate    float64       // the cores that are due to it; Cores is this number rounded up or down
-	owed    float64       // the core seconds that rounding has cost it
-	claims  bool          // another operator has a sandbox that is due to this one
-	claimed time.Duration // rises while claims is set, and falls otherwise
+	Sandboxes int  // includes idle ones
+	Limit     int  // the number of tasks that the operator should be asked for, including those that it has
+	Delayed   bool // one of its calls lacks a core that another operator has
+
+	share    int
+	calls    []*Call // oldest first
+	started  int     // the calls that have a sandbox
+	cores    int     // the calls that run
+	reserved int     // the cores that wait for its next tasks
+	promised int     // the value of reserved in the last plan
+
+	used     float64       // its virtual time: core seconds divided by share
+	expected time.Duration // the remaining time for which cores may be reserved; 0 if it seems to have no further task
+	meanRun  time.Duration // of its recent tasks; 0 if unknown
+	run      time.Duration // the predicted length of its next task
+	budget   time.Duration // for urgent calls
+	offline  time.Duration // the time since it was last connected
+	limited  time.Duration // the time since Limit was last Unlimited
+	content  time.Duration // the time since it last used all of its sandboxes
 }
 
-// A Scheduler has one sandbox for each core, and one more for each operator after the first.
+// A Scheduler has one sandbox for each core, and one more for each operator after the first. For each change, call
+// Advance, make the change, and call Plan.
 type Scheduler struct {
-	Cores     int // at least 1; may change between plans
+	Cores     int  // at least 1
+	Suspended bool // no call makes progress
 	operators []*Operator
+	free      int // the cores that the plan has not assigned
 }
 
 // Join adds an operator.
 func (s *Scheduler) Join(share int) *Operator {
-	o := &Operator{share: share, Sandboxes: 1}
+	o := &Operator{share: share, Sandboxes: 1, Limit: Unlimited, budget: urgentBurst}
 	s.operators = append(s.operators, o)
 	return o
 }
@@ -69,147 +107,104 @@ func (s *Scheduler) Join(share int) *Operator {
 // Leave removes an operator.
 func (s *Scheduler) Leave(o *Operator) {
 	s.operators = slices.DeleteFunc(s.operators, func(x *Operator) bool { return x == o })
-	o.Sandboxes = 0
-	o.Cores = 0
-	// The debts add up to zero only with those of o, and the remainder would count against newcomers.
-	for _, other := range s.operators {
-		other.owed = 0
+}
+
+// Add adds a call.
+func (s *Scheduler) Add(o *Operator, c *Call) {
+	o.calls = append(o.calls, c)
+	if c.Kind == Task {
+		s.expectMore(o)
 	}
 }
 
-// Plan accounts for the time since the last plan, and makes a new one. It must be called when a call arrives or ends,
-// and after Slice if it reports that operators compete.
-func (s *Scheduler) Plan(elapsed time.Duration) (compete bool) {
-	elapsed = min(elapsed, 4*Slice) // After a longer gap, the whole machine was probably asleep.
-	for _, o := range s.operators {
-		o.owed += (o.rate - float64(o.Cores)) * elapsed.Seconds()
-		if o.claims {
-			o.claimed += elapsed
-		} else {
-			o.claimed = max(o.claimed-elapsed, 0)
-		}
+// Remove removes a call that has ended or was cancelled.
+func (s *Scheduler) Remove(o *Operator, c *Call) {
+	o.calls = slices.DeleteFunc(o.calls, func(x *Call) bool { return x == c })
+	if c.Started {
+		o.started--
 	}
-	s.divideSandboxes()
-	s.setRates()
-	s.roundRates()
-	return slices.ContainsFunc(s.operators, func(o *Operator) bool { return o.Cores < s.wanted(o) })
-}
-
-func (s *Scheduler) wanted(o *Operator) int { return min(o.Calls, s.Cores) }
-
-func (s *Scheduler) runnable(o *Operator) int { return min(s.wanted(o), o.Sandboxes) }
-
-func (s *Scheduler) divideSandboxes() {
-	free := s.Cores + len(s.operators) - 1
-	for _, o := range s.operators {
-		free -= o.Sandboxes
-	}
-	// When the cores are reduced, started calls keep their sandboxes until they end.
-	for _, o := range s.operators {
-		for free < 0 && o.Sandboxes > max(o.Started, 1) {
-			o.Sandboxes--
-			free++
-		}
-	}
-	for _, o := range s.operators {
-		for free > 0 && o.Sandboxes < s.wanted(o) {
-			o.Sandboxes++
-			free--
-		}
-		s.claimSandboxes(o)
-	}
-}
-
-// claimSandboxes moves the sandboxes to o that are due to it, if it has waited long enough.
-func (s *Scheduler) claimSandboxes(o *Operator) {
-	before := o.Sandboxes
-	s.takeSandboxes(o, false)
-	if o.claims && o.claimed >= EvictAfter {
-		s.takeSandboxes(o, true)
-	}
-	if o.Sandboxes > before && !o.claims {
-		o.claimed = 0
-	}
-}
-
-func (s *Scheduler) takeSandboxes(o *Operator, evict bool) {
-	for _, from := range s.operators {
-		for o.claimed >= moveAfter && s.owesSandbox(from, o) && (evict || from.Started < from.Sandboxes) {
-			from.Sandboxes--
-			o.Sandboxes++
-		}
-	}
-	o.claims = slices.ContainsFunc(s.operators, func(from *Operator) bool { return s.owesSandbox(from, o) })
-}
-
-// owesSandbox is the test of Adams's method of apportionment. When it is false for all pairs, every operator has
-// enough sandboxes for its share of the cores, rounded up.
-func (s *Scheduler) owesSandbox(from, to *Operator) bool {
-	if from.Sandboxes == 1 || to.Sandboxes >= s.wanted(to) {
-		return false
-	}
-	if from.Sandboxes > s.wanted(from) {
-		return true
-	}
-	if from.Disconnected != to.Disconnected {
-		return from.Disconnected
-	}
-	return (from.Sandboxes-1)*to.share > to.Sandboxes*from.share
-}
-
-// setRates finds, by bisection, the most cores per unit of share with which all rates fit into the cores.
-func (s *Scheduler) setRates() {
-	active := 0
-	for _, o := range s.operators {
-		if o.Calls > 0 && !o.Disconnected {
-			active++
-		}
-	}
-	cores := float64(s.Cores)
-	least := min(cores/float64(max(active, 1)), 1)
-	try := func(perShare float64) (total float64) {
-		for _, o := range s.operators {
-			o.rate = perShare * float64(o.share)
-			switch {
-			case o.Disconnected: // Above this value of perShare, all connected operators have all that they can use.
-				o.rate = max(perShare-cores, 0)
-			case o.Oldest >= LongCall:
-				o.rate = max(o.rate, least)
-			}
-			o.rate = min(o.rate, float64(s.runnable(o)))
-			total += o.rate
-		}
-		return total
-	}
-	if try(2*cores) <= cores {
+	if c.Kind != Task {
 		return
 	}
-	low, high := 0.0, 2*cores
-	for range 48 {
-		middle := (low + high) / 2
-		if try(middle) <= cores {
-			low = middle
-		} else {
-			high = middle
-		}
+	if c.Started { // The mean follows longer tasks at once, because an estimate that is too low fills the queues.
+		o.meanRun = max(c.age, (o.meanRun+c.age)/2, 1)
 	}
-	try(low)
+	s.expectMore(o)
 }
 
-// roundRates rounds all rates down, and gives the remaining cores to the operators that are owed the most.
-func (s *Scheduler) roundRates() {
-	const tolerance = 1e-6 // covers the error of the bisection
-	free := s.Cores
-	var rounded []*Operator
+// expectMore decides whether it is worth waiting for an operator's next task. That is so if the task has arrived, if
+// the limit may have kept it away, or if the core would be lost for long.
+func (s *Scheduler) expectMore(o *Operator) {
+	o.expected = 0
+	if o.Queued || o.Limit != Unlimited || s.hasLongRival(o) {
+		o.expected = answerTimeout
+	}
+}
+
+// Advance accounts for the time since the last plan.
+func (s *Scheduler) Advance(elapsed time.Duration) {
+	least, most := math.Inf(1), 0.0
 	for _, o := range s.operators {
-		o.Cores = int(o.rate + tolerance)
-		free -= o.Cores
-		if o.rate > float64(o.Cores)+tolerance {
-			rounded = append(rounded, o)
+		o.advance(elapsed, s.Suspended)
+		most = max(most, o.used)
+		if o.wantsMore() {
+			least = min(least, o.used)
 		}
 	}
-	slices.SortStableFunc(rounded, func(a, b *Operator) int { return cmp.Compare(b.owed, a.owed) })
-	for _, o := range rounded[:min(free, len(rounded))] {
-		o.Cores++
+	// An operator that has all it wants keeps up with those that wait, so that it saves nothing.
+	for _, o := range s.operators {
+		o.used = max(o.used-min(least, most), 0)
 	}
+}
+
+func (o *Operator) advance(elapsed time.Duration, suspended bool) {
+	charged := min(elapsed, Soon) // After a longer gap, nobody competed or the machine was asleep.
+	o.used += float64(o.cores+o.reserved) * charged.Seconds() / float64(o.share)
+	if o.reserved > 0 {
+		o.expected = max(o.expected-elapsed, 0)
+	}
+	o.offline += charged
+	if !o.Disconnected {
+		o.offline = 0
+	}
+	o.limited += charged
+	if o.Limit == Unlimited {
+		o.limited = 0
+	}
+	o.content += charged
+	if o.started == o.Sandboxes {
+		o.content = 0
+	}
+	o.budget = min(o.budget+elapsed/urgentRatio, urgentBurst)
+	preferred := false
+	for _, c := range o.calls {
+		if c.Runs {
+			c.age += elapsed
+		}
+		if c.Runs && !suspended {
+			c.ran += elapsed
+			preferred = preferred || c.Preferred
+		}
+	}
+	if preferred {
+		o.budget -= charged
+	}
+}
+
+// absent reports whether the operator has been disconnected for longer than a reconnection takes.
+func (o *Operator) absent() bool { return o.Disconnected && o.offline >= Soon }
+
+func (o *Operator) active() bool { return !o.absent() && (len(o.calls) > 0 || o.expected > 0) }
+
+func (o *Operator) wantsMore() bool { return !o.absent() && (len(o.calls) > o.cores || o.expected > 0) }
+
+func (o *Operator) short() bool { return o.run < shortTask }
+
+// hasRival reports whether an active operator other than o meets a condition.
+func (s *Scheduler) hasRival(o *Operator, condition func(*Operator) bool) bool {
+	return slices.ContainsFunc(s.operators, func(p *Operator) bool { return p != o && p.active() && condition(p) })
+}
+
+func (s *Scheduler) hasLongRival(o *Operator) bool {
+	return s.hasRival(o, func(p *Operator) bool { return !p.short() })
 }

@@ -2,130 +2,183 @@ package fairshare
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 )
 
-// step plans after the given time, checks the invariants, and starts and aborts calls as a worker would.
-func step(t *rapid.T, s *Scheduler, elapsed time.Duration) {
-	s.Plan(elapsed)
-	var sandboxes, cores, runnable int
-	for _, o := range s.operators {
-		if o.Sandboxes < 1 || o.Cores > min(o.Sandboxes, o.Calls) {
-			t.Fatalf("impossible plan %+v", o)
+const (
+	step      = 10 * time.Millisecond
+	roundTrip = 5 * step
+)
+
+// A project is an operator that sends tasks of one length up to its limit, or none if the length is 0.
+type project struct {
+	share  int
+	length time.Duration
+
+	operator              *Operator
+	arrivals              []time.Duration // of the tasks that have not started, some of which are on their way
+	computed, longestWait time.Duration
+}
+
+// act ends and adds calls as an agent would.
+func (p *project) act(t *testing.T, s *Scheduler, now time.Duration) {
+	o := p.operator
+	for _, c := range slices.Clone(o.calls) {
+		if c.Started && !c.Runs {
+			t.Fatalf("a started task is suspended at %s", now)
 		}
-		o.Started = min(max(o.Started, o.Cores), o.Sandboxes)
-		sandboxes += o.Sandboxes
-		cores += o.Cores
-		runnable += min(o.Sandboxes, o.Calls)
+		if c.age == step {
+			p.longestWait = max(p.longestWait, now-p.arrivals[0])
+			p.arrivals = p.arrivals[1:]
+		}
+		if c.age >= p.length {
+			p.computed += p.length
+			s.Remove(o, c)
+		}
 	}
-	if sandboxes > s.Cores+len(s.operators)-1 || cores != min(runnable, s.Cores) {
-		t.Fatalf("%d of %d runnable calls run on %d cores, with %d sandboxes", cores, runnable, s.Cores, sandboxes)
+	for {
+		waiting := len(o.calls) - o.started
+		o.Queued = waiting < len(p.arrivals) && p.arrivals[waiting] <= now
+		if !o.Queued || len(o.calls) == s.Cores {
+			return
+		}
+		s.Add(o, new(Call))
 	}
 }
 
-func changeDemand(t *rapid.T, o *Operator) {
-	o.Calls = rapid.IntRange(0, 20).Draw(t, "calls")
-	o.Started = min(o.Started, o.Calls)
-	o.Oldest = rapid.SampledFrom([]time.Duration{0, time.Hour}).Draw(t, "oldest")
-	o.Disconnected = rapid.IntRange(0, 5).Draw(t, "connection") == 5
+func (p *project) request(cores int, now time.Duration) {
+	held := len(p.arrivals)
+	for _, c := range p.operator.calls {
+		if c.age > 0 {
+			held++
+		}
+	}
+	for ; p.length > 0 && held < min(p.operator.Limit, cores+1+cores*int(2*roundTrip/p.length)); held++ {
+		p.arrivals = append(p.arrivals, now+roundTrip)
+	}
 }
 
-// usedScheduler returns a scheduler with a random past.
-func usedScheduler(t *rapid.T, operators int) *Scheduler {
-	s := &Scheduler{Cores: rapid.IntRange(1, 12).Draw(t, "cores")}
-	for range operators {
-		s.Join(rapid.IntRange(1, MaxShare).Draw(t, "share"))
+func TestSharesHoldAndTasksStartSoon(t *testing.T) {
+	const long = 4 * time.Second
+	for name, projects := range map[string][]project{
+		"long":      {{share: 9, length: long}, {share: 1, length: long}},
+		"medium":    {{share: 3, length: 40 * step}, {share: 1, length: 70 * step}},
+		"tiny":      {{share: 3, length: step}, {share: 1, length: 2 * step}},
+		"mixed":     {{share: 1, length: step}, {share: 1, length: long}},
+		"five":      slices.Repeat([]project{{share: 1, length: long}}, 5),
+		"very long": {{share: 1}, {share: 1}, {share: 1, length: 65 * time.Second}},
+		"one idle":  {{share: MaxShare}, {share: 1, length: long}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, cores := range []int{1, 2, 5} {
+				checkShares(t, cores, slices.Clone(projects))
+			}
+		})
 	}
-	for range rapid.IntRange(0, 50).Draw(t, "steps") {
-		changeDemand(t, s.operators[rapid.IntRange(0, operators-1).Draw(t, "operator")])
-		step(t, s, Slice)
-	}
-	return s
 }
 
-func TestEndlessCallsDivideTheCoresByShare(t *testing.T) {
+func checkShares(t *testing.T, cores int, projects []project) {
+	const (
+		warmUp   = 2 * time.Minute
+		measured = 10 * time.Minute
+	)
+	s := &Scheduler{Cores: cores}
+	shares := 0
+	for i, p := range projects {
+		projects[i].operator = s.Join(p.share)
+		if p.length > 0 {
+			shares += p.share
+		}
+	}
+	for now := time.Duration(0); now < warmUp+measured; now += step {
+		s.Advance(step)
+		for i := range projects {
+			projects[i].act(t, s, now)
+		}
+		s.Plan()
+		for i := range projects {
+			projects[i].request(cores, now)
+			if now == warmUp {
+				projects[i].computed = 0
+				projects[i].longestWait = 0
+			}
+		}
+	}
+	for i, p := range projects {
+		got := p.computed.Seconds() / measured.Seconds()
+		want := float64(cores*p.share) / float64(shares)
+		if p.length > 0 && math.Abs(got/want-1) > 0.08 {
+			t.Errorf("operator %d got %.2f of %d cores, want %.2f", i, got, cores, want)
+		}
+		if p.share < shares && p.longestWait > Soon {
+			t.Errorf("a task of operator %d waited %s for one of %d cores", i, p.longestWait, cores)
+		}
+	}
+}
+
+func TestPlansStayWithinTheCoresAndSandboxes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := usedScheduler(t, rapid.IntRange(1, 8).Draw(t, "operators"))
-		due := make([]float64, len(s.operators))
-		total := 0.0
-		for i, o := range s.operators {
-			switch {
-			case i == 0 || rapid.Bool().Draw(t, "busy"):
-				o.Demand = Demand{Calls: 100, Started: o.Started}
-				due[i] = float64(o.share)
-				total += due[i]
-			case !o.Disconnected:
-				o.Demand = Demand{}
+		s := &Scheduler{Cores: rapid.IntRange(1, 6).Draw(t, "cores")}
+		for range rapid.IntRange(1, 5).Draw(t, "operators") {
+			s.Join(rapid.IntRange(1, MaxShare).Draw(t, "share"))
+		}
+		for range 100 {
+			s.Advance(rapid.SampledFrom([]time.Duration{0, Tick, Soon, MaxTurn}).Draw(t, "elapsed"))
+			o := s.operators[rapid.IntRange(0, len(s.operators)-1).Draw(t, "operator")]
+			switch action := rapid.IntRange(0, 4).Draw(t, "action"); {
+			case action <= int(Urgent):
+				s.Add(o, &Call{Kind: Kind(action)})
+			case action == 2:
+				o.Disconnected = !o.Disconnected
+			case len(o.calls) > 0:
+				s.Remove(o, o.calls[0])
 			}
-		}
-		for range len(s.operators) * int(EvictAfter/Slice) {
-			step(t, s, Slice)
-		}
-		const steps = 400
-		got := make([]float64, len(s.operators))
-		for range steps {
-			step(t, s, Slice)
-			for i, o := range s.operators {
-				got[i] += float64(o.Cores) / steps
-			}
-		}
-		for i := range got {
-			if want := due[i] / total * float64(s.Cores); math.Abs(got[i]-want) > 0.02 {
-				t.Fatalf("operator %d got %.3f cores, want %.3f", i, got[i], want)
+			s.Plan()
+			for _, o := range s.operators {
+				idlesCore := s.free > 0 && len(o.calls) > 0 && o.cores == 0
+				if o.cores > o.started || max(o.started, 1) > o.Sandboxes || s.free < 0 || s.freeSandboxes() < 0 || idlesCore {
+					t.Fatalf("impossible plan %+v with %d free cores", o, s.free)
+				}
 			}
 		}
 	})
 }
 
-// The deadlines are those of the default policy for tasks that use all of their fuel: four times the run time, plus
-// the run times of the earlier tasks, and at least ten seconds.
-func TestHostileOperatorsCannotCauseAMissedDeadline(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		s := usedScheduler(t, 1)
-		for range rapid.IntRange(0, max(s.Cores-2, 0)).Draw(t, "accomplices") {
-			s.Join(MaxShare)
+func TestEndlessCallsDelayAnotherOperatorForALimitedTime(t *testing.T) {
+	for kind, want := range map[Kind]time.Duration{Task: MaxTurn, Urgent: urgentBurst} {
+		s := &Scheduler{Cores: 1}
+		s.Add(s.Join(MaxShare), &Call{Kind: kind})
+		s.Plan()
+		honest := new(Call)
+		s.Add(s.Join(1), honest)
+		var waited time.Duration
+		for ; !honest.Runs && waited < 2*want; waited += Tick {
+			s.Advance(Tick)
+			s.Plan()
 		}
-		hostile := s.operators
-		honest := s.Join(rapid.IntRange(1, MaxShare).Draw(t, "share"))
-		run := time.Duration(rapid.IntRange(1, 400).Draw(t, "slices")) * Slice
-		progress := make([]time.Duration, 2*s.Cores)
-		done := 0
-		for now := time.Duration(0); len(progress) > 0; now += Slice {
-			if now%time.Second == 0 {
-				changeDemand(t, hostile[rapid.IntRange(0, len(hostile)-1).Draw(t, "operator")])
-			}
-			if deadline := max(time.Duration(4+done)*run, 10*time.Second); now > deadline {
-				t.Fatalf("task %d has missed its deadline of %s", done, deadline)
-			}
-			honest.Calls = len(progress)
-			honest.Oldest = now
-			step(t, s, Slice)
-			clear(progress[honest.Started:])
-			for i := range honest.Cores {
-				progress[i] += Slice
-			}
-			for len(progress) > 0 && progress[0] >= run {
-				progress = progress[1:]
-				honest.Started--
-				done++
-			}
+		if (waited - want).Abs() > time.Second {
+			t.Errorf("a task waited %s for a call of kind %d, want %s", waited, kind, want)
 		}
-	})
+	}
 }
 
 func TestFewerCoresAbortNoCall(t *testing.T) {
 	s := &Scheduler{Cores: 4}
 	o := s.Join(1)
-	o.Calls = 9
-	s.Plan(0)
+	for range 9 {
+		s.Add(o, new(Call))
+	}
+	s.Plan()
 	s.Cores = 1
-	for o.Started = 4; o.Started > 0; o.Started-- {
-		s.Plan(Slice)
-		if o.Cores != 1 || o.Sandboxes != o.Started {
+	for started := 4; started > 0; started-- {
+		s.Plan()
+		if o.cores != 1 || o.started != started || o.Sandboxes != started {
 			t.Fatalf("got %+v, want one core, and a sandbox for each started call", o)
 		}
+		s.Remove(o, o.calls[0])
 	}
 }

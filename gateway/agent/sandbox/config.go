@@ -67,6 +67,9 @@ type Config struct {
 	// Nice is the child's nice value, from 0 to 19. Default 10; a negative value selects 0.
 	// The child keeps a higher value that it has inherited.
 	Nice int
+	// Background makes Nice count against the programs of other sessions too. On Linux, a child with the default Nice
+	// then gets only 1.4% of a core that such a program wants, so this does not suit work that somebody waits for.
+	Background bool
 	// CacheDir is a directory in which compiled code is kept for later child processes. Its
 	// contents are executed as native code, so it must not be writable by other users. Only the
 	// parent accesses it. Default: no cache.

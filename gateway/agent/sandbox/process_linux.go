@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -18,8 +19,38 @@ import (
 
 // prepare makes the kernel kill the child when its parent dies. It also puts the child in its
 // own process group, so that only the parent receives an interrupt from the terminal.
-func prepare(cmd *exec.Cmd, _ Config) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+//
+// Linux compares nice values only within a session (see "autogroup" in sched(7)), so a Background child gets its own
+// session, whose priority is then lowered.
+func prepare(cmd *exec.Cmd, cfg Config) {
+	session := cfg.Background && cfg.Nice > 0 && canReniceSessions()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: !session, Setsid: session}
+	if self, _ := Self(); cmd.Path == self {
+		cmd.Args[0] = processName
+	}
+}
+
+// processName is a child's name in process lists. Linux keeps 15 bytes of it.
+const processName = "shardy-sandbox"
+
+// canReniceSessions reports whether reniceSession can work. If not, a session of its own would raise a child's weight.
+var canReniceSessions = sync.OnceValue(func() bool {
+	f, err := os.OpenFile("/proc/self/autogroup", os.O_WRONLY, 0)
+	return err == nil && f.Close() == nil
+})
+
+// reniceSession sets the nice value of a Background child's session. It reports whether the call must be repeated.
+func reniceSession(pid, nice int) (again bool) {
+	if !canReniceSessions() {
+		return false
+	}
+	file := fmt.Sprintf("/proc/%d/autogroup", pid)
+	value := strconv.Itoa(nice)
+	// The kernel limits the rate of writes, even if they change nothing.
+	if now, _ := os.ReadFile(file); strings.HasSuffix(string(now), " nice "+value+"\n") {
+		return false
+	}
+	return errors.Is(os.WriteFile(file, []byte(value), 0), unix.EAGAIN)
 }
 
 // adopt does nothing, because the child restricts itself.
@@ -31,6 +62,7 @@ func restrict(cfg childConfig) (Confinement, error) {
 	if err := errors.Join(confine.CloseInherited(), limitResources(cfg)); err != nil {
 		return Confinement{}, err
 	}
+	_ = os.WriteFile("/proc/self/comm", []byte(processName), 0) // The name is only for display.
 	watchCPU()
 	var active, missing []string
 	note := func(name string, err error) {

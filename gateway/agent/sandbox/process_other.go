@@ -16,7 +16,14 @@ import (
 // ends a suspended group whose parent has died.
 func prepare(cmd *exec.Cmd, _ Config) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
-func adopt(*os.Process, Config) (release func(), err error) { return func() {}, nil }
+// adopt lowers the child's priority, unless it has inherited a lower one.
+func adopt(child *os.Process, cfg Config) (release func(), err error) {
+	nice, err := syscall.Getpriority(syscall.PRIO_PROCESS, child.Pid)
+	if err == nil && nice < cfg.Nice {
+		err = syscall.Setpriority(syscall.PRIO_PROCESS, child.Pid, cfg.Nice)
+	}
+	return func() {}, os.NewSyscallError("setpriority", err)
+}
 
 func restrict(childConfig) (Confinement, error) {
 	return Confinement{Missing: "on " + runtime.GOOS + ", memory and access to files and the network are not restricted"}, nil

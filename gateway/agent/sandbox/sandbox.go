@@ -148,6 +148,10 @@ func New(cfg Config) (*Sandbox, error) {
 func newSandbox(cfg Config) *Sandbox {
 	s := &Sandbox{cfg: cfg, token: make(chan struct{}, 1), modules: newModuleSet(cfg.MaxModules)}
 	s.group = new(processGroup)
+	if cfg.Background {
+		// A worker has a session for each core, so the weight of one must be far below that of a process with this Nice.
+		s.group.priority.nice = min(2*cfg.Nice, 19)
+	}
 	s.token <- struct{}{}
 	return s
 }

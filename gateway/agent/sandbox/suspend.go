@@ -31,12 +31,15 @@ type processGroup struct {
 	suspended bool
 	since     time.Time     // the start of the current suspension
 	total     time.Duration // the length of the earlier ones
+	priority  sessionPriority
+	usage     cpuUsage
 }
 
 func (g *processGroup) add(p *os.Process) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.processes = append(g.processes, p)
+	g.applyPriority()
 	if g.suspended {
 		suspendProcess(p, true)
 	}

@@ -18,8 +18,8 @@ const (
 	Reduced      // the sandboxes are slower than their benchmark
 	Paused       // the sandboxes are suspended; the session stays open for up to ShortPause
 	Offline      // the worker hands its tasks back at once, and disconnects
-	// Stopped means that the whole process is about to be suspended, and could not hand its tasks back later. It drops
-	// the connection, so the orchestrator places them again without blame, but still accepts a result that comes first.
+	// Stopped means that the whole process is about to be suspended, and could not hand its tasks back later. It does
+	// so first.
 	Stopped
 )
 
@@ -35,7 +35,7 @@ type Session struct {
 	Pace         Pace
 	PausedFor    time.Duration
 	Benchmarking bool
-	TaskDue      bool // a task that was paused or slowed down is about to miss its deadline
+	Drained      bool // the worker has sent Drain, and has no tasks left
 }
 
 // MustLeave reports whether the worker has to hand back its tasks and disconnect. A missed deadline would count
@@ -44,7 +44,31 @@ func (s Session) MustLeave() bool {
 	if s.Pace == Paused && (s.Benchmarking || s.PausedFor >= ShortPause) {
 		return true
 	}
-	return s.Pace == Offline || s.TaskDue
+	return s.Pace >= Offline || s.Drained
+}
+
+// maxWait is the longest time for which a task waits behind other operators' tasks. Another worker may be idle.
+const maxWait = 10 * time.Second
+
+// Progress holds the facts that decide whether a worker keeps an unfinished task.
+type Progress struct {
+	Limit     time.Duration // 0 if there is none
+	Elapsed   time.Duration
+	Started   bool
+	Slowed    bool // by a pause, a CPU share or other programs
+	Displaced bool // by other operators
+}
+
+// Late reports whether the task must be handed back. A task that nothing has delayed is left to time out, because it
+// may be too long for every worker.
+func (p Progress) Late() bool {
+	switch {
+	case p.Limit == 0 || !p.Slowed && !p.Displaced:
+		return false
+	case p.Displaced && !p.Started: // No work is lost yet.
+		return p.Elapsed >= min(p.Limit/4, maxWait)
+	}
+	return p.Elapsed >= p.Limit-min(DeadlineMargin, p.Limit/2)
 }
 
 // Status is a snapshot of the work for one operator. Its texts may come from the operator and its clients.

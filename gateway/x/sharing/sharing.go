@@ -9,22 +9,25 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
 var errEvicted = errors.New("sharing: the sandbox was given to another operator")
 
 // A Set is a worker's sandboxes. It is safe for concurrent use.
 type Set struct {
-	mu        sync.Mutex // guards the fields below, and those of all members and calls
-	scheduler fairshare.Scheduler
-	members   []*Member
-	suspended bool
-	planned   time.Time
-	timer     *time.Timer // nil unless a plan is scheduled
+	mu          sync.Mutex // guards the fields below, and those of all members and calls
+	scheduler   fairshare.Scheduler
+	members     []*Member
+	planned     time.Time
+	timer       *time.Timer // nil unless a plan is scheduled
+	suspendedAt time.Time
+	longPause   *time.Timer // plans when a suspension has lasted activity.ShortPause; nil unless suspended
 }
 
 // A Member is one operator's part of a Set.
@@ -32,20 +35,22 @@ type Member struct {
 	set      *Set
 	config   sandbox.Config
 	operator *fairshare.Operator
-	started  []*call // oldest first
-	waiting  []*call // oldest first
+	calls    []*call
 	idle     []*sandbox.Sandbox
 	closed   bool
-	offline  bool           // see SetConnected
 	delayed  time.Time      // see LastDelayed
 	open     sync.WaitGroup // counts the sandboxes that have not been closed
+
+	queued       atomic.Bool   // see SetQueued
+	limit        atomic.Int64  // see Limit
+	limitChanged chan struct{} // has capacity 1
 }
 
 type call struct {
-	arrived time.Time
-	abort   context.CancelCauseFunc
-	box     *sandbox.Sandbox // nil while the call waits
-	ready   chan struct{}    // closed when box is set
+	fairshare.Call
+	abort context.CancelCauseFunc
+	box   *sandbox.Sandbox      // nil while the call waits
+	ready chan *sandbox.Sandbox // has capacity 1; receives box
 }
 
 // NewSet returns a set that runs one call per core. Processes start when they are needed.
@@ -56,23 +61,22 @@ func NewSet(cores int) *Set {
 }
 
 // SetCores changes the number of calls that run at once, which is at least 1. Further calls are suspended.
-func (s *Set) SetCores(cores int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.scheduler.Cores = max(cores, 1)
-	s.plan()
-}
+func (s *Set) SetCores(cores int) { s.change(func() { s.scheduler.Cores = max(cores, 1) }) }
 
-// Suspend stops or continues all calls.
+// Suspend stops or continues all calls. During a long suspension, idle sandboxes are closed to free their memory.
 func (s *Set) Suspend(suspended bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.suspended == suspended {
-		return
-	}
-	s.plan() // This accounts for the time until now.
-	s.suspended = suspended
-	s.plan()
+	s.change(func() {
+		switch {
+		case s.scheduler.Suspended == suspended:
+		case suspended:
+			s.suspendedAt = time.Now()
+			s.longPause = time.AfterFunc(activity.ShortPause, func() { s.change(func() {}) })
+		default:
+			s.longPause.Stop()
+			s.longPause = nil
+		}
+		s.scheduler.Suspended = suspended
+	})
 }
 
 // PIDs returns the IDs of the sandboxes' processes.
@@ -80,8 +84,10 @@ func (s *Set) PIDs() (pids []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.members {
-		for _, c := range m.started {
-			pids = append(pids, c.box.PIDs()...)
+		for _, c := range m.calls {
+			if c.box != nil {
+				pids = append(pids, c.box.PIDs()...)
+			}
 		}
 		for _, b := range m.idle {
 			pids = append(pids, b.PIDs()...)
@@ -96,104 +102,124 @@ func (s *Set) Join(share int, config sandbox.Config) (*Member, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	m := &Member{set: s, config: config, operator: s.scheduler.Join(share)}
-	s.members = append(s.members, m)
+	m := &Member{set: s, config: config, limitChanged: make(chan struct{}, 1)}
+	s.change(func() {
+		m.operator = s.scheduler.Join(share)
+		s.members = append(s.members, m)
+	})
 	return m, nil
 }
 
 // SetConnected says whether the operator is reachable, as it is at first. If not, its calls yield to all others.
 func (m *Member) SetConnected(connected bool) {
-	m.set.mu.Lock()
-	defer m.set.mu.Unlock()
-	m.offline = !connected
-	m.set.plan()
+	m.set.change(func() { m.operator.Disconnected = !connected })
 }
 
-// LastDelayed returns the last time at which the operator had calls while others had all cores.
+// SetQueued says whether further tasks are about to be passed to Do, so that the operator keeps its turn between two.
+func (m *Member) SetQueued(queued bool) { m.queued.Store(queued) }
+
+// Limit returns the number of tasks that the operator should be asked for, including those that it has.
+func (m *Member) Limit() int { return int(m.limit.Load()) }
+
+// LimitChanged returns a channel that receives a value after Limit has changed.
+func (m *Member) LimitChanged() <-chan struct{} { return m.limitChanged }
+
+// LastDelayed returns the last time at which other operators kept a call of this one waiting.
 func (m *Member) LastDelayed() time.Time {
 	m.set.mu.Lock()
 	defer m.set.mu.Unlock()
 	return m.delayed
 }
 
-// plan makes a new plan and carries it out. The caller holds mu.
-func (s *Set) plan() {
+// Starved reports whether sandbox.Sandbox.Starved is true for one of the operator's calls.
+func (m *Member) Starved() bool {
+	m.set.mu.Lock()
+	defer m.set.mu.Unlock()
+	return slices.ContainsFunc(m.calls, func(c *call) bool { return c.box != nil && c.box.Starved() })
+}
+
+// change calls edit with mu held. It then makes a new plan and carries it out.
+func (s *Set) change(edit func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	now := time.Now()
-	for _, m := range s.members {
-		m.operator.Demand = m.demand(now)
-	}
-	if s.suspended { // Nobody has used a core since the last plan.
-		s.planned = now
-	}
-	compete := s.scheduler.Plan(now.Sub(s.planned))
+	s.scheduler.Advance(now.Sub(s.planned))
 	s.planned = now
+	for _, m := range s.members {
+		m.operator.Queued = m.queued.Load()
+	}
+	edit()
+	expires := s.scheduler.Plan()
 	for _, m := range s.members {
 		m.shrink()
 	}
 	for _, m := range s.members {
 		m.grow()
-		if m.operator.Calls > 0 && m.operator.Cores == 0 {
-			m.delayed = now
-		}
+		m.publish()
 	}
-	if compete && !s.suspended && s.timer == nil {
-		s.timer = time.AfterFunc(fairshare.Slice, s.endSlice)
+	if expires && s.timer == nil {
+		s.timer = time.AfterFunc(fairshare.Tick, func() { s.change(func() { s.timer = nil }) })
 	}
-}
-
-func (s *Set) endSlice() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.timer = nil
-	s.plan()
-}
-
-func (m *Member) demand(now time.Time) fairshare.Demand {
-	d := fairshare.Demand{Calls: len(m.started) + len(m.waiting), Started: len(m.started), Disconnected: m.offline}
-	switch {
-	case len(m.started) > 0:
-		d.Oldest = now.Sub(m.started[0].arrived)
-	case len(m.waiting) > 0:
-		d.Oldest = now.Sub(m.waiting[0].arrived)
-	}
-	return d
 }
 
 // shrink gives up the sandboxes and the cores beyond the plan.
 func (m *Member) shrink() {
-	keep := min(len(m.started), m.operator.Sandboxes)
-	for _, c := range m.started[keep:] {
-		c.abort(errEvicted)
-		m.discard(c.box)
+	keep := m.operator.Sandboxes
+	for _, c := range slices.Clone(m.calls) {
+		switch {
+		case c.box == nil:
+		case !c.Started:
+			m.drop(c, errEvicted)
+		case !c.Runs:
+			c.box.Suspend(true)
+			keep--
+		default:
+			keep--
+		}
 	}
-	m.started = slices.Delete(m.started, keep, len(m.started))
-	for len(m.started)+len(m.idle) > m.operator.Sandboxes {
+	if s := m.set; s.scheduler.Suspended && s.planned.Sub(s.suspendedAt) >= activity.ShortPause {
+		keep = 0
+	}
+	m.trimIdle(keep)
+}
+
+func (m *Member) trimIdle(keep int) {
+	for len(m.idle) > keep {
 		m.discard(m.idle[0])
 		m.idle = slices.Delete(m.idle, 0, 1)
 	}
-	for _, c := range m.started[min(m.operator.Cores, keep):] {
-		c.box.Suspend(true)
+}
+
+// grow starts or resumes the calls that have a core.
+func (m *Member) grow() {
+	for _, c := range m.calls {
+		if !c.Runs {
+			continue
+		}
+		if c.box == nil {
+			b, err := m.takeBox()
+			if err != nil {
+				c.abort(err)
+				continue
+			}
+			c.box = b
+			c.ready <- b
+		}
+		c.box.SetUrgent(c.Preferred)
+		c.box.Suspend(m.set.scheduler.Suspended)
 	}
 }
 
-// grow starts or resumes a call on each planned core.
-func (m *Member) grow() {
-	for len(m.started) < m.operator.Cores && len(m.waiting) > 0 {
-		c := m.waiting[0]
-		m.waiting = slices.Delete(m.waiting, 0, 1)
-		b, err := m.takeBox()
-		if err != nil {
-			c.abort(err)
-			continue
-		}
-		c.box = b
-		m.started = append(m.started, c)
-		close(c.ready)
+// publish passes the plan on to the operator's agent.
+func (m *Member) publish() {
+	if m.operator.Delayed {
+		m.delayed = m.set.planned
 	}
-	for _, c := range m.started[:min(m.operator.Cores, len(m.started))] {
-		c.box.Suspend(m.set.suspended)
+	if limit := int64(m.operator.Limit); m.limit.Swap(limit) != limit {
+		select {
+		case m.limitChanged <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -221,74 +247,74 @@ func (m *Member) discard(b *sandbox.Sandbox) {
 
 // Do calls f with a sandbox when it is the operator's turn. If f fails because the sandbox was given to another
 // operator, it is called again later.
-func (m *Member) Do(ctx context.Context, f func(context.Context, *sandbox.Sandbox) error) error {
-	arrived := time.Now()
+func (m *Member) Do(ctx context.Context, kind fairshare.Kind, f func(context.Context, *sandbox.Sandbox) error) error {
 	for {
-		err := m.try(ctx, arrived, f)
+		err := m.try(ctx, kind, f)
 		if !errors.Is(err, errEvicted) {
 			return err
 		}
 	}
 }
 
-func (m *Member) try(ctx context.Context, arrived time.Time, f func(context.Context, *sandbox.Sandbox) error) error {
+func (m *Member) try(ctx context.Context, kind fairshare.Kind, f func(context.Context, *sandbox.Sandbox) error) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	c := &call{arrived: arrived, abort: abort, ready: make(chan struct{})}
-	m.enqueue(c)
-	defer m.remove(c)
+	c := &call{Call: fairshare.Call{Kind: kind}, abort: abort, ready: make(chan *sandbox.Sandbox, 1)}
+	m.set.change(func() { m.add(c) })
+	defer m.set.change(func() { m.remove(c) })
 	select {
-	case <-c.ready:
+	case box := <-c.ready:
+		if err := f(ctx, box); err == nil || ctx.Err() == nil {
+			return err
+		}
 	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
-	err := f(ctx, c.box)
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
+	return context.Cause(ctx)
 }
 
-func (m *Member) enqueue(c *call) {
-	m.set.mu.Lock()
-	defer m.set.mu.Unlock()
+func (m *Member) add(c *call) {
 	if m.closed {
 		c.abort(sandbox.ErrClosed)
 		return
 	}
-	at := len(m.waiting)
-	for at > 0 && m.waiting[at-1].arrived.After(c.arrived) { // An evicted call keeps its position.
-		at--
-	}
-	m.waiting = slices.Insert(m.waiting, at, c)
-	m.set.plan()
+	m.calls = append(m.calls, c)
+	m.set.scheduler.Add(m.operator, &c.Call)
 }
 
+// remove ends a call, unless it was dropped, and keeps its sandbox for the next.
 func (m *Member) remove(c *call) {
-	m.set.mu.Lock()
-	defer m.set.mu.Unlock()
-	if i := slices.Index(m.started, c); i >= 0 {
-		m.started = slices.Delete(m.started, i, i+1)
-		m.idle = append(m.idle, c.box)
-	} else if i := slices.Index(m.waiting, c); i >= 0 {
-		m.waiting = slices.Delete(m.waiting, i, i+1)
+	i := slices.Index(m.calls, c)
+	if i < 0 {
+		return
 	}
-	m.set.plan()
+	m.calls = slices.Delete(m.calls, i, i+1)
+	m.set.scheduler.Remove(m.operator, &c.Call)
+	if c.box != nil {
+		m.idle = append(m.idle, c.box)
+	}
+}
+
+// drop aborts a call and closes its sandbox.
+func (m *Member) drop(c *call, cause error) {
+	c.abort(cause)
+	if c.box != nil {
+		m.discard(c.box)
+		c.box = nil
+	}
+	m.remove(c)
 }
 
 // Close removes the operator from the set, and ends its processes. Its calls fail with sandbox.ErrClosed.
 func (m *Member) Close() {
-	defer m.open.Wait()
 	s := m.set
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	m.closed = true
-	for _, c := range slices.Concat(m.started, m.waiting) {
-		c.abort(sandbox.ErrClosed)
-	}
-	m.waiting = nil
-	s.scheduler.Leave(m.operator)
-	m.shrink()
-	s.members = slices.DeleteFunc(s.members, func(x *Member) bool { return x == m })
-	s.plan()
+	s.change(func() {
+		m.closed = true
+		for len(m.calls) > 0 {
+			m.drop(m.calls[0], sandbox.ErrClosed)
+		}
+		m.trimIdle(0)
+		s.scheduler.Leave(m.operator)
+		s.members = slices.DeleteFunc(s.members, func(x *Member) bool { return x == m })
+	})
+	m.open.Wait()
 }

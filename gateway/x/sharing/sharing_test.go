@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
 func TestMain(m *testing.M) {
@@ -36,14 +37,14 @@ func join(t *testing.T, s *Set, share int) *Member {
 	return m
 }
 
-func TestEndlessTaskOnTheOnlyCoreDoesNotBlockAnotherOperator(t *testing.T) {
+func TestEndlessTaskOnTheOnlyCoreDoesNotBlockAnotherOperatorsBenchmark(t *testing.T) {
 	s := NewSet(1)
 	hostile := join(t, s, fairshare.MaxShare)
 	honest := join(t, s, 1)
 	name := sha256.Sum256(spinner)
 	loaded := make(chan error, 2)
-	run := func(m *Member, input string) error {
-		return m.Do(t.Context(), func(ctx context.Context, box *sandbox.Sandbox) error {
+	run := func(m *Member, kind fairshare.Kind, input string) error {
+		return m.Do(t.Context(), kind, func(ctx context.Context, box *sandbox.Sandbox) error {
 			if box.Loaded(name) {
 				t.Error("the sandbox has another operator's module")
 			}
@@ -53,11 +54,11 @@ func TestEndlessTaskOnTheOnlyCoreDoesNotBlockAnotherOperator(t *testing.T) {
 		})
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- run(hostile, "spin") }()
+	go func() { ended <- run(hostile, fairshare.Task, "spin") }()
 	if err := <-loaded; err != nil {
 		t.Fatal(err)
 	}
-	if err := run(honest, ""); err != nil {
+	if err := run(honest, fairshare.Urgent, ""); err != nil {
 		t.Fatal(err)
 	}
 	hostile.Close()
@@ -72,7 +73,7 @@ func TestBorrowedSandboxesAreReturnedAndTheirCallsRepeated(t *testing.T) {
 		start := func(m *Member) chan *sandbox.Sandbox {
 			starts := make(chan *sandbox.Sandbox, 100)
 			for range 4 {
-				go m.Do(t.Context(), func(ctx context.Context, box *sandbox.Sandbox) error {
+				go m.Do(t.Context(), fairshare.Task, func(ctx context.Context, box *sandbox.Sandbox) error {
 					starts <- box
 					<-ctx.Done()
 					return ctx.Err()
@@ -91,10 +92,34 @@ func TestBorrowedSandboxesAreReturnedAndTheirCallsRepeated(t *testing.T) {
 				t.Fatalf("%d and %d calls have started, want %d and %d", len(borrowed), len(owned), borrower, owner)
 			}
 		}
-		expect(4, 1)
-		time.Sleep(fairshare.EvictAfter + fairshare.Slice)
+		expect(4, 0)
+		time.Sleep(fairshare.MaxTurn + fairshare.Tick)
 		expect(4, 3)
 		owner.Close()
 		expect(6, 3)
+	})
+}
+
+func TestOnlyALongPauseClosesSandboxes(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s := NewSet(1)
+		m := join(t, s, 1)
+		boxAfter := func(pause time.Duration) (used *sandbox.Sandbox) {
+			s.Suspend(true)
+			time.Sleep(pause)
+			s.Suspend(false)
+			_ = m.Do(t.Context(), fairshare.Task, func(_ context.Context, box *sandbox.Sandbox) error {
+				used = box
+				return nil
+			})
+			return used
+		}
+		first := boxAfter(0)
+		if boxAfter(activity.ShortPause/2) != first {
+			t.Error("a short pause has closed the sandbox")
+		}
+		if boxAfter(2*activity.ShortPause) == first {
+			t.Error("a long pause has kept the sandbox")
+		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 func TestSharedFleet(t *testing.T) {
 	f := startFederation(t, federationConfig{validators: 4, flags: []string{"--mesh-endpoint", "listen"}})
 	var workers []*site.Worker
-	for i := range 4 {
+	for i := range 8 {
 		o := f.operators[i%len(f.operators)]
 		workers = append(workers, o.StartWorker(fmt.Sprint("worker-", i), o.Addr,
 			"--mesh-genesis", f.genesisFile(), "--mesh-allow-private", "--cache-dir", "none", "--drain-timeout", "1ms"))
@@ -55,7 +55,7 @@ func (o *operator) submitBacklog() {
 		tasks := make([]*site.Task, 250)
 		for i := range tasks {
 			low := uint64(batch*len(tasks) + i)
-			tasks[i] = &site.Task{Low: low, High: low + site.LongTaskWidth/8}
+			tasks[i] = &site.Task{Low: low, High: low + site.LongTaskWidth/2}
 		}
 		o.Submit(module, fmt.Sprint("backlog-", batch), tasks, nil)
 	}

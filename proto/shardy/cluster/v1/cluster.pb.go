@@ -1961,6 +1961,7 @@ type Loan struct {
 	NetworkCores     uint32                 `protobuf:"varint,24,opt,name=network_cores,json=networkCores,proto3" json:"network_cores,omitempty"`                 // The number of challenges that the worker's network has computed in parallel.
 	NetworkFuelPerMs uint64                 `protobuf:"varint,25,opt,name=network_fuel_per_ms,json=networkFuelPerMs,proto3" json:"network_fuel_per_ms,omitempty"` // Their total speed.
 	PortableOnly     bool                   `protobuf:"varint,26,opt,name=portable_only,json=portableOnly,proto3" json:"portable_only,omitempty"`                 // The worker miscompiles the modules that are not portable.
+	CpuShare         uint32                 `protobuf:"varint,27,opt,name=cpu_share,json=cpuShare,proto3" json:"cpu_share,omitempty"`                             // The percentage of the time for which the worker says that it computes; 0 means 100.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2112,6 +2113,13 @@ func (x *Loan) GetPortableOnly() bool {
 		return x.PortableOnly
 	}
 	return false
+}
+
+func (x *Loan) GetCpuShare() uint32 {
+	if x != nil {
+		return x.CpuShare
+	}
+	return 0
 }
 
 // GiveBack returns loans to their lender.
@@ -2749,7 +2757,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
 	"\x05ended\x18\x04 \x03(\x04R\x05ended\x12!\n" +
-	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\xf7\x03\n" +
+	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\x94\x04\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -2770,7 +2778,8 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\bgpu_mops\x18\x17 \x01(\x04R\agpuMops\x12#\n" +
 	"\rnetwork_cores\x18\x18 \x01(\rR\fnetworkCores\x12-\n" +
 	"\x13network_fuel_per_ms\x18\x19 \x01(\x04R\x10networkFuelPerMs\x12#\n" +
-	"\rportable_only\x18\x1a \x01(\bR\fportableOnly\" \n" +
+	"\rportable_only\x18\x1a \x01(\bR\fportableOnly\x12\x1b\n" +
+	"\tcpu_share\x18\x1b \x01(\rR\bcpuShare\" \n" +
 	"\bGiveBack\x12\x14\n" +
 	"\x05loans\x18\x01 \x03(\x04R\x05loans\"\xdc\x02\n" +
 	"\x04Task\x12\x10\n" +

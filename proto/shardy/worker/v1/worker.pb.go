@@ -882,6 +882,7 @@ type Limits struct {
 	// The worker may queue many tasks, because the orchestrator sends inputs no faster than the worker
 	// reads them, and honours TaskResult.queued_ms.
 	LongQueues    bool `protobuf:"varint,5,opt,name=long_queues,json=longQueues,proto3" json:"long_queues,omitempty"`
+	HandBack      bool `protobuf:"varint,6,opt,name=hand_back,json=handBack,proto3" json:"hand_back,omitempty"` // The orchestrator honours TaskFailed.handed_back.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -947,6 +948,13 @@ func (x *Limits) GetPingIntervalMs() uint32 {
 func (x *Limits) GetLongQueues() bool {
 	if x != nil {
 		return x.LongQueues
+	}
+	return false
+}
+
+func (x *Limits) GetHandBack() bool {
+	if x != nil {
+		return x.HandBack
 	}
 	return false
 }
@@ -1433,8 +1441,11 @@ func (x *Rejected) GetRetryAfterS() uint32 {
 // Credits sets the number of tasks that the worker is willing to hold at once. The value is
 // absolute, not an increment.
 type Credits struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Credits       uint32                 `protobuf:"varint,1,opt,name=credits,proto3" json:"credits,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Credits uint32                 `protobuf:"varint,1,opt,name=credits,proto3" json:"credits,omitempty"`
+	// The percentage of the time for which the worker computes; 0 means 100. It lengthens the time limits of later
+	// tasks, at most fourfold.
+	CpuShare      uint32 `protobuf:"varint,2,opt,name=cpu_share,json=cpuShare,proto3" json:"cpu_share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1472,6 +1483,13 @@ func (*Credits) Descriptor() ([]byte, []int) {
 func (x *Credits) GetCredits() uint32 {
 	if x != nil {
 		return x.Credits
+	}
+	return 0
+}
+
+func (x *Credits) GetCpuShare() uint32 {
+	if x != nil {
+		return x.CpuShare
 	}
 	return 0
 }
@@ -1983,9 +2001,12 @@ func (x *TaskResult) GetDiagnosis() *v1.Diagnosis {
 // TaskFailed reports that this worker could not run the task, for example because it ran out of
 // memory or time, or is draining. It implies nothing about the module.
 type TaskFailed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
-	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Token  uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
+	Detail string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The worker has no time for the task. As after Drain, this uses no attempt. See Limits.hand_back.
+	HandedBack    bool `protobuf:"varint,3,opt,name=handed_back,json=handedBack,proto3" json:"handed_back,omitempty"`
+	NotStarted    bool `protobuf:"varint,4,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"` // The task that is handed back was still waiting for a core.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2032,6 +2053,20 @@ func (x *TaskFailed) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+func (x *TaskFailed) GetHandedBack() bool {
+	if x != nil {
+		return x.HandedBack
+	}
+	return false
+}
+
+func (x *TaskFailed) GetNotStarted() bool {
+	if x != nil {
+		return x.NotStarted
+	}
+	return false
 }
 
 type TaskCancel struct {
@@ -2530,7 +2565,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"invitation\"5\n" +
 	"\aPartial\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xcb\x01\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xe8\x01\n" +
 	"\x06Limits\x12&\n" +
 	"\x0fmax_frame_bytes\x18\x01 \x01(\x04R\rmaxFrameBytes\x12\x1f\n" +
 	"\vmax_credits\x18\x02 \x01(\rR\n" +
@@ -2538,7 +2573,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x13max_bytes_in_flight\x18\x03 \x01(\x04R\x10maxBytesInFlight\x12(\n" +
 	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
-	"longQueues\"\xda\x02\n" +
+	"longQueues\x12\x1b\n" +
+	"\thand_back\x18\x06 \x01(\bR\bhandBack\"\xda\x02\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
@@ -2578,9 +2614,10 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x13\n" +
 	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\x12\x18\n" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\"\n" +
-	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"#\n" +
+	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"@\n" +
 	"\aCredits\x12\x18\n" +
-	"\acredits\x18\x01 \x01(\rR\acredits\"\xa4\x05\n" +
+	"\acredits\x18\x01 \x01(\rR\acredits\x12\x1b\n" +
+	"\tcpu_share\x18\x02 \x01(\rR\bcpuShare\"\xa4\x05\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2632,11 +2669,15 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\tqueued_ms\x18\n" +
 	" \x01(\rR\bqueuedMs\x12#\n" +
 	"\routput_offset\x18\v \x01(\x04R\foutputOffset\x128\n" +
-	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\":\n" +
+	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"|\n" +
 	"\n" +
 	"TaskFailed\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x16\n" +
-	"\x06detail\x18\x02 \x01(\tR\x06detail\"<\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1f\n" +
+	"\vhanded_back\x18\x03 \x01(\bR\n" +
+	"handedBack\x12\x1f\n" +
+	"\vnot_started\x18\x04 \x01(\bR\n" +
+	"notStarted\"<\n" +
 	"\n" +
 	"TaskCancel\x12\x16\n" +
 	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\x12\x16\n" +
