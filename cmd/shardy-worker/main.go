@@ -36,7 +36,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 }
 
 func newRoot() *cobra.Command {
-	root := workercmd.Command()
+	root := workercmd.Standalone(leaveService)
 	root.Use = "shardy-worker"
 	root.Short = "Run a worker"
 	root.Long = "Run a worker. It connects to an orchestrator, passes a benchmark, runs tasks and returns signed results."

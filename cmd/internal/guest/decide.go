@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"math"
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -26,13 +27,22 @@ func sandboxMemory(task uint64) uint64 {
 	return task + min(task, sandbox.MaxShared/mebibyte) + engineMemory
 }
 
+// MaxOperators returns the number of operators that fit into the memory, each with one sandbox.
+func (s Settings) MaxOperators() int {
+	if s.TotalMemory == 0 {
+		return math.MaxInt32
+	}
+	return int(min(s.TotalMemory/(agentMemory+sandboxMemory(s.SandboxMiB())), math.MaxInt32))
+}
+
 // cores returns the number of tasks that may run at once. Each operator after the first has an additional sandbox.
-func (s Settings) cores(taskMemory uint64, operators int) int {
+// Operators beyond MaxOperators do not count, because the worker is leaving them.
+func (s Settings) cores(operators int) int {
 	if s.TotalMemory == 0 {
 		return s.Sandboxes
 	}
-	n := int64(max(operators, 1))
-	fit := (int64(s.TotalMemory)-n*agentMemory)/int64(sandboxMemory(taskMemory)) - (n - 1)
+	n := int64(max(min(operators, s.MaxOperators()), 1))
+	fit := (int64(s.TotalMemory)-n*agentMemory)/int64(sandboxMemory(s.SandboxMiB())) - (n - 1)
 	return int(max(min(fit, int64(s.Sandboxes)), 0))
 }
 
@@ -53,28 +63,28 @@ func (f loadFilter) add(cores float64) loadFilter {
 
 // conditions are the facts besides the settings that decide whether the worker computes.
 type conditions struct {
-	now        time.Time
-	stopped    bool // by Ctrl+Z
-	paused     bool // by the command
-	battery    bool
-	load       loadFilter
-	loadErr    error
-	data       int64 // bytes in this month
-	dataErr    error
-	taskMemory uint64
-	operators  int
+	now       time.Time
+	stopped   bool // by Ctrl+Z
+	paused    bool // by the command
+	battery   bool
+	load      loadFilter
+	loadErr   error
+	data      int64 // bytes in this month
+	dataErr   error
+	operators int
 }
 
 // A plan says how the worker computes.
 type plan struct {
-	pace    activity.Pace
-	cores   int
-	reasons []string // for a pause
+	pace     activity.Pace
+	cores    int
+	cpuShare int
+	reasons  []string // for a pause
 }
 
 // decide returns the plan for valid settings. A limit that cannot be checked pauses the worker.
 func decide(s Settings, c conditions) plan {
-	p := plan{cores: s.cores(c.taskMemory, c.operators)}
+	p := plan{cpuShare: s.CPUShare, cores: s.cores(c.operators)}
 	if s.CPUShare < 100 {
 		p.pace = activity.Reduced
 	}
@@ -92,7 +102,6 @@ func decide(s Settings, c conditions) plan {
 	pauseIf(c.load.busy && s.OnlyIdle, activity.Paused, "other programs are using the CPU")
 	pauseIf(!allowed.contains(c.now), activity.Offline, "outside the hours "+s.Hours)
 	pauseIf(limited && uint64(c.data) >= s.MonthlyData*mebibyte, activity.Offline, "the monthly data limit is reached")
-	pauseIf(p.cores == 0, activity.Offline, "total-memory is too small for this many operators")
 	if c.loadErr != nil {
 		pauseIf(s.OnlyIdle, activity.Paused, "cannot measure the CPU load: "+c.loadErr.Error())
 	}

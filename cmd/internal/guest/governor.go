@@ -5,12 +5,16 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
@@ -19,13 +23,18 @@ const (
 	sampleInterval = time.Second
 	// finishTimeout is how long a finishing worker waits for unreachable operators to collect their results.
 	finishTimeout = 15 * time.Second
+	// pauseFile exists in the state directory while the pause command is in effect.
+	pauseFile = "paused"
 )
 
 // A Worker is a set of agents and their sandboxes. Its methods MUST be safe for concurrent use and return quickly.
 // Their effects also apply to agents that start later.
 type Worker interface {
+	Configure(Settings) error    // applies the operators and the AgentSettings
+	Unserved() map[string]string // the reasons for leaving out named operators, by their addresses
 	SetCores(int)
 	SetPace(activity.Pace)
+	SetCPUShare(percent int)
 	SetHold(reason string) // asks for no tasks unless reason is empty
 	Suspend(bool)
 	Statuses() []activity.Status
@@ -35,6 +44,7 @@ type Worker interface {
 // A Machine reports the state of the computer. Its methods are never called concurrently.
 type Machine interface {
 	OnBattery() bool
+	Zone() *time.Location // the current time zone
 	// Load returns the number of cores that other programs have used since the last call, if that is known.
 	Load() (cores float64, known bool, err error)
 }
@@ -45,6 +55,7 @@ type Config struct {
 	StateDir string // empty if there is none; no other process may use it
 	Worker   Worker
 	Machine  Machine
+	Version  string // the worker's release
 	Exit     func() // stops the worker gracefully
 	Log      *slog.Logger
 }
@@ -54,11 +65,12 @@ type Governor struct {
 	cfg Config
 
 	// These fields belong to Run.
-	data     *dataCount
-	lastRead reading
-	accepted reading
-	load     loadFilter
-	lastBusy time.Time // when the worker last had a task that it could finish
+	data      *dataCount
+	lastRead  reading
+	accepted  reading
+	load      loadFilter
+	announced bool      // the log has mentioned a newer release
+	lastBusy  time.Time // when the worker last had a task that it could finish
 
 	mu         sync.Mutex // guards the fields below, and orders the changes to the worker
 	settings   Settings
@@ -87,7 +99,13 @@ func New(cfg Config) (*Governor, error) {
 		return nil, fmt.Errorf("monthly-data: %w", g.data.err)
 	}
 	g.accepted.settings = settings
-	g.conditions.taskMemory = cfg.Source.TaskMemory
+	if err := cfg.Worker.Configure(settings); err != nil {
+		return nil, err
+	}
+	if cfg.StateDir != "" {
+		_, err := os.Stat(filepath.Join(cfg.StateDir, pauseFile))
+		g.conditions.paused = err == nil
+	}
 	g.sample()
 	return g, nil
 }
@@ -100,6 +118,7 @@ func (g *Governor) Run(ctx context.Context) {
 	for ctxtime.Sleep(ctx, sampleInterval) == nil {
 		g.reload()
 		g.sample()
+		g.announceRelease()
 		g.exitIfFinished()
 	}
 	g.data.update(time.Now(), g.cfg.Worker.Traffic())
@@ -109,11 +128,31 @@ func (g *Governor) Run(ctx context.Context) {
 	}
 }
 
-// Pause suspends the sandboxes until Resume or Finish.
-func (g *Governor) Pause() { g.change(func() { g.conditions.paused = true }) }
+// Pause suspends the sandboxes until Resume or Finish, also across restarts.
+func (g *Governor) Pause() {
+	g.change(func() { g.conditions.paused = true })
+	g.storePause(true)
+}
+
+func (g *Governor) storePause(paused bool) {
+	if g.cfg.StateDir == "" {
+		return
+	}
+	file := filepath.Join(g.cfg.StateDir, pauseFile)
+	var err error
+	if paused {
+		err = durable.Replace(file)
+	} else {
+		err = os.RemoveAll(file)
+	}
+	if err != nil {
+		g.cfg.Log.Warn("a restart will forget this command", "error", err)
+	}
+}
 
 // Resume undoes Pause and Finish. The settings may keep the worker paused.
 func (g *Governor) Resume() {
+	g.storePause(false)
 	g.change(func() {
 		g.conditions.paused = false
 		g.finishing = false
@@ -123,6 +162,7 @@ func (g *Governor) Resume() {
 
 // Finish makes the worker complete the tasks that it holds, and then exit.
 func (g *Governor) Finish() {
+	g.storePause(false)
 	g.change(func() {
 		g.conditions.paused = false
 		g.finishing = true
@@ -143,6 +183,9 @@ func (g *Governor) change(edit func()) {
 	g.suspendLocked()
 	if next.pace != old.pace {
 		g.cfg.Worker.SetPace(next.pace)
+	}
+	if next.cpuShare != old.cpuShare {
+		g.cfg.Worker.SetCPUShare(next.cpuShare)
 	}
 	if next.cores != old.cores {
 		g.cfg.Worker.SetCores(next.cores)
@@ -166,10 +209,13 @@ func (g *Governor) reload() {
 	if err != nil {
 		r = reading{settings: g.accepted.settings, problem: err.Error()}
 	}
-	stable := r == g.lastRead
+	stable := reflect.DeepEqual(r, g.lastRead)
 	g.lastRead = r
-	if !stable || r == g.accepted {
+	if !stable || reflect.DeepEqual(r, g.accepted) {
 		return
+	}
+	if err == nil && g.cfg.Worker.Configure(r.settings) != nil {
+		return // An invitation's file has changed since Load. The next reading reports that.
 	}
 	g.accepted = r
 	if err != nil {
@@ -190,13 +236,17 @@ func (g *Governor) reload() {
 func (g *Governor) sample() {
 	settings := g.accepted.settings
 	now := time.Now()
+	local := now
+	if settings.Hours != "" {
+		local = now.In(g.cfg.Machine.Zone())
+	}
 	battery := !settings.OnBattery && g.cfg.Machine.OnBattery()
 	loadErr := g.sampleLoad(settings)
 	data := g.data.update(now, g.cfg.Worker.Traffic())
 	operators := len(g.cfg.Worker.Statuses())
 	g.change(func() {
 		c := &g.conditions
-		c.now = now
+		c.now = local
 		c.battery = battery
 		c.load = g.load
 		c.loadErr = loadErr
@@ -216,6 +266,13 @@ func (g *Governor) sampleLoad(s Settings) error {
 		g.load = g.load.add(cores)
 	}
 	return err
+}
+
+// announceRelease logs a newer release once. The summaries repeat it.
+func (g *Governor) announceRelease() {
+	if !g.announced {
+		g.announced = g.Report().logUpdates(g.cfg.Log)
+	}
 }
 
 func (g *Governor) exitIfFinished() {

@@ -23,11 +23,15 @@ type rig struct {
 	stop     func()
 
 	suspended, battery, benchmarking, exited atomic.Bool
-	cores, traffic, load, held               atomic.Int64
+	cores, traffic, load, held, offset       atomic.Int64
 }
 
 func (r *rig) SetCores(n int)               { r.cores.Store(int64(n)) }
 func (r *rig) SetPace(activity.Pace)        {}
+func (r *rig) Configure(Settings) error     { return nil }
+func (r *rig) Unserved() map[string]string  { return nil }
+func (r *rig) Zone() *time.Location         { return time.FixedZone("", int(r.offset.Load())) }
+func (r *rig) SetCPUShare(int)              {}
 func (r *rig) SetHold(string)               {}
 func (r *rig) Suspend(s bool)               { r.suspended.Store(s) }
 func (r *rig) Traffic() int64               { return r.traffic.Load() }
@@ -161,9 +165,49 @@ func TestDataLimitSurvivesRestartsUntilTheNextMonth(t *testing.T) {
 func TestForeignTextCannotControlTheTerminal(t *testing.T) {
 	const text = "a\x1b[2J\n\u202e"
 	o := activity.Status{Name: text, Description: text, Holds: []string{text}, Running: []activity.Task{{Title: text}}}
+	o.StandingReason = text
+	o.LastError = text
 	for _, line := range (Report{Operators: []activity.Status{o}}).Lines(time.Time{}) {
 		if strings.ContainsAny(line, "\x1b\n\u202e") {
 			t.Errorf("line %q", line)
+		}
+	}
+}
+
+func TestPauseSurvivesRestartsUntilResume(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		r := start(t, dir, `{}`)
+		r.governor.Pause()
+		r.stop()
+		r = start(t, dir, `{}`)
+		r.wantShare(0, 0)
+		r.governor.Resume()
+		r.stop()
+		start(t, dir, `{}`).wantShare(0, 100)
+	})
+}
+
+func TestHoursFollowTheTimeZone(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) { // The virtual time begins at midnight in UTC.
+		r := start(t, t.TempDir(), `{"hours": "00:00-06:00"}`)
+		r.wantShare(0, 100)
+		r.offset.Store(9 * 3600)
+		r.wantShare(time.Second, 0)
+	})
+}
+
+func TestReportShowsProblemsOnlyIfThereAreAny(t *testing.T) {
+	text := func(o activity.Status) string {
+		return strings.Join(Report{Version: "1.9.0", Operators: []activity.Status{o}}.Lines(time.Time{}), "\n")
+	}
+	healthy := text(activity.Status{Agreed: 5, OfferedRelease: "1.8.0"})
+	faulty := text(activity.Status{
+		Standing: activity.Quarantined, Contradicted: 26, HandedBack: 3, LastError: "no route", OfferedRelease: "1.10.0",
+	})
+	for _, want := range []string{"quarantined", "26 contradicted", "wrongly", "3 handed back", "no route", "Update"} {
+		if !strings.Contains(faulty, want) || strings.Contains(healthy, want) {
+			t.Errorf("want %q only in the first of\n%s\n%s", want, faulty, healthy)
 		}
 	}
 }

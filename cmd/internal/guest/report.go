@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/version"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
@@ -29,6 +31,8 @@ type Report struct {
 	SettingsFile  string            `json:"settings_file"`
 	SettingsError string            `json:"settings_error,omitempty"`
 	Operators     []activity.Status `json:"operators"`
+	Unserved      map[string]string `json:"unserved,omitempty"` // see Worker.Unserved
+	Version       string            `json:"version"`
 }
 
 // Report returns the worker's current state.
@@ -44,6 +48,8 @@ func (g *Governor) Report() Report {
 		SettingsFile:  g.cfg.Source.File,
 		SettingsError: g.problem,
 		Operators:     g.cfg.Worker.Statuses(),
+		Unserved:      g.cfg.Worker.Unserved(),
+		Version:       g.cfg.Version,
 	}
 	r.State = r.state()
 	return r
@@ -63,13 +69,16 @@ func (r Report) state() string {
 	return "connecting"
 }
 
+// LabelWidth is the column at which the texts of Report.Lines begin.
+const LabelWidth = 12
+
 // lines holds labelled lines of text, in which control characters are escaped.
 type lines []string
 
 // add appends a line unless text is empty.
 func (l *lines) add(label, text string) {
 	if text != "" {
-		*l = append(*l, fmt.Sprintf("%-11s %s", label, cmdline.OneLine(text)))
+		*l = append(*l, fmt.Sprintf("%-*s %s", LabelWidth-1, label, cmdline.OneLine(text)))
 	}
 }
 
@@ -79,6 +88,11 @@ func (r Report) Lines(now time.Time) []string {
 	state := r.State
 	if len(r.Paused) > 0 {
 		state += ": " + strings.Join(r.Paused, "; ")
+	}
+	for _, o := range r.Operators {
+		if o.Standing != "" {
+			state += fmt.Sprintf("; %s by %s", o.Standing, o.Server)
+		}
 	}
 	data := humanize.IBytes(uint64(r.MonthBytes))
 	if r.Settings.MonthlyData > 0 {
@@ -90,8 +104,49 @@ func (r Report) Lines(now time.Time) []string {
 	l.add("Not applied", strings.TrimPrefix(r.SettingsError, r.SettingsFile+": "))
 	for _, o := range r.Operators {
 		l.addOperator(o, now)
+		l.add("  Update", r.update(o))
+	}
+	for _, server := range slices.Sorted(maps.Keys(r.Unserved)) {
+		l.add("Operator", server+", not served: "+r.Unserved[server])
+	}
+	if len(r.Operators)+len(r.Unserved) == 0 {
+		l.add("Operator", "none; to add one, run the worker's command again with --server URL")
 	}
 	return l
+}
+
+// update describes the newer release that an operator offers, or returns "". A build without a version may be newer than
+// any release.
+func (r Report) update(o activity.Status) string {
+	if !version.Older(r.Version, o.OfferedRelease) || version.Parse(r.Version) == "" {
+		return ""
+	}
+	return fmt.Sprintf("this operator offers release %s at %s/join; you have %s", o.OfferedRelease, o.Server, r.Version)
+}
+
+// logUpdates logs the newer releases, and reports whether there are any.
+func (r Report) logUpdates(log *slog.Logger) (found bool) {
+	for _, o := range r.Operators {
+		if r.update(o) != "" {
+			log.Warn("an operator offers a newer release", "release", o.OfferedRelease, "page", o.Server+"/join")
+			found = true
+		}
+	}
+	return found
+}
+
+// addHealth adds the operator's opinion of the worker, and the last error.
+func (l *lines) addHealth(o activity.Status, now time.Time) {
+	l.add("  Standing", strings.TrimSuffix(string(o.Standing)+": "+o.StandingReason, ": "))
+	if o.Agreed > 0 || o.Contradicted > 0 {
+		l.add("  Verdicts", fmt.Sprintf("%d agreed, %d contradicted", o.Agreed, o.Contradicted))
+	}
+	if o.Contradicted > 0 {
+		l.add("  Warning", "this machine may compute wrongly; test its memory, and undo any overclocking")
+	}
+	if o.LastError != "" {
+		l.add("  Error", fmt.Sprintf("%s (%s ago)", o.LastError, now.Sub(o.LastErrorAt).Round(time.Second)))
+	}
 }
 
 func (l *lines) addOperator(o activity.Status, now time.Time) {
@@ -105,7 +160,9 @@ func (l *lines) addOperator(o activity.Status, now time.Time) {
 	l.add("  Name", o.Name)
 	l.add("  About", o.Description)
 	l.add("  On hold", strings.Join(o.Holds, "; "))
-	l.add("  Results", fmt.Sprintf("%d recorded, %d rejected, %d failed", o.Recorded, o.Rejected, o.Failed))
+	l.add("  Results", fmt.Sprintf("%d recorded, %d rejected, %d failed, %d handed back",
+		o.Recorded, o.Rejected, o.Failed, o.HandedBack))
+	l.addHealth(o, now)
 	if o.Pay.Price != nil {
 		l.add("  Price", o.Pay.Price.String())
 	}
@@ -130,6 +187,11 @@ func (r Report) Log(log *slog.Logger) {
 	for _, o := range r.Operators {
 		log.Info("summary for an operator", "server", o.Server, "name", o.Name, "tier", o.Tier,
 			"running", len(o.Running), "recorded", o.Recorded, "rejected", o.Rejected, "failed", o.Failed,
-			"earned_micro_units", o.Pay.Earned, "objection", o.Pay.Objection)
+			"earned_micro_units", o.Pay.Earned, "objection", o.Pay.Objection, "standing", o.Standing,
+			"contradicted", o.Contradicted, "handed_back", o.HandedBack, "last_error", o.LastError)
 	}
+	for server, reason := range r.Unserved {
+		log.Warn("not serving an operator", "server", server, "cause", reason)
+	}
+	r.logUpdates(log)
 }

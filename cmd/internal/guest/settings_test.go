@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -8,18 +9,20 @@ import (
 
 func testSource() Source {
 	return Source{
-		Flags:      Settings{Sandboxes: 4, CPUShare: 100},
-		Given:      func(name string) bool { return name == "on-battery" },
-		TaskMemory: 512,
+		Flags: Settings{Sandboxes: 4, CPUShare: 100, AgentSettings: AgentSettings{Memory: 512}},
+		Given: func(name string) bool { return name == "on-battery" },
+		Check: func(Settings) error { return nil },
 	}
 }
 
 func TestSettingsFromWindowsEditors(t *testing.T) {
 	const text = "{\r\n\"cpu-share\": 30, \"on-battery\": true\r\n}\r\n"
 	wide := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
+	want := testSource().Flags
+	want.CPUShare = 30
 	for _, data := range []string{text, "\ufeff" + text, wide} {
 		s, overridden, err := testSource().parse([]byte(data))
-		if err != nil || s != (Settings{Sandboxes: 4, CPUShare: 30}) || len(overridden) != 1 {
+		if err != nil || !reflect.DeepEqual(s, want) || len(overridden) != 1 {
 			t.Errorf("%q: %+v, %v, %v", data, s, overridden, err)
 		}
 	}
@@ -59,9 +62,20 @@ func FuzzSettings(f *testing.F) {
 		if err != nil || testSource().validate(s) != nil {
 			return
 		}
-		n := s.cores(512, 1)
-		if n < 1 || n > s.Sandboxes || s.TotalMemory > 0 && uint64(n)*1024 > s.TotalMemory {
+		n := s.cores(len(times))
+		if n < 1 || n > s.Sandboxes || s.TotalMemory > 0 && uint64(n)*(s.Memory+min(s.Memory, 1024)) > s.TotalMemory {
 			t.Fatalf("%d cores for %+v", n, s)
 		}
 	})
+}
+
+func TestFurtherOperatorsNeverPauseTheWorker(t *testing.T) {
+	s := testSource().Flags
+	for total, want := range map[uint64]int{2048: 1, 4096: 3, 8192: 6} {
+		s.TotalMemory = total
+		p := decide(s, conditions{operators: 16})
+		if s.MaxOperators() != want || p.cores != 1 || len(p.reasons) > 0 {
+			t.Errorf("%d MiB: %d operators with %+v, want %d", total, s.MaxOperators(), p, want)
+		}
+	}
 }

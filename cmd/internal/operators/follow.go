@@ -2,7 +2,6 @@ package operators
 
 import (
 	"context"
-	"encoding/hex"
 	"maps"
 	"slices"
 	"time"
@@ -18,58 +17,64 @@ const (
 	pollInterval = 20 * time.Second
 	// retryRefusal is how long the worker leaves out a discovered operator that has refused it.
 	retryRefusal = time.Hour
+	// maxObjection is how long an operator keeps its rank while the worker objects to its pay. It then ranks last
+	// for retryRefusal.
+	maxObjection = 2 * time.Minute
 )
 
-// A follower starts and stops the work for discovered operators. One goroutine owns it.
+// A follower searches for operators, and ranks them for its group. One goroutine owns it.
 type follower struct {
-	*group
-	served  map[string]*service  // by key; includes those that are finishing their tasks
-	refused map[string]time.Time // by key
-	private int                  // the operators that the last search left out for their addresses
+	Config
+	group *Group
+	// accepted has, for the key of each served operator, the last time at which the worker had no objection.
+	accepted map[string]time.Time
+	demoted  map[string]time.Time // by key
+	private  int                  // the operators that the last search left out for their addresses
 }
 
-// A service is one call of Config.Serve.
-type service struct {
-	operator *Operator
-	stop     context.CancelFunc
-	ended    chan error // has capacity 1
-}
-
-func newFollower(g *group) *follower {
-	return &follower{group: g, served: map[string]*service{}, refused: map[string]time.Time{}}
+func newFollower(g *Group) *follower {
+	return &follower{Config: g.cfg, group: g, demoted: map[string]time.Time{}}
 }
 
 func (f *follower) run(ctx context.Context) {
 	sources := newSources(f.Discovery, f.Log)
 	for round := 0; ctx.Err() == nil; round++ {
 		sources.ask(ctx)
-		f.collectEnded()
+		<-f.group.keys.settled
+		f.noteObjections(time.Now())
 		offers := f.reachableOffers()
 		sources.remember(offers)
-		f.reconcile(ctx, offers)
+		found := rank(offers, f.Discovery.MinPrice, f.demoted)
+		found = slices.DeleteFunc(found, func(o *Operator) bool { return f.group.keys.isNamed(o.Key) })
+		f.group.change(func() { f.group.found = found })
 		pause := backoff.Jitter(backoff.Delay(time.Second, pollInterval, round))
 		_ = ctxtime.Sleep(ctx, pause) // The loop's condition checks ctx.
 	}
 }
 
-func (f *follower) collectEnded() {
-	for key, s := range f.served {
-		select {
-		case err := <-s.ended:
-			if err != nil {
-				f.refused[key] = time.Now()
-			}
-			s.stop()
-			f.keys.release(s.operator)
-			delete(f.served, key)
-		default:
+// noteObjections demotes the operators to whose pay the worker has objected for too long.
+func (f *follower) noteObjections(now time.Time) {
+	f.group.mu.Lock()
+	served := slices.Collect(maps.Keys(f.group.served))
+	f.group.mu.Unlock()
+	accepted := map[string]time.Time{}
+	for _, o := range served {
+		key := string(o.Key)
+		since, known := f.accepted[key]
+		if !known || !o.Discovered || !f.Objects(o) {
+			since = now
+		}
+		accepted[key] = since
+		if now.Sub(since) >= maxObjection {
+			f.demoted[key] = now
 		}
 	}
-	maps.DeleteFunc(f.refused, func(_ string, at time.Time) bool { return time.Since(at) > retryRefusal })
+	f.accepted = accepted
+	maps.DeleteFunc(f.demoted, func(_ string, at time.Time) bool { return now.Sub(at) > retryRefusal })
 }
 
 func (f *follower) reachableOffers() []*ledgerv1.WorkOffer {
-	offers := f.Discovery.Directory.Funded(time.Now(), func(key []byte) bool { return f.served[string(key)] != nil })
+	offers := f.Discovery.Directory.Funded(time.Now(), func(key []byte) bool { return !f.accepted[string(key)].IsZero() })
 	if f.Discovery.AllowPrivate {
 		return offers
 	}
@@ -83,40 +88,19 @@ func (f *follower) reachableOffers() []*ledgerv1.WorkOffer {
 	return public
 }
 
-// reconcile serves the first offers that it may, and stops the work for all others. An operator that replaces another,
-// or whose endpoint has changed, starts in a later round, when the old tasks have ended.
-func (f *follower) reconcile(ctx context.Context, offers []*ledgerv1.WorkOffer) {
-	wanted := map[string]string{} // endpoints by key
-	for _, o := range offers {
-		if len(wanted) < f.Discovery.Limit && (f.served[string(o.Key)] != nil || f.admit(ctx, o)) {
-			wanted[string(o.Key)] = o.Endpoint
+// rank returns the operators that offer at least minPrice in their order, but those that were demoted last. These all
+// have one rank, since taking turns among them would forget their debts.
+func rank(offers []*ledgerv1.WorkOffer, minPrice uint64, demoted map[string]time.Time) []*Operator {
+	var first, last []*Operator
+	for _, offer := range offers {
+		o := &Operator{Servers: []string{offer.Endpoint}, Key: offer.Key, Share: 1, Discovered: true}
+		switch {
+		case offer.PricePerMegafuel < minPrice:
+		case demoted[string(o.Key)].IsZero():
+			first = append(first, o)
+		default:
+			last = append(last, o)
 		}
 	}
-	for key, s := range f.served {
-		if wanted[key] != s.operator.Servers[0] {
-			f.Log.Info("leaving an operator that is gone, has moved or lacks funds", "server", s.operator.Servers[0])
-			s.stop()
-		}
-	}
-}
-
-// admit reports whether the worker may serve a new operator, and starts to if it is below its limit.
-func (f *follower) admit(ctx context.Context, offer *ledgerv1.WorkOffer) bool {
-	o := &Operator{Servers: []string{offer.Endpoint}, Key: offer.Key, Share: 1, Discovered: true}
-	_, refused := f.refused[string(o.Key)]
-	named := slices.ContainsFunc(f.Named, func(n *Operator) bool { return slices.Contains(n.Servers, offer.Endpoint) })
-	if refused || named || ctx.Err() != nil || !f.keys.claim(o) {
-		return false
-	}
-	if len(f.served) >= f.Discovery.Limit {
-		f.keys.release(o)
-		return true
-	}
-	f.Log.Info("found an operator", "server", offer.Endpoint, "key", hex.EncodeToString(o.Key),
-		"price_per_megafuel", offer.PricePerMegafuel, "price_least", offer.PriceLeast)
-	ctx, stop := context.WithCancel(ctx)
-	s := &service{operator: o, stop: stop, ended: make(chan error, 1)}
-	f.served[string(o.Key)] = s
-	f.running.Go(func() { s.ended <- f.serve(ctx, o) })
-	return true
+	return append(first, last...)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -22,22 +24,34 @@ type keyTable struct {
 	mu        sync.Mutex
 	owned     map[*Operator]string // guarded by mu
 	presented map[*Operator]string // by operators that own no key; "" until they connect; guarded by mu
+	alone     bool                 // the worker has a single operator, which may therefore change its key; guarded by mu
 }
 
-func newKeyTable(ctx context.Context, named []*Operator) *keyTable {
+func newKeyTable(ctx context.Context) *keyTable {
 	ctx, cancel := context.WithTimeout(ctx, keyWait)
-	t := &keyTable{settled: ctx.Done(), settle: cancel, owned: map[*Operator]string{}, presented: map[*Operator]string{}}
+	return &keyTable{settled: ctx.Done(), settle: cancel, owned: map[*Operator]string{}, presented: map[*Operator]string{}}
+}
+
+// update adds the named operators that are new, and releases the keys of those that are neither named nor served.
+func (t *keyTable) update(named, served []*Operator, discovering bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	gone := func(o *Operator, _ string) bool { return !slices.Contains(named, o) && !slices.Contains(served, o) }
+	maps.DeleteFunc(t.owned, gone)
+	maps.DeleteFunc(t.presented, gone)
 	for _, o := range named {
 		if o.Key != nil {
+			// An operator that has merely presented this key loses it.
+			maps.DeleteFunc(t.owned, func(other *Operator, key string) bool { return other.Key == nil && key == string(o.Key) })
 			t.owned[o] = string(o.Key)
-		} else {
+		} else if t.owned[o] == "" && t.presented[o] == "" {
 			t.presented[o] = ""
 		}
 	}
+	t.alone = !discovering && len(t.owned)+len(t.presented) == 1
 	if len(t.presented) == 0 {
 		t.settle()
 	}
-	return t
 }
 
 // otherWith returns an operator other than o that has the key in m, or nil.
@@ -76,6 +90,9 @@ func (t *keyTable) check(o *Operator, key ed25519.PublicKey) error {
 func (t *keyTable) present(o *Operator, key ed25519.PublicKey) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.alone && o.Key == nil {
+		delete(t.owned, o)
+	}
 	if _, ok := t.owned[o]; ok {
 		return false
 	}
@@ -94,9 +111,8 @@ func (t *keyTable) rival(o *Operator, key ed25519.PublicKey) *Operator {
 	return otherWith(t.presented, string(key), o)
 }
 
-// claim gives a discovered operator its key, unless another operator has it.
+// claim gives a discovered operator its key, unless another operator has it. The table must have settled.
 func (t *keyTable) claim(o *Operator) bool {
-	<-t.settled
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.rival(o, o.Key) != nil {
@@ -106,8 +122,10 @@ func (t *keyTable) claim(o *Operator) bool {
 	return true
 }
 
-func (t *keyTable) release(o *Operator) {
+// isNamed reports whether a named operator owns or presents the key.
+func (t *keyTable) isNamed(key ed25519.PublicKey) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.owned, o)
+	o := t.rival(nil, key)
+	return o != nil && !o.Discovered
 }

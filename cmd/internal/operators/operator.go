@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -25,14 +27,41 @@ type Operator struct {
 	Key        ed25519.PublicKey // the key that they must present; nil if it is not known in advance
 	Share      int
 	Invitation string
-	Discovered bool
+	// InvitationFile is the source of Invitation, or empty if that was given directly.
+	InvitationFile string
+	Discovered     bool
+}
+
+// Same reports whether both are the same party, because they have an address or the key in common.
+func (o *Operator) Same(other *Operator) bool {
+	inBoth := func(server string) bool { return slices.Contains(other.Servers, server) }
+	return o.Key != nil && o.Key.Equal(other.Key) || slices.ContainsFunc(o.Servers, inBoth)
+}
+
+func (o *Operator) equal(other *Operator) bool {
+	return o.String() == other.String() && o.Invitation == other.Invitation && o.Discovered == other.Discovered
+}
+
+// String returns the operator as a value of --operator, which contains no secret.
+func (o *Operator) String() string {
+	parts := slices.Sorted(slices.Values(o.Servers))
+	if o.Share > 1 {
+		parts = append(parts, "share="+strconv.Itoa(o.Share))
+	}
+	if o.Key != nil {
+		parts = append(parts, "key="+hex.EncodeToString(o.Key))
+	}
+	if o.InvitationFile != "" {
+		parts = append(parts, "invitation-file="+o.InvitationFile)
+	}
+	return strings.Join(parts, ",")
 }
 
 var cacheName = regexp.MustCompile(`^operator-[0-9a-f]{32}$`)
 
 // CacheDir creates the operator's own cache below root, and deletes the least recently used ones beyond the number
 // that one worker can need. It returns "" if root is "".
-func (o Operator) CacheDir(root string) (string, error) {
+func (o *Operator) CacheDir(root string) (string, error) {
 	if root == "" {
 		return "", nil
 	}

@@ -35,12 +35,15 @@ func public(name byte) ed25519.PublicKey { return keyOf(name).Public().(ed25519.
 
 func endpoint(name byte) string { return "https://" + string(name) + ".example" }
 
-// A network stands in for operators, each of which is named by a letter. Those from a to e have falling funds. The
-// operator x bans the worker, and i presents the key of a.
+// A network stands in for operators, each of which is named by a letter. Those from a to e have falling funds and
+// rising prices. The operator x bans the worker, and i presents the key of a.
 type network struct {
 	mu      sync.Mutex
 	up      string
 	serving []byte
+	starts  int
+	unpaid  string // the operators to whose pay the worker objects
+	group   *Group
 }
 
 func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -51,7 +54,7 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	answer := new(ledgerv1.OperatorDirectory)
 	for _, name := range []byte(n.up) {
-		o := &ledgerv1.WorkOffer{AtUs: time.Now().UnixMicro(), Endpoint: endpoint(name)}
+		o := &ledgerv1.WorkOffer{AtUs: time.Now().UnixMicro(), Endpoint: endpoint(name), PricePerMegafuel: uint64(name)}
 		offer.Sign("c", o, keyOf(name))
 		listed := &ledgerv1.ListedOperator{Offer: o, Account: &ledgerv1.AccountProof{Account: o.Key}}
 		answer.Operators = append(answer.Operators, listed)
@@ -77,6 +80,7 @@ func (n *network) serve(ctx context.Context, o *Operator, check func(ed25519.Pub
 	}
 	n.mu.Lock()
 	n.serving = append(n.serving, name)
+	n.starts++
 	n.mu.Unlock()
 	<-ctx.Done()
 	n.mu.Lock()
@@ -90,7 +94,9 @@ func (n *network) start(t *testing.T, cfg Config) (stop func()) {
 	cfg.Log = slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- Run(ctx, cfg) }()
+	cfg.Objects = func(o *Operator) bool { return strings.Contains(n.unpaid, o.Servers[0][len("https://"):][:1]) }
+	n.group = NewGroup(cfg)
+	go func() { ended <- n.group.Run(ctx) }()
 	return func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -163,7 +169,8 @@ func TestRefusalsAndImpostorsDoNotAffectOthers(t *testing.T) {
 }
 
 func TestRunFailsWhenAllOperatorsRefuse(t *testing.T) {
-	err := Run(t.Context(), Config{Named: named("xx"), Serve: new(network).serve, Log: slog.New(slog.DiscardHandler)})
+	cfg := Config{Named: named("xx"), Serve: new(network).serve, Log: slog.New(slog.DiscardHandler)}
+	err := NewGroup(cfg).Run(t.Context())
 	if !errors.Is(err, errBanned) {
 		t.Fatalf("got %v, want the refusal", err)
 	}
@@ -179,5 +186,69 @@ func TestCachesAreSeparateAndBounded(t *testing.T) {
 	}
 	if entries, _ := os.ReadDir(root); len(entries) != MaxNamed+MaxDiscovered {
 		t.Fatalf("%d caches remain", len(entries))
+	}
+}
+
+func TestDiscoveryPrefersOperatorsThatPay(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "operators")
+	bubbletest.Run(t, func(t *testing.T) {
+		n := &network{unpaid: "b"}
+		d := n.discovery(t, file)
+		d.Limit = 1
+		d.MinPrice = 'b'
+		defer n.start(t, Config{Discovery: d})()
+		n.expect(t, "ab", "b")
+		n.expect(t, "abc", "c")
+	})
+}
+
+func TestWorkerServesAsManyOperatorsAsFit(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "operators")
+	bubbletest.Run(t, func(t *testing.T) {
+		n := new(network)
+		defer n.start(t, Config{Discovery: n.discovery(t, file)})()
+		n.group.Update(named("xde"), 3)
+		n.expect(t, "abc", "ade")
+		n.group.Update(named("xde"), 1)
+		n.expect(t, "abc", "d")
+		reasons := n.group.Unserved()
+		if reasons[endpoint('x')] != "banned" || !strings.Contains(reasons[endpoint('e')], "total-memory") {
+			t.Errorf("the reasons are %q", reasons)
+		}
+	})
+}
+
+func TestJoiningAndLeavingDoNotInterruptOthers(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		n := new(network)
+		defer n.start(t, Config{Named: named("a")})()
+		n.expect(t, "", "a")
+		n.group.Update(named("abi"), MaxNamed)
+		n.expect(t, "", "ab")
+		for _, names := range []string{"b", "", "c"} {
+			n.group.Update(named(names), MaxNamed)
+			n.expect(t, "", names)
+		}
+		if n.starts != 3 {
+			t.Errorf("three operators were started %d times", n.starts)
+		}
+	})
+}
+
+func TestOnlyASingleOperatorMayChangeItsKey(t *testing.T) {
+	keys := newKeyTable(t.Context())
+	list := named("ab")
+	keys.update(list[:1], nil, false)
+	if err := errors.Join(keys.check(list[0], public('c')), keys.check(list[0], public('b'))); err != nil {
+		t.Fatal(err)
+	}
+	keys.update(list, nil, false)
+	if keys.check(list[0], public('c')) == nil {
+		t.Error("one of two operators changed its key")
+	}
+	list[1].Key = public('b')
+	keys.update(list, nil, false)
+	if keys.check(list[0], public('b')) == nil {
+		t.Error("an operator kept the key that was stated for another")
 	}
 }

@@ -35,6 +35,7 @@ type Discovery struct {
 	Seeds        []string // base URLs that the worker's owner has chosen
 	File         string   // keeps the endpoints that were learned, for a start at which no seed answers
 	Limit        int      // the most operators to serve
+	MinPrice     uint64   // in micro-units per megafuel; cheaper offers are left out
 	AllowPrivate bool
 	// SeedTransport carries the requests to Seeds, and Transport all others. Unless AllowPrivate is set, Transport
 	// MUST connect only to public addresses. No redirect is followed.

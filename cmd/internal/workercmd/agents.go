@@ -7,29 +7,101 @@ import (
 	"slices"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/wire"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	"github.com/shardy-network/orchestrator/gateway/x/sharing"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 // An agentSet runs one agent for each of the worker's operators, all in one set of sandboxes.
 type agentSet struct {
-	operators operators.Config
-	template  agent.Config // lacks all that depends on the operator
+	operators operators.Config // at the start
+	group     *operators.Group
+	named     func(guest.Settings) ([]*operators.Operator, error)
+	template  agent.Config // lacks all that depends on the operator or the settings
 	box       sandbox.Config
 	sandboxes *sharing.Set
-	wallet    *pay.Wallet
 	drop      bool // see dropConnections
 
 	mu           sync.Mutex
-	agents       []*agent.Agent // guarded by mu
-	pace         activity.Pace  // guarded by mu
-	hold         string         // guarded by mu
-	endedTraffic int64          // the bytes of the agents that have ended; guarded by mu
-	cores        int            // guarded by mu
+	agents       []*agent.Agent                     // guarded by mu
+	pace         activity.Pace                      // guarded by mu
+	cpuShare     int                                // guarded by mu
+	hold         string                             // guarded by mu
+	endedTraffic int64                              // the bytes of the agents that have ended; guarded by mu
+	cores        int                                // guarded by mu
+	settings     guest.Settings                     // guarded by mu
+	wallet       *pay.Wallet                        // guarded by mu
+	serving      map[*operators.Operator]assignment // guarded by mu
+}
+
+// An assignment is the current agent of an operator.
+type assignment struct {
+	restart context.CancelFunc
+	payment *pay.Watcher
+}
+
+// init must be called before all other methods.
+func (s *agentSet) init(template agent.Config, box sandbox.Config) {
+	s.template = template
+	s.box = box
+	s.serving = map[*operators.Operator]assignment{}
+	s.operators.Serve = s.serve
+	s.operators.Objects = s.objects
+	s.operators.Log = template.Log
+	s.group = operators.NewGroup(s.operators)
+}
+
+// Configure implements guest.Worker.
+func (s *agentSet) Configure(settings guest.Settings) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.configure(settings)
+}
+
+// refresh applies a change to the operators of the command line.
+func (s *agentSet) refresh() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.configure(s.settings)
+}
+
+func (s *agentSet) configure(settings guest.Settings) error {
+	named, err := s.named(settings)
+	if err != nil {
+		return err
+	}
+	if settings.Payout != s.settings.Payout {
+		payout, _ := pay.ParseAddress(settings.Payout) // The address is valid or empty.
+		s.wallet = &pay.Wallet{Key: s.wallet.Key, Genesis: s.wallet.Genesis, Policy: s.wallet.Policy, Payout: payout}
+	}
+	if settings.AgentSettings != s.settings.AgentSettings {
+		for _, a := range s.serving {
+			a.restart()
+		}
+	}
+	s.settings = settings
+	s.group.Update(named, settings.MaxOperators())
+	return nil
+}
+
+// Unserved implements guest.Worker.
+func (s *agentSet) Unserved() map[string]string { return s.group.Unserved() }
+
+func (s *agentSet) objects(o *operators.Operator) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a, ok := s.serving[o]
+	return ok && !s.wallet.Policy.Volunteer && a.payment.Status().Objection != ""
 }
 
 // validate checks the template at once, because the first agent may start much later.
@@ -42,10 +114,23 @@ func (s *agentSet) validate() error {
 
 // run serves the operators until ctx ends, or all have refused the worker.
 func (s *agentSet) run(ctx context.Context) error {
-	cfg := s.operators
-	cfg.Serve = s.serve
-	cfg.Log = s.template.Log
-	return operators.Run(ctx, cfg)
+	err := s.group.Run(ctx)
+	if onlyBans(err) { // A service manager should not restart the worker.
+		return &cmdline.ExitError{Code: cmdline.ExitRefused, Err: err}
+	}
+	return err
+}
+
+// onlyBans reports whether err is a ban, or joins nothing but bans.
+func onlyBans(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !onlyBans(err) })
+	}
+	if rejected, ok := errors.AsType[*agent.RejectedError](err); ok {
+		return rejected.Reason == eventv1.RejectionReason_REJECTION_REASON_BANNED
+	}
+	code, _ := wire.CodeOf(err)
+	return code == workerv1.ErrorCode_ERROR_CODE_BANNED
 }
 
 // list returns the running agents, oldest first.
@@ -73,6 +158,16 @@ func (s *agentSet) SetPace(pace activity.Pace) {
 	s.pace = pace
 	for _, a := range s.agents {
 		a.SetPace(pace)
+	}
+}
+
+// SetCPUShare implements guest.Worker.
+func (s *agentSet) SetCPUShare(percent int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cpuShare = percent
+	for _, a := range s.agents {
+		a.SetCPUShare(percent)
 	}
 }
 
@@ -120,6 +215,7 @@ func (s *agentSet) add(a *agent.Agent) {
 	defer s.mu.Unlock()
 	a.SetRunners(s.cores)
 	a.SetPace(s.pace)
+	a.SetCPUShare(s.cpuShare)
 	a.SetHold(ownerHold, s.hold)
 	s.agents = append(s.agents, a)
 }
@@ -141,40 +237,68 @@ func (s *agentSet) confinement(ctx context.Context) (sandbox.Confinement, error)
 	return box.Confinement(ctx)
 }
 
-// configFor returns the configuration of an operator's agent, without a Runner.
-func (s *agentSet) configFor(o *operators.Operator) (cfg agent.Config, err error) {
-	cfg = s.template
+// assign returns the configurations of an operator's sandboxes and of its agent, without a Runner. It arranges for
+// restart to be called when they are out of date.
+func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (agent.Config, sandbox.Config) {
+	cfg := s.template
 	s.mu.Lock()
+	settings := s.settings
 	cfg.Runners = max(s.cores, 1)
+	cfg.Payment = pay.NewWatcher(s.wallet, o.Discovered)
+	s.serving[o] = assignment{restart: restart, payment: cfg.Payment}
 	s.mu.Unlock()
+	cfg.MaxAllocation = settings.Memory * mebibyte
+	cfg.DiskBytes = settings.CacheBytes()
+	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
+	proto.Merge(cfg.Profile, s.template.Profile)
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]
 	cfg.Invitation = o.Invitation
 	cfg.FollowRecord = !o.Discovered
-	cfg.Payment = pay.NewWatcher(s.wallet, o.Discovered)
 	if o.Discovered {
 		cfg.PrivateMirrors = s.operators.Discovery.AllowPrivate
 		cfg.PublicOnly = !s.operators.Discovery.AllowPrivate
 	}
+	first := !o.Discovered && len(s.operators.Named) > 0 && o.Same(s.operators.Named[0])
 	// A kernel cannot be suspended, and a GPU does not isolate its users as processes do.
-	if o.Discovered || o != s.operators.Named[0] {
+	if !first {
 		cfg.Card = nil
 	}
-	if s.operators.Several() {
+	if !first || s.operators.Several() {
 		cfg.Log = cfg.Log.With("operator", cfg.Server)
-		cfg.CacheDir, err = o.CacheDir(cfg.CacheDir)
+		dir, err := o.CacheDir(cfg.CacheDir)
+		if err != nil {
+			cfg.Log.Warn("working without a cache; set --cache-dir to a writable directory", "error", err)
+		}
+		cfg.CacheDir = dir
 	}
-	return cfg, err
+	box := s.box
+	box.CacheDir = cfg.CacheDir
+	box.CacheBytes = cfg.DiskBytes
+	box.MaxModuleMemory = settings.SandboxMiB() * mebibyte
+	if settings.CacheSize > 0 && cfg.CacheDir != "" { // A lower limit frees the space at once.
+		sandbox.TrimCache(cfg.CacheDir, cfg.DiskBytes)
+	}
+	return cfg, box
 }
 
 // serve implements operators.Config.Serve.
 func (s *agentSet) serve(ctx context.Context, o *operators.Operator, checkKey func(ed25519.PublicKey) error) error {
-	cfg, err := s.configFor(o)
-	if err != nil {
-		return err
+	var err error
+	for err == nil && ctx.Err() == nil {
+		err = s.serveOnce(ctx, o, checkKey)
 	}
-	box := s.box
-	box.CacheDir = cfg.CacheDir
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.serving, o)
+	return err
+}
+
+// serveOnce is like serve, but also ends when the agent's settings change.
+func (s *agentSet) serveOnce(ctx context.Context, o *operators.Operator, checkKey func(ed25519.PublicKey) error) error {
+	ctx, restart := context.WithCancel(ctx)
+	defer restart()
+	cfg, box := s.assign(o, restart)
 	member, err := s.sandboxes.Join(o.Share, box)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package workercmd
 
 import (
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"io"
@@ -17,9 +16,6 @@ import (
 
 // check validates the flags that need no key. It also normalises the addresses and reads the invitation.
 func (f *workerFlags) check(cmd *cobra.Command) (err error) {
-	if f.memoryMiB < 1 || f.memoryMiB > 4096 {
-		return cmdline.Usage(fmt.Errorf("--memory %d: must be 1 to 4096 MiB", f.memoryMiB))
-	}
 	if f.maxChunkMiB > 64 {
 		return cmdline.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
 	}
@@ -30,8 +26,8 @@ func (f *workerFlags) check(cmd *cobra.Command) (err error) {
 	if err := f.readInvitation(cmd); err != nil {
 		return err
 	}
-	if err := f.checkGuestFlags(cmd); err != nil {
-		return err
+	if f.guest.summary < 0 {
+		return cmdline.Usagef("--summary-interval %s: must not be negative", f.guest.summary)
 	}
 	if err := f.checkBrowser(); err != nil {
 		return err
@@ -51,16 +47,11 @@ func (f *workerFlags) check(cmd *cobra.Command) (err error) {
 // CheckServiceFlags validates the arguments of a worker that will run as a service, whose errors nobody would see. It
 // writes no file. The error matches pflag.ErrHelp if the arguments ask for help.
 func CheckServiceFlags(args []string) error {
-	var f workerFlags
-	cmd := new(cobra.Command)
-	f.register(cmd)
-	cmdline.ReadNumbers(cmd)
-	if err := cmd.ParseFlags(args); err != nil {
-		return cmdline.FlagError(cmd, err)
+	f, err := Invocation{Args: args}.parse()
+	if err != nil {
+		return err
 	}
-	if cmd.Flags().NArg() > 0 {
-		return cmdline.Usagef("unexpected argument %q: want only flags", cmd.Flags().Arg(0))
-	}
+	cmd := f.cmd
 	if f.invitation != "" || f.invitationFile == "" && os.Getenv(invitationVariable) != "" {
 		return cmdline.Usagef("a service needs its invitation in a file: use --invitation-file")
 	}
@@ -69,7 +60,7 @@ func CheckServiceFlags(args []string) error {
 	}
 	_, logErr := daemon.Logger(io.Discard, f.logFormat, f.logLevel)
 	_, operatorErr := f.chooseOperators(cmd)
-	_, walletErr := f.wallet(cmd, make(ed25519.PrivateKey, ed25519.PrivateKeySize)) // The key may not exist yet.
+	_, walletErr := f.wallet(nil) // The key may not exist yet.
 	if err := errors.Join(logErr, operatorErr, walletErr, sandbox.Config{Engine: f.engine}.Validate()); err != nil {
 		return cmdline.Usage(err)
 	}

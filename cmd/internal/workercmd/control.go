@@ -2,6 +2,8 @@ package workercmd
 
 import (
 	"cmp"
+	"context"
+	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,14 +28,47 @@ var controls = map[string]struct {
 	"status": {help: "Show what the worker on this machine is doing", apply: func(*guest.Governor) {}},
 }
 
-func controlHandler(g *guest.Governor) func(string) any {
+// These requests are answered with an instance. The second is followed by the address of an operator of the command
+// line.
+const (
+	describeRequest = "describe"
+	leaveRequest    = "leave "
+)
+
+// An instance describes a running worker to the commands that change its operators.
+type instance struct {
+	Invocation
+	Key     ed25519.PublicKey
+	Given   []string // the operators of its command line that it has not left
+	Named   []string // also those of its settings
+	Exiting bool
+	Report  guest.Report
+}
+
+// controlHandler answers the requests to a worker that exits after ctx has ended.
+func (f *workerFlags) controlHandler(
+	ctx context.Context, own Invocation, g *guest.Governor, agents *agentSet,
+) func(string) any {
 	return func(request string) any {
-		c, ok := controls[request]
-		if !ok {
+		if c, ok := controls[request]; ok {
+			c.apply(g)
+			return g.Report()
+		}
+		if address, ok := strings.CutPrefix(request, leaveRequest); ok {
+			f.operators.leave(address)
+			_ = agents.refresh() // The sender sees whether the operator is gone, and the report has the reason.
+		} else if request != describeRequest {
 			return nil
 		}
-		c.apply(g)
-		return g.Report()
+		report := g.Report()
+		return instance{
+			Invocation: own,
+			Key:        f.payment.own,
+			Given:      operatorTexts(f.operators.remaining()),
+			Named:      operatorTexts(agents.group.Named()),
+			Exiting:    ctx.Err() != nil || report.Finishing,
+			Report:     report,
+		}
 	}
 }
 

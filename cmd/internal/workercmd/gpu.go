@@ -64,13 +64,12 @@ func (f *workerFlags) startBrowser(ctx context.Context, log *slog.Logger, g *gue
 	running.Go(func() {
 		for pause := time.Second; ctx.Err() == nil; pause = min(2*pause, time.Minute) {
 			begun := time.Now()
-			err := runUnlessPaused(ctx, g, jointab.Config{
+			err := f.runUnlessPaused(ctx, g, jointab.Config{
 				Server:     f.servers[0],
 				Profile:    profile,
 				Drain:      f.drain,
 				Log:        log,
 				Invitation: f.invitation,
-				Storage:    f.payment.browserStorage(),
 			})
 			if err == nil {
 				pause = time.Second
@@ -91,20 +90,23 @@ func (f *workerFlags) startBrowser(ctx context.Context, log *slog.Logger, g *gue
 
 // runUnlessPaused waits until the worker is not paused, and runs the browser until it is. A browser cannot be
 // suspended without missing its deadlines, so it drains and exits.
-func runUnlessPaused(ctx context.Context, g *guest.Governor, cfg jointab.Config) error {
+// It also exits when the payout address changes.
+func (f *workerFlags) runUnlessPaused(ctx context.Context, g *guest.Governor, cfg jointab.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	await := func(paused bool) {
-		for ctx.Err() == nil && (len(g.Report().Paused) > 0) != paused {
+	await := func(reached func(guest.Report) bool) {
+		for ctx.Err() == nil && !reached(g.Report()) {
 			_ = ctxtime.Sleep(ctx, time.Second) // The loop condition checks ctx.
 		}
 	}
-	await(false)
+	await(func(r guest.Report) bool { return len(r.Paused) == 0 })
 	if ctx.Err() != nil {
 		return nil
 	}
+	payout := g.Report().Settings.Payout
+	cfg.Storage = f.payment.browserStorage(payout)
 	go func() {
-		await(true)
+		await(func(r guest.Report) bool { return len(r.Paused) > 0 || r.Settings.Payout != payout })
 		cancel()
 	}()
 	return jointab.Run(ctx, cfg)

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/guest/machine"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 )
 
@@ -30,7 +31,11 @@ func TestBrowserStopsWithoutTheEndOfTheContext(t *testing.T) {
 			t.Fatal(err)
 		}
 		log := slog.New(slog.DiscardHandler)
-		agents := &agentSet{template: agent.Config{Log: log}, sandboxes: sharing.NewSet(1)}
+		agents := &agentSet{
+			sandboxes: sharing.NewSet(1),
+			named:     f.namedOperators,
+		}
+		agents.init(agent.Config{Log: log}, sandbox.Config{})
 		governor, err := guest.New(guest.Config{
 			Source:  f.settingsSource(cmd),
 			Worker:  agents,

@@ -3,6 +3,7 @@ package workercmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -43,7 +44,8 @@ func (f *guestFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	f.settings.Register(flags)
 	flags.StringVar(&f.file, "settings-file", "",
-		"JSON file with sandboxes and the limits above; edits apply at once (default: NAME.settings.json for NAME.key)")
+		"JSON file with operators, display-name, payout, sandboxes, memory, cache-size and the limits above; "+
+			"edits apply at once (default: NAME.settings.json for NAME.key)")
 	flags.StringVar(&f.stateDir, "state-dir", "",
 		"private directory for the control socket and the data count, or none (default: NAME.state for NAME.key)")
 	flags.DurationVar(&f.summary, "summary-interval", 15*time.Minute,
@@ -71,57 +73,72 @@ func (f *guestFlags) logOutput(stderr io.Writer, format string) io.Writer {
 	return f.screen
 }
 
+func (f *workerFlags) settingsFile() string {
+	return cmp.Or(f.guest.file, besideKey(f.keyFile, settingsSuffix))
+}
+
+func (f *workerFlags) statePath() string {
+	return cmp.Or(f.guest.stateDir, besideKey(f.keyFile, stateSuffix))
+}
+
 func (f *workerFlags) settingsSource(cmd *cobra.Command) guest.Source {
+	settings := f.guest.settings
+	if !f.usesServer(cmd) && len(f.operators.named)+len(f.operators.bootstrap) == 0 {
+		settings.Operators = f.servers // The default applies unless the file lists the operators.
+	}
 	return guest.Source{
-		Flags:      f.guest.settings,
-		Given:      cmd.Flags().Changed,
-		File:       cmp.Or(f.guest.file, besideKey(f.keyFile, settingsSuffix)),
-		Required:   f.guest.file != "",
-		TaskMemory: max(f.memoryMiB, 64),
-		Browser:    f.gpu == cmdline.Browser,
+		Flags:    settings,
+		Given:    cmd.Flags().Changed,
+		File:     f.settingsFile(),
+		Required: f.guest.file != "",
+		Browser:  f.gpu == cmdline.Browser,
+		Check: func(s guest.Settings) error {
+			_, err := f.namedOperators(s)
+			return cmp.Or(err, f.payment.checkPayout(s.Payout, cmd.Flags().Changed("payout")))
+		},
 	}
 }
 
-// checkGuestFlags reports invalid settings before the worker creates any file.
-func (f *workerFlags) checkGuestFlags(cmd *cobra.Command) error {
-	if f.guest.summary < 0 {
-		return cmdline.Usagef("--summary-interval %s: must not be negative", f.guest.summary)
-	}
-	if _, _, err := f.settingsSource(cmd).Load(); err != nil {
-		return cmdline.Usage(err)
-	}
-	return nil
+// A stateDir is a locked state directory. It is zero if the worker runs without one.
+type stateDir struct {
+	path     string
+	endpoint *control.Endpoint
 }
 
-// openState returns the state directory and its endpoint, or neither if the worker runs without them.
-func (f *workerFlags) openState(log *slog.Logger) (dir string, _ *control.Endpoint, _ error) {
+func (s stateDir) close() {
+	if s.endpoint != nil {
+		s.endpoint.Close()
+	}
+}
+
+// openState locks the state directory. The error matches control.ErrInUse if another worker has it.
+func (f *workerFlags) openState(log *slog.Logger) (stateDir, error) {
 	if f.guest.stateDir == "none" {
-		return "", nil, nil
+		return stateDir{}, nil
 	}
-	dir = cmp.Or(f.guest.stateDir, besideKey(f.keyFile, stateSuffix))
-	endpoint, err := control.Listen(dir)
+	endpoint, err := control.Listen(f.statePath())
 	switch {
 	case err == nil:
 		if !endpoint.Listens() {
 			log.Warn(control.ErrNoSockets.Error())
 		}
-		return dir, endpoint, nil
+		return stateDir{path: f.statePath(), endpoint: endpoint}, nil
+	case errors.Is(err, control.ErrInUse):
+		return stateDir{}, err
 	case f.guest.stateDir != "":
-		return "", nil, fmt.Errorf("--state-dir: %w", err)
+		return stateDir{}, fmt.Errorf("--state-dir: %w", err)
 	}
 	// The key file may be on a read-only file system.
 	log.Warn("pause, resume, finish and status cannot reach this worker; set --state-dir", "error", err)
-	return "", nil, nil
+	return stateDir{}, nil
 }
 
 // govern applies the limits to the agents, and serves the control commands and the display until stop is called. It
 // replaces the command's context with one that also ends when the worker has finished.
-func (f *workerFlags) govern(cmd *cobra.Command, agents *agentSet) (_ *guest.Governor, stop func(), _ error) {
+func (f *workerFlags) govern(
+	cmd *cobra.Command, state stateDir, agents *agentSet,
+) (_ *guest.Governor, stop func(), _ error) {
 	log := agents.template.Log
-	dir, endpoint, err := f.openState(log)
-	if err != nil {
-		return nil, nil, err
-	}
 	workCtx, exit := context.WithCancel(cmd.Context())
 	cmd.SetContext(workCtx)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(workCtx)) // The limits also apply while the worker drains.
@@ -130,13 +147,11 @@ func (f *workerFlags) govern(cmd *cobra.Command, agents *agentSet) (_ *guest.Gov
 		exit()
 		cancel()
 		running.Wait()
-		if endpoint != nil {
-			endpoint.Close()
-		}
 	}
 	g, err := guest.New(guest.Config{
 		Source:   f.settingsSource(cmd),
-		StateDir: dir,
+		StateDir: state.path,
+		Version:  cmdline.ReadBuildInfo().Version,
 		Worker:   agents,
 		Machine:  &machine.Machine{Children: agents.sandboxes.PIDs},
 		Exit:     exit,
@@ -148,8 +163,9 @@ func (f *workerFlags) govern(cmd *cobra.Command, agents *agentSet) (_ *guest.Gov
 	}
 	running.Go(func() { g.Run(ctx) })
 	running.Go(func() { f.guest.present(ctx, g, log) })
-	if endpoint != nil && endpoint.Listens() {
-		running.Go(func() { endpoint.Serve(ctx, controlHandler(g)) })
+	if state.endpoint != nil && state.endpoint.Listens() {
+		handler := f.controlHandler(workCtx, f.invocation(cmd), g, agents)
+		running.Go(func() { state.endpoint.Serve(ctx, handler) })
 	}
 	return g, stop, nil
 }

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
@@ -18,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -34,6 +37,9 @@ type operatorFlags struct {
 	bootstrap    []string
 	limit        int
 	allowPrivate bool
+
+	mu    sync.Mutex
+	given []*operators.Operator // those of the command line that the worker has not left; guarded by mu
 }
 
 func (f *operatorFlags) register(cmd *cobra.Command) {
@@ -50,43 +56,140 @@ func (f *operatorFlags) register(cmd *cobra.Command) {
 	flaggroup.Add(cmd, "Operator", "operator", "mesh-genesis", "mesh-bootstrap", "mesh-operators", "mesh-allow-private")
 }
 
-// chooseOperators returns the named operators, with that of --server first, and the configuration of discovery.
-// Its errors are usage errors.
-func (f *workerFlags) chooseOperators(cmd *cobra.Command) (cfg operators.Config, err error) {
-	if cmd.Flags().Changed("server") || len(f.operators.named)+len(f.operators.bootstrap) == 0 {
-		cfg.Named = append(cfg.Named, &operators.Operator{Servers: f.servers, Share: 1, Invitation: f.invitation})
-	} else if f.invitation != "" {
-		return cfg, errors.New("the invitation is for --server, which is not set; use --operator URL,invitation-file=FILE")
-	} else if f.gpu != "" {
-		return cfg, errors.New("--gpu serves only the operator of --server, which is not set")
-	}
-	for i, text := range f.operators.named {
-		o, err := parseOperator(text, readInvitationFile)
+// usesServer reports whether the command line names the operator of --server. An invitation or a GPU without any
+// operator refers to that flag's default.
+func (f *workerFlags) usesServer(cmd *cobra.Command) bool {
+	implied := f.invitation+f.invitationFile+f.gpu != "" && len(f.operators.named)+len(f.operators.bootstrap) == 0
+	return cmd.Flags().Changed("server") || implied
+}
+
+// givenOperators returns the operators of the command line, with that of --server first.
+func (f *workerFlags) givenOperators(cmd *cobra.Command, dir string) ([]*operators.Operator, error) {
+	var given []*operators.Operator
+	switch {
+	case f.usesServer(cmd):
+		servers, err := cleanServers("--server", f.servers)
 		if err != nil {
-			return cfg, fmt.Errorf("--operator number %d: %w", i+1, err)
+			return nil, err
 		}
-		if slices.ContainsFunc(cfg.Named, func(other *operators.Operator) bool { return sameOperator(o, other) }) {
-			return cfg, fmt.Errorf("--operator %s: another operator has the same address or key", o.Servers[0])
-		}
-		cfg.Named = append(cfg.Named, o)
+		given = append(given, &operators.Operator{
+			Servers: servers, Share: 1, Invitation: f.invitation, InvitationFile: resolve(dir, f.invitationFile),
+		})
+	case f.invitation != "":
+		return nil, errors.New("the invitation is for --server, which is not set; use --operator URL,invitation-file=FILE")
+	case f.gpu != "":
+		return nil, errors.New("--gpu serves only the operator of --server, which is not set")
 	}
-	if len(cfg.Named) > operators.MaxNamed {
-		return cfg, fmt.Errorf("%d operators exceed the limit of %d", len(cfg.Named), operators.MaxNamed)
+	return appendOperators(given, "--operator", f.operators.named, dir)
+}
+
+// appendOperators parses values of --operator, whose paths are relative to dir. It does not read their invitations.
+func appendOperators(
+	list []*operators.Operator, source string, texts []string, dir string,
+) ([]*operators.Operator, error) {
+	for i, text := range texts {
+		o, err := parseOperator(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s number %d: %w", source, i+1, err)
+		}
+		if slices.ContainsFunc(list, o.Same) {
+			return nil, fmt.Errorf("%s %s: another operator has the same address or key", source, slices.Min(o.Servers))
+		}
+		o.InvitationFile = resolve(dir, o.InvitationFile)
+		list = append(list, o)
+	}
+	return list, nil
+}
+
+// storedOperators returns the operators of the settings, without their invitations.
+func (f *workerFlags) storedOperators(s guest.Settings) ([]*operators.Operator, error) {
+	return appendOperators(nil, f.settingsFile()+": operator", s.Operators, filepath.Dir(f.settingsFile()))
+}
+
+func readInvitations(list []*operators.Operator) (err error) {
+	for _, o := range list {
+		if o.InvitationFile == "" || o.Invitation != "" {
+			continue
+		}
+		o.Invitation, err = readInvitationFile(o.InvitationFile)
+		if err != nil {
+			return fmt.Errorf("operator %s: invitation-file: %w", slices.Min(o.Servers), err)
+		}
+	}
+	return nil
+}
+
+// without returns the operators of list that are none of others.
+func without(list []*operators.Operator, others ...*operators.Operator) []*operators.Operator {
+	return slices.DeleteFunc(slices.Clone(list), func(o *operators.Operator) bool {
+		return slices.ContainsFunc(others, o.Same)
+	})
+}
+
+// namedOperators returns the operators of the command line, followed by the others of the settings.
+func (f *workerFlags) namedOperators(s guest.Settings) ([]*operators.Operator, error) {
+	stored, err := f.storedOperators(s)
+	if err != nil {
+		return nil, err
+	}
+	given := f.operators.remaining()
+	stored = without(stored, given...)
+	named := slices.Concat(given, stored)
+	if len(named) > operators.MaxNamed {
+		return nil, fmt.Errorf("%d operators exceed the limit of %d", len(named), operators.MaxNamed)
+	}
+	return named, readInvitations(stored)
+}
+
+func (f *operatorFlags) remaining() []*operators.Operator {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.given
+}
+
+func (f *operatorFlags) leave(address string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.given = without(f.given, operatorAt(address))
+}
+
+func operatorAt(address string) *operators.Operator {
+	return &operators.Operator{Servers: []string{address}}
+}
+
+// chooseOperators returns the named operators and the configuration of discovery. It also validates the settings,
+// before the worker creates any file. Its errors are usage errors.
+func (f *workerFlags) chooseOperators(cmd *cobra.Command) (cfg operators.Config, err error) {
+	f.operators.given, err = f.givenOperators(cmd, "")
+	if err != nil {
+		return cfg, err
+	}
+	if err := readInvitations(f.operators.given); err != nil {
+		return cfg, err
+	}
+	settings, _, err := f.settingsSource(cmd).Load()
+	if err != nil {
+		return cfg, err
+	}
+	if f.usesServer(cmd) && !cmd.Flags().Changed("server") && len(settings.Operators) > 0 {
+		return cfg, errors.New("an invitation and --gpu apply only to the operator of --server, which is not set")
+	}
+	cfg.Named, err = f.namedOperators(settings)
+	if err != nil {
+		return cfg, err
 	}
 	cfg.Discovery, err = f.operators.discovery(cmd, cfg.Named, f.keyFile+".operators")
+	if cfg.Discovery != nil {
+		cfg.Discovery.MinPrice = f.payment.policy.MinPrice
+	}
 	if cfg.Several() && f.dishonest == "drop" {
 		return cfg, errors.New("--dishonest drop needs a single operator")
 	}
 	return cfg, err
 }
 
-func sameOperator(a, b *operators.Operator) bool {
-	inBoth := func(server string) bool { return slices.Contains(b.Servers, server) }
-	return a.Key != nil && a.Key.Equal(b.Key) || slices.ContainsFunc(a.Servers, inBoth)
-}
-
 // parseOperator parses a value of --operator. Its errors quote no option, because it may be a misplaced secret.
-func parseOperator(text string, readInvitation func(file string) (string, error)) (_ *operators.Operator, err error) {
+func parseOperator(text string) (_ *operators.Operator, err error) {
 	if strings.Contains(text, "shardy-invitation.") {
 		return nil, errors.New("put the invitation into a file, and name that with invitation-file=FILE")
 	}
@@ -110,10 +213,10 @@ func parseOperator(text string, readInvitation func(file string) (string, error)
 				return nil, errors.New("key: want 64 hexadecimal digits")
 			}
 		case name == "invitation-file":
-			o.Invitation, err = readInvitation(value)
-			if err != nil {
-				return nil, fmt.Errorf("invitation-file: %w", err)
+			if value == "" {
+				return nil, errors.New("invitation-file: want the name of a file")
 			}
+			o.InvitationFile = value
 		default:
 			return nil, errors.New("unknown option; want share, key or invitation-file")
 		}
@@ -191,10 +294,10 @@ func (f *operatorFlags) discovery(
 	}, nil
 }
 
-// namedServers lists the addresses of the named operators, for the log.
-func namedServers(cfg operators.Config) string {
+// namedServers lists the addresses of the named operators.
+func namedServers(named []*operators.Operator) string {
 	var lists []string
-	for _, o := range cfg.Named {
+	for _, o := range named {
 		lists = append(lists, strings.Join(o.Servers, ","))
 	}
 	return strings.Join(lists, " ")

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -23,6 +24,7 @@ func chooseFrom(t *testing.T, args string) (operators.Config, error) {
 	var f workerFlags
 	cmd := new(cobra.Command)
 	f.register(cmd)
+	f.keyFile = filepath.Join(t.TempDir(), "worker.key")
 	if err := cmd.ParseFlags(strings.Fields(args)); err != nil {
 		t.Fatal(err)
 	}
@@ -55,13 +57,14 @@ func TestOperatorsShareNoInvitationCacheOrTrust(t *testing.T) {
 	}
 	served.Discovery = new(operators.Discovery)
 	template := agent.Config{CacheDir: t.TempDir(), Log: slog.Default(), PrivateMirrors: true}
-	s := &agentSet{operators: served, template: template, wallet: new(pay.Wallet)}
+	s := &agentSet{operators: served, wallet: new(pay.Wallet)}
+	s.init(template, sandbox.Config{})
 	caches := map[string]bool{template.CacheDir: true}
 	found := &operators.Operator{Servers: []string{"http://a"}, Key: []byte("key"), Discovered: true}
 	for i, o := range append(served.Named, found) {
-		cfg, err := s.configFor(o)
-		if err != nil || caches[cfg.CacheDir] || (cfg.Invitation != "") != (i == 0) || cfg.PublicOnly != o.Discovered {
-			t.Errorf("operator %d: %+v, %v", i, cfg, err)
+		cfg, _ := s.assign(o, nil)
+		if caches[cfg.CacheDir] || (cfg.Invitation != "") != (i == 0) || cfg.PublicOnly != o.Discovered {
+			t.Errorf("operator %d: %+v", i, cfg)
 		}
 		caches[cfg.CacheDir] = true
 	}
@@ -70,7 +73,7 @@ func TestOperatorsShareNoInvitationCacheOrTrust(t *testing.T) {
 func FuzzParseOperator(f *testing.F) {
 	f.Add("https://a,b:1,share=3,invitation-file=x,key=" + strings.Repeat("0", 64))
 	f.Fuzz(func(t *testing.T, text string) {
-		o, err := parseOperator(text, func(string) (string, error) { return "", nil })
+		o, err := parseOperator(text)
 		if err == nil && (len(o.Servers) == 0 || o.Share < 1 || o.Share > fairshare.MaxShare) {
 			t.Fatalf("accepted %+v", o)
 		}

@@ -5,6 +5,8 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -13,21 +15,20 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
 )
 
-// paymentFlags say where the worker's pay goes, and for which pay it works.
+// paymentFlags say for which pay the worker works.
 type paymentFlags struct {
-	payout      string
+	own         ed25519.PublicKey // the worker's key; nil until it is loaded
 	genesisFile string
 	policy      pay.Policy
 }
 
 func (f *paymentFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.payout, "payout", "",
-		"address to which the worker forwards its whole balance; \"shardy ledger address\" prints one")
 	flags.Uint64Var(&f.policy.MinPrice, "min-price", 0,
 		"lowest price to work for, in micro-units per million units of fuel; 0 also accepts operators without a ledger")
 	flags.BoolVar(&f.policy.Volunteer, "volunteer", false,
@@ -39,8 +40,8 @@ func (f *paymentFlags) register(cmd *cobra.Command) {
 	flaggroup.Add(cmd, "Payment", "payout", "min-price", "volunteer", "pay-timeout", "genesis")
 }
 
-// wallet returns the wallet for the worker's key. Its errors are usage errors.
-func (f *workerFlags) wallet(cmd *cobra.Command, key ed25519.PrivateKey) (_ *pay.Wallet, err error) {
+// wallet returns the wallet for the worker's key, without a payout account. Its errors are usage errors.
+func (f *workerFlags) wallet(key ed25519.PrivateKey) (*pay.Wallet, error) {
 	w := &pay.Wallet{Key: key, Policy: f.payment.policy}
 	if w.Policy.Timeout < time.Second {
 		return nil, fmt.Errorf("--pay-timeout %s: must be at least 1s", w.Policy.Timeout)
@@ -50,15 +51,6 @@ func (f *workerFlags) wallet(cmd *cobra.Command, key ed25519.PrivateKey) (_ *pay
 	}
 	if f.dishonest != "" { // Wrong results are not paid, which would end the demonstration.
 		w.Policy.Volunteer = true
-	}
-	if f.payment.payout != "" || cmd.Flags().Changed("payout") {
-		w.Payout, err = pay.ParseAddress(f.payment.payout)
-		if err != nil {
-			return nil, fmt.Errorf("--payout: %w", err)
-		}
-		if w.Payout.Equal(key.Public()) {
-			return nil, errors.New("--payout is the address of the worker's own key, which is paid without this flag")
-		}
 	}
 	file := cmp.Or(f.payment.genesisFile, f.operators.genesisFile)
 	if file == "" {
@@ -75,11 +67,59 @@ func (f *workerFlags) wallet(cmd *cobra.Command, key ed25519.PrivateKey) (_ *pay
 }
 
 // browserStorage returns the same choices as the page at /join stores them.
-func (f *paymentFlags) browserStorage() map[string]string {
+func (f *paymentFlags) browserStorage(payout string) map[string]string {
 	return map[string]string{
-		"shardy payout":      strings.TrimSpace(f.payout),
+		"shardy payout":      strings.TrimSpace(payout),
 		"shardy min-price":   strconv.FormatUint(f.policy.MinPrice, 10),
 		"shardy volunteer":   strconv.FormatBool(f.policy.Volunteer),
 		"shardy pay-timeout": strconv.FormatInt(f.policy.Timeout.Milliseconds(), 10),
 	}
+}
+
+// checkPayout validates the payout setting. An empty flag is an error, because it may come from an unset variable.
+func (f *paymentFlags) checkPayout(address string, isFlag bool) error {
+	name := "payout"
+	if isFlag {
+		name = "--payout"
+	} else if address == "" {
+		return nil
+	}
+	key, err := pay.ParseAddress(address)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	if key.Equal(f.own) {
+		return fmt.Errorf("%s is the address of the worker's own key, which is paid without this setting", name)
+	}
+	return nil
+}
+
+// addressCommand is the counterpart of "shardy ledger address".
+func addressCommand() *cobra.Command {
+	var create bool
+	cmd := &cobra.Command{
+		Use:     "address KEY-FILE",
+		Short:   "Create a payout address, or print that of a key",
+		Long:    "Print the address that workers take as --payout. Only the key file can spend the money, so keep a copy.",
+		Example: "  shardy-worker address savings.key --create",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			_, err := os.Stat(args[0])
+			missing := errors.Is(err, fs.ErrNotExist)
+			if missing && !create {
+				return fmt.Errorf("%w; --create makes a new key", err)
+			}
+			key, err := agent.LoadKey(args[0])
+			if err != nil {
+				return err
+			}
+			if missing {
+				cmd.PrintErrf("Created %s. Keep a copy: without it, the money at this address is lost.\n", args[0])
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), pay.Address(key.Public().(ed25519.PublicKey)))
+			return err
+		},
+	}
+	cmd.Flags().BoolVar(&create, "create", false, "create the key file if it does not exist; a key is never replaced")
+	return cmd
 }

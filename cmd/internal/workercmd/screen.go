@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/term"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 )
 
 const (
@@ -59,12 +61,45 @@ func (s *screen) eraseLocked() {
 func (s *screen) show(lines []string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, height, err := term.GetSize(int(s.Fd()))
+	width, height, err := term.GetSize(int(s.Fd()))
 	s.shown = err == nil && height > 1 && inForeground(s.File)
 	if s.shown {
+		lines = wrap(lines, width)
 		lines = lines[:min(len(lines), height-1)]
 		block := eraseBelow + wrapOff + "\n" + strings.Join(lines, "\n") + wrapOn
 		_, _ = fmt.Fprintf(s.File, "%s\r\x1b[%dA", block, len(lines))
 	}
 	return s.shown
+}
+
+// wrap breaks the lines of a report at spaces where possible, and indents their continuations. The terminal cannot do
+// that, because show must know the number of lines.
+func wrap(lines []string, width int) (wrapped []string) {
+	width = max(width, 2*guest.LabelWidth)
+	for _, line := range lines {
+		for end := fit(line, width); end < len(line); end = fit(line, width) {
+			if space := strings.LastIndexByte(line[:end+1], ' '); space > guest.LabelWidth {
+				end = space
+			}
+			wrapped = append(wrapped, line[:end])
+			line = strings.Repeat(" ", guest.LabelWidth) + strings.TrimLeft(line[end:], " ")
+		}
+		wrapped = append(wrapped, line)
+	}
+	return wrapped
+}
+
+// fit returns the number of bytes of line that certainly fit into width columns.
+func fit(line string, width int) int {
+	const firstWide = 0x1100 // No earlier character occupies two columns.
+	for i, r := range line {
+		width--
+		if r >= firstWide {
+			width--
+		}
+		if width < 0 {
+			return i
+		}
+	}
+	return len(line)
 }

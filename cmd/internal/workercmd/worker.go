@@ -1,6 +1,7 @@
 package workercmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -32,17 +33,19 @@ import (
 
 const mebibyte = 1 << 20
 
+// cacheName names the default cache of workers; see cachedir.Resolve.
+const cacheName = "modules"
+
 type workerFlags struct {
 	servers                         []string
 	operators                       operatorFlags
 	payment                         paymentFlags
 	keyFile, ownerKeyFile, cacheDir string
 	invitation, invitationFile      string
-	displayName                     displayName
 	privateMirrors                  bool
 	guest                           guestFlags
 	prefetch                        int
-	memoryMiB, mflops               uint64
+	mflops                          uint64
 	maxChunkMiB                     uint64
 	nice                            int
 	engine, gpu                     string
@@ -70,7 +73,6 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	f.guest.register(cmd)
 	flags.IntVar(&f.prefetch, "prefetch", 0,
 		"number of tasks to hold per sandbox, including the running one (default: enough to cover the round trip)")
-	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
 	flags.Uint64Var(&f.maxChunkMiB, "max-chunk", 0,
 		"largest input to accept, in MiB, rounded down to a power of two; 0 leaves the limit to the orchestrator")
 	flags.Uint64Var(&f.mflops, "mflops", 0,
@@ -81,7 +83,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.gpu,
 		"gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
 	flags.StringVar(&f.cacheDir,
-		"cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory, whichever is larger; the value none disables the cache (default: the user's cache directory)")
+		"cache-dir", "", "directory for cached modules, shared data and compiled code; the value none disables the cache (default: the user's cache directory)")
 	flags.StringVar(&f.receiptsDir, "receipts-dir", "",
 		"directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
 	flags.Int64Var(&f.receiptsMiB, "receipts", 64,
@@ -96,17 +98,26 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	groupGuestFlags(cmd)
 	f.operators.register(cmd)
 	f.payment.register(cmd)
-	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file")
-	f.displayName.register(cmd)
+	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file", "display-name")
 	flaggroup.Add(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
 		"drain-timeout")
-	flaggroup.Add(cmd, "Download and Storage", "private-mirrors", "cache-dir", "receipts-dir", "receipts")
+	flaggroup.Add(cmd, "Download and Storage", "private-mirrors", "cache-dir", "cache-size", "receipts-dir", "receipts")
 	flaggroup.Add(cmd, "Diagnostic", "dishonest", "log-format", "log-level")
 }
 
 // Command returns the command that runs a worker. The client's subcommands (list, describe
 // and so on) are attached below it.
-func Command() *cobra.Command {
+func Command() *cobra.Command { return command(nil) }
+
+// Standalone returns the command for a program without a client. Its leave command also calls leaveService, which
+// reports whether the installed service had the operator; see LeaveService.
+func Standalone(leaveService func(cmd *cobra.Command, address string) (bool, error)) *cobra.Command {
+	cmd := command(leaveService)
+	cmd.AddCommand(addressCommand())
+	return cmd
+}
+
+func command(leaveService func(*cobra.Command, string) (bool, error)) *cobra.Command {
 	var f workerFlags
 	cmd := &cobra.Command{
 		Use:     "worker",
@@ -120,11 +131,11 @@ func Command() *cobra.Command {
 		},
 	}
 	f.register(cmd)
-	cmd.AddCommand(recordCommand())
+	cmd.AddCommand(recordCommand(), leaveCommand(leaveService))
 	return cmd
 }
 
-func (f *workerFlags) run(cmd *cobra.Command) (err error) {
+func (f *workerFlags) run(cmd *cobra.Command) error {
 	log, err := daemon.Logger(f.guest.logOutput(cmd.ErrOrStderr(), f.logFormat), f.logFormat, f.logLevel)
 	if err != nil {
 		return err
@@ -141,19 +152,39 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 			return err
 		}
 	}
-	if f.nice == 0 {
-		f.nice = -1 // in sandbox.Config, 0 selects the default and a negative value means no niceness
+	key, err := agent.LoadKey(f.keyFile)
+	if err != nil {
+		return err
 	}
-	f.cacheDir = cachedir.Resolve(f.cacheDir, "modules")
-	// A job's shared data can be as large as --memory. Size the cache for the shared data of two
-	// jobs.
-	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte
+	f.payment.own = key.Public().(ed25519.PublicKey)
+	wallet, err := f.wallet(key)
+	if err != nil {
+		return cmdline.Usage(err)
+	}
+	state, err := f.openStateOrJoin(cmd, log)
+	if errors.Is(err, errJoined) || errors.Is(err, context.Canceled) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer state.close()
+	return f.serve(cmd, state, &agentSet{
+		operators: served,
+		wallet:    wallet,
+		named:     f.namedOperators,
+		sandboxes: sharing.NewSet(1),
+		drop:      f.dishonest == "drop",
+	}, log)
+}
+
+// serve completes the configuration of the agents, and runs them.
+func (f *workerFlags) serve(cmd *cobra.Command, state stateDir, agents *agentSet, log *slog.Logger) (err error) {
+	cacheDir := cachedir.Resolve(f.cacheDir, cacheName)
 	box := sandbox.Config{
 		Engine:             f.engine,
-		CacheDir:           f.cacheDir,
-		CacheBytes:         disk,
-		Nice:               f.nice,
-		MaxModuleMemory:    max(f.memoryMiB, 64) * mebibyte,
+		CacheDir:           cacheDir,
+		Nice:               cmp.Or(f.nice, -1), // There, 0 selects the default, and a negative value no niceness.
+		Background:         true,
 		RequireConfinement: f.requireConfinement,
 		Log:                log,
 	}
@@ -161,28 +192,18 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		return cmdline.Usage(err)
 	}
 	cfg := agent.Config{
-		Prefetch:      f.prefetch,
-		MaxAllocation: f.memoryMiB * mebibyte,
+		Key:      agents.wallet.Key,
+		Prefetch: f.prefetch,
 		Profile: &eventv1.Profile{
 			Mflops:        f.mflops,
 			MaxChunkBytes: f.maxChunkMiB * mebibyte,
-			DisplayName:   string(f.displayName),
 		},
 		Measure:        measureSpeed,
-		CacheDir:       f.cacheDir,
-		DiskBytes:      disk,
+		CacheDir:       cacheDir,
 		DrainTimeout:   f.drain,
 		Version:        "shardy/" + cmdline.ReadBuildInfo().Version,
 		Log:            log,
 		PrivateMirrors: f.privateMirrors,
-	}
-	cfg.Key, err = agent.LoadKey(f.keyFile)
-	if err != nil {
-		return err
-	}
-	wallet, err := f.wallet(cmd, cfg.Key)
-	if err != nil {
-		return cmdline.Usage(err)
 	}
 	if f.ownerKeyFile != "" {
 		cfg.OwnerKey, err = agent.LoadKey(f.ownerKeyFile)
@@ -208,14 +229,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer closeGPU()
-	agents := &agentSet{
-		operators: served,
-		wallet:    wallet,
-		template:  cfg,
-		box:       box,
-		sandboxes: sharing.NewSet(1),
-		drop:      f.dishonest == "drop",
-	}
+	agents.init(cfg, box)
 	if err := agents.validate(); err != nil {
 		return err
 	}
@@ -225,12 +239,12 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	} else if err != nil {
 		return err
 	}
-	governor, stopGovernor, err := f.govern(cmd, agents)
+	governor, stopGovernor, err := f.govern(cmd, state, agents)
 	if err != nil {
 		return err
 	}
 	defer stopGovernor()
-	log.Info("worker", "key", fmt.Sprintf("%x", cfg.Key.Public()), "server", namedServers(served),
+	log.Info("worker", "key", fmt.Sprintf("%x", cfg.Key.Public()), "server", namedServers(agents.operators.Named),
 		"sandboxes", governor.Report().Cores,
 		"engine", f.engine, "confinement", confinement.String())
 	stopBrowser, err := f.startBrowser(cmd.Context(), log, governor)

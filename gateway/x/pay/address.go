@@ -23,7 +23,8 @@ func ParseAddress(text string) (ed25519.PublicKey, error) {
 	digits, _, found := strings.Cut(text, "-")
 	key, err := hex.DecodeString(digits)
 	if !found || err != nil || len(key) != ed25519.PublicKeySize {
-		return nil, errors.New("want an address with a checksum, as \"shardy ledger address KEY-FILE\" prints it")
+		return nil, errors.New("want an address with a checksum, as \"shardy ledger address KEY-FILE\" prints it, " +
+			"or \"shardy-worker address KEY-FILE\"")
 	}
 	if Address(key) != text {
 		return nil, errors.New("the address does not match its checksum: copy it again")

@@ -24,7 +24,7 @@ import (
 const (
 	socketName     = "control"
 	maxSocketPath  = 100 // in bytes; below the limit of every system
-	maxRequest     = 64
+	maxRequest     = 4096
 	maxAnswer      = 16 << 20
 	requestTimeout = time.Second
 	answerTimeout  = 5 * time.Second
@@ -32,6 +32,9 @@ const (
 
 // ErrNotRunning means that no worker listens in the directory.
 var ErrNotRunning = errors.New("no worker is running")
+
+// ErrInUse means that a running worker has locked the directory.
+var ErrInUse = errors.New("another worker uses the directory")
 
 // ErrNoSockets means that no command can reach a worker on this system, such as Windows Server 2016 or Wine.
 var ErrNoSockets = errors.New("pause, resume, finish and status need Unix sockets, which this system does not offer")
@@ -63,7 +66,7 @@ func Listen(dir string) (*Endpoint, error) {
 	e := &Endpoint{socket: filepath.Join(dir, socketName)}
 	e.lock, err = durable.Lock(filepath.Join(dir, "lock"))
 	if errors.Is(err, durable.ErrLocked) {
-		return nil, fmt.Errorf("another worker uses %s", dir)
+		return nil, fmt.Errorf("%w %s", ErrInUse, dir)
 	}
 	if err != nil {
 		return nil, err

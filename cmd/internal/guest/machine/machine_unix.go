@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 func endedChildrenSeconds() float64 {
@@ -47,4 +49,17 @@ func discharging(supplies fs.FS) (found bool) {
 		}
 	}
 	return found
+}
+
+// Zone returns the current time zone. Go reads time.Local only once, but a laptop travels.
+func (*Machine) Zone() *time.Location {
+	if _, fixed := os.LookupEnv("TZ"); fixed {
+		return time.Local
+	}
+	data, _ := written.File("/etc/localtime", 1<<20) // Missing data fails in the next step.
+	zone, err := time.LoadLocationFromTZData("Local", data)
+	if err != nil {
+		return time.Local
+	}
+	return zone
 }

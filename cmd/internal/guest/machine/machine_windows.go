@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
@@ -19,4 +20,22 @@ func onBattery() bool {
 	}
 	ok, _, _ := getSystemPowerStatus.Call(uintptr(unsafe.Pointer(&status)))
 	return ok != 0 && status.acLine == 0
+}
+
+// Zone returns the current time zone. Go reads time.Local only once, but a laptop travels.
+func (*Machine) Zone() *time.Location {
+	const standard, daylight = 1, 2 // TIME_ZONE_ID_STANDARD and TIME_ZONE_ID_DAYLIGHT
+	var zone windows.Timezoneinformation
+	season, err := windows.GetTimeZoneInformation(&zone)
+	if err != nil {
+		return time.Local
+	}
+	minutesWest := zone.Bias
+	switch season {
+	case standard:
+		minutesWest += zone.StandardBias
+	case daylight:
+		minutesWest += zone.DaylightBias
+	}
+	return time.FixedZone("Local", -60*int(minutesWest))
 }

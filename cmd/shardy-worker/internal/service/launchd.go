@@ -1,6 +1,8 @@
 package service
 
 import (
+	"encoding/xml"
+	"errors"
 	"fmt"
 	"html"
 	"path/filepath"
@@ -31,6 +33,7 @@ func launchd(u User) Service {
 		File:     file,
 		Advice:   "Its log is " + log,
 		define:   func(p Program) ([]byte, error) { return defineAgent(p, log), nil },
+		parse:    parseAgent,
 		probe:    []string{"launchctl", "print", domain},
 		stop:     [][]string{{"launchctl", "bootout", domain, file}},
 		register: [][]string{{"launchctl", "bootstrap", domain, file}},
@@ -48,6 +51,28 @@ func defineAgent(p Program, log string) []byte {
 		env.WriteString(element("string", value))
 	}
 	return fmt.Appendf(nil, agentFormat, &args, &env, element("string", p.Dir), element("string", log))
+}
+
+func parseAgent(definition []byte) (Program, error) {
+	var agent struct {
+		Args    []string `xml:"dict>array>string"`
+		Strings []string `xml:"dict>string"` // the label, the directory and the log
+		Dicts   []struct {
+			Keys   []string `xml:"key"`
+			Values []string `xml:"string"`
+		} `xml:"dict>dict"` // the environment comes first
+	}
+	if err := xml.Unmarshal(definition, &agent); err != nil {
+		return Program{}, err
+	}
+	if len(agent.Strings) != 3 || len(agent.Dicts) == 0 || len(agent.Dicts[0].Keys) != len(agent.Dicts[0].Values) {
+		return Program{}, errors.New("its keys were changed")
+	}
+	p := Program{Args: agent.Args, Dir: agent.Strings[1]}
+	for i, key := range agent.Dicts[0].Keys {
+		p.Env = append(p.Env, key+"="+agent.Dicts[0].Values[i])
+	}
+	return p, nil
 }
 
 // element returns an XML element that contains text.

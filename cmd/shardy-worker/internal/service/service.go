@@ -11,6 +11,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 const name = "shardy-worker"
@@ -35,6 +37,7 @@ type Service struct {
 	Advice string // tells the user where the worker's output is
 
 	define func(Program) ([]byte, error)
+	parse  func([]byte) (Program, error) // the inverse of define
 	// These are commands of the service manager.
 	probe      []string   // fails if the manager cannot be reached
 	stop       [][]string // may fail, because the worker need not be running
@@ -67,6 +70,30 @@ func (run Runner) all(commands [][]string) error {
 	return nil
 }
 
+// Probe returns an error if the service manager cannot be reached.
+func (s Service) Probe(run Runner) error {
+	if err := run(s.probe); err != nil {
+		return fmt.Errorf("cannot reach your service manager; log in as this user, without su or sudo: %w", err)
+	}
+	return nil
+}
+
+// Installed returns the program of the service. The error matches fs.ErrNotExist if none is installed.
+func (s Service) Installed() (Program, error) {
+	definition, err := written.File(s.File, 1<<20)
+	if err != nil {
+		return Program{}, err
+	}
+	p, err := s.parse(definition)
+	if err == nil && len(p.Args) == 0 {
+		err = errors.New("it names no program")
+	}
+	if err != nil {
+		return p, fmt.Errorf("cannot read %s; run service uninstall first: %w", s.File, err)
+	}
+	return p, nil
+}
+
 // Install defines the service and starts it. It replaces an installed one. If the manager refuses the definition, no
 // service is left.
 func (s Service) Install(p Program, run Runner) error {
@@ -79,8 +106,8 @@ func (s Service) Install(p Program, run Runner) error {
 	if err != nil {
 		return err
 	}
-	if err := run(s.probe); err != nil {
-		return fmt.Errorf("cannot reach your service manager; log in as this user, without su or sudo: %w", err)
+	if err := s.Probe(run); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(s.File), 0o700); err != nil {
 		return err

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"io"
 	"os"
+	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 )
@@ -87,9 +90,35 @@ func TestDefinitionExistsOnlyWhileInstalled(t *testing.T) {
 	}
 }
 
-func TestUnitRestartsAfterEveryFailure(t *testing.T) {
+func TestUnitRestartsAfterEveryFailureButABan(t *testing.T) {
 	unit, err := defineUnit(awkward)
-	if err != nil || !bytes.Contains(unit, []byte("Restart=on-failure")) || bytes.Contains(unit, []byte("ExitStatus")) {
+	others := bytes.Replace(unit, []byte("RestartPreventExitStatus=4\n"), nil, 1)
+	if err != nil || len(others) == len(unit) || !bytes.Contains(unit, []byte("Restart=on-failure")) ||
+		bytes.Contains(others, []byte("ExitStatus")) {
 		t.Errorf("got %s, %v", unit, err)
 	}
+}
+
+func FuzzDefinitionsAreReadBack(f *testing.F) {
+	for _, text := range append([]string{"", `a\\"b\"`, "%%", "ExecStart=a 'b"}, awkward.Args...) {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, system := range []string{"linux", "darwin", "windows"} {
+			s, _ := For(system, User{})
+			_, _ = s.parse([]byte(text)) // It must not panic.
+			want := Program{Args: []string{"/worker", text, "last"}, Dir: "/" + text}
+			if system != "windows" {
+				want.Env = []string{"A=" + text}
+			}
+			definition, err := s.define(want)
+			if err != nil || !utf8.ValidString(text) ||
+				strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
+				continue
+			}
+			if got, err := s.parse(definition); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("%s: got %q, %v; want %q", system, got, err, want)
+			}
+		}
+	})
 }

@@ -1,7 +1,10 @@
 package service
 
 import (
+	"bytes"
+	"encoding/xml"
 	"fmt"
+	"io"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -32,6 +35,7 @@ func scheduledTask(u User) Service {
 		File:   file,
 		Advice: "It has a window of its own. Closing that window stops it until the next login.",
 		define: func(p Program) ([]byte, error) { return defineTask(p, u) },
+		parse:  parseTask,
 		probe:  []string{"schtasks", "/Query"},
 		stop:   [][]string{{"schtasks", "/End", "/TN", task}},
 		register: [][]string{
@@ -45,6 +49,7 @@ func scheduledTask(u User) Service {
 var (
 	// In a Windows command line, backslashes are special only before a quote, which may be the closing one.
 	beforeQuote     = regexp.MustCompile(`(\\+)("|$)`)
+	quotedArgument  = regexp.MustCompile(`"((?:\\.|[^"\\])*)"`)
 	windowsVariable = regexp.MustCompile(`%\w+%`)
 )
 
@@ -61,4 +66,23 @@ func defineTask(p Program, u User) ([]byte, error) {
 	}
 	text := fmt.Appendf(nil, taskFormat, element("UserId", u.ID), action)
 	return unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(text)
+}
+
+func parseTask(definition []byte) (Program, error) {
+	utf16 := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
+	d := xml.NewDecoder(utf16.NewDecoder().Reader(bytes.NewReader(definition)))
+	d.CharsetReader = func(_ string, decoded io.Reader) (io.Reader, error) { return decoded, nil }
+	var task struct {
+		Exec struct{ Command, Arguments, WorkingDirectory string } `xml:"Actions>Exec"`
+	}
+	if err := d.Decode(&task); err != nil {
+		return Program{}, err
+	}
+	p := Program{Dir: task.Exec.WorkingDirectory}
+	// Before a quote, n backslashes were written as 2n+1, and at the end as 2n.
+	unescape := func(run string) string { return run[len(run)/2:] }
+	for _, match := range quotedArgument.FindAllStringSubmatch(task.Exec.Command+" "+task.Exec.Arguments, -1) {
+		p.Args = append(p.Args, beforeQuote.ReplaceAllStringFunc(match[1], unescape))
+	}
+	return p, nil
 }

@@ -1,0 +1,141 @@
+package workercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
+	"github.com/shardy-network/orchestrator/cmd/internal/operators"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+)
+
+const (
+	askInterval = 100 * time.Millisecond
+	// askTimeout is the time that a running worker has to start, to exit, or to apply its settings.
+	askTimeout = 15 * time.Second
+)
+
+// errJoined means that this process has nothing to do, because a running worker has taken its operators.
+var errJoined = errors.New("joined a running worker")
+
+// openStateOrJoin locks the state directory. If another worker has it, it adds the operators to that one and returns
+// errJoined, because the control commands would not reach a second worker. It waits for a worker that is exiting.
+func (f *workerFlags) openStateOrJoin(cmd *cobra.Command, log *slog.Logger) (stateDir, error) {
+	announce := sync.OnceFunc(func() { log.Info("waiting for another worker with this key to answer or exit") })
+	deadline := time.Now().Add(askTimeout)
+	for {
+		state, inUse := f.openState(log)
+		if !errors.Is(inUse, control.ErrInUse) {
+			return state, inUse
+		}
+		running, err := describe(f.statePath())
+		switch {
+		case err == nil && !running.Key.Equal(f.payment.own):
+			return state, fmt.Errorf("%w; give this one its own --state-dir", inUse)
+		case err == nil && !running.Exiting:
+			return state, cmp.Or(f.joinRunning(cmd, running), errJoined)
+		case err == nil:
+			deadline = time.Now().Add(askTimeout)
+		case errors.Is(err, control.ErrNoSockets) || time.Now().After(deadline):
+			return state, fmt.Errorf("%w; stop it, or give this one its own --key-file: %w", inUse, err)
+		}
+		announce()
+		if ctxtime.Sleep(cmd.Context(), askInterval) != nil {
+			return state, context.Canceled
+		}
+	}
+}
+
+func describe(stateDir string) (running instance, err error) {
+	err = control.Ask(stateDir, describeRequest, &running)
+	if errors.Is(err, io.EOF) {
+		err = errors.New("the running worker is of an older release, and cannot change its operators; " +
+			"start it with this program, or use service install")
+	}
+	return running, err
+}
+
+// commandLine returns the worker's flags, without the operators that it has left.
+func (w instance) commandLine() (*commandLine, error) {
+	c, err := w.parse()
+	if err != nil {
+		return nil, fmt.Errorf("the running worker is of a newer release; use its program: %w", err)
+	}
+	c.payment.own = w.Key
+	c.operators.given, err = appendOperators(nil, "operator", w.Given, "")
+	return c, err
+}
+
+// has reports whether the worker's flags or settings name the operator.
+func (w instance) has(o *operators.Operator) bool {
+	return slices.ContainsFunc(w.Named, func(text string) bool {
+		parts := strings.Split(text, ",")
+		return o.Same(&operators.Operator{Servers: parts}) || slices.Contains(parts, fmt.Sprintf("key=%x", []byte(o.Key)))
+	})
+}
+
+// await returns a running worker's description as soon as that shows a change.
+func await(ctx context.Context, stateDir string, applied func(instance) bool) (instance, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	for {
+		running, err := describe(stateDir)
+		if err != nil || applied(running) {
+			return running, err
+		}
+		if ctxtime.Sleep(ctx, askInterval) != nil {
+			return running, fmt.Errorf("the running worker has not applied %s; see its status", running.Report.SettingsFile)
+		}
+	}
+}
+
+func (f *workerFlags) joinRunning(cmd *cobra.Command, running instance) error {
+	missing := func(w instance) []*operators.Operator {
+		return slices.DeleteFunc(slices.Clone(f.operators.given), w.has)
+	}
+	added := missing(running)
+	if len(added) == 0 { // This is a failure, so that a service manager tries again and takes over later.
+		return errors.New("a worker with this key is already running, and this command adds no operator to it; " +
+			"see its status, end it with finish, or give this one its own --key-file")
+	}
+	if f.invitation != "" && f.invitationFile == "" {
+		return cmdline.Usagef("the running worker needs the invitation in a file: use --invitation-file")
+	}
+	existing, err := running.commandLine()
+	if err != nil {
+		return err
+	}
+	joining, err := f.invocation(cmd).parse()
+	if err != nil {
+		return err
+	}
+	if err := existing.join(joining); err != nil {
+		return err
+	}
+	running, err = await(cmd.Context(), f.statePath(), func(w instance) bool { return len(missing(w)) == 0 })
+	if err != nil {
+		return err
+	}
+	out := cmd.OutOrStdout()
+	fmt.Fprintf(out, "Added %s to the running worker and to %s.\n", namedServers(added), running.Report.SettingsFile)
+	for _, reason := range running.Report.Paused {
+		fmt.Fprintf(out, "The worker is paused: %s.\n", cmdline.OneLine(reason))
+	}
+	for server, reason := range running.Report.Unserved {
+		fmt.Fprintf(out, "It does not serve %s: %s.\n", server, cmdline.OneLine(reason))
+	}
+	_, err = fmt.Fprintf(out, "To check the connection: %[1]s status\nTo undo this: %[1]s leave %[2]s\n",
+		cmd.CommandPath(), added[0].Servers[0])
+	return err
+}
