@@ -45,6 +45,12 @@ npm_archive() {
   npm pack --silent --pack-destination "$prefix" "$1" >/dev/null
 }
 
+# debian_root PACKAGES installs a minimal Debian 12 with the comma-separated packages.
+debian_root() {
+  program debootstrap
+  unshare --mount debootstrap --variant=minbase --include="$1" bookworm "$prefix" >/dev/null
+}
+
 # unpack_debian PACKAGE takes the programs of a package whose installation would start a server.
 unpack_debian() (
   mkdir "$prefix"
@@ -88,10 +94,16 @@ install_chromium() { debian chromium fonts-liberation; }
 install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }
 install_nginx() { program nginx nginx-light; }
+install_pebble() { program pebble; } # a certificate authority for tests
 install_promtool() { on_path unpack_debian prometheus; }
 install_rust() { debian rustc libstd-rust-dev-wasm32 lld-14; }
 install_seaweedfs() { on_path from_conda seaweedfs=4.18; } # an S3 server
 install_wine() { debian wine wine64; }
+
+install_empty_host() {
+  cached debian_root systemd,ca-certificates,curl,pebble,procps
+  export EMPTY_HOST=$prefix
+}
 
 install_gpu() {
   debian mesa-vulkan-drivers # a GPU emulator

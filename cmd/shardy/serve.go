@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -36,6 +37,7 @@ type serveFlags struct {
 	dataDir, listen, node, blobURL  string
 	policyFile, tokenFile           string
 	tlsCert, tlsKey, addressFile    string
+	domain                          autotls.Config
 	trustedProxies, workerOrigins   []string
 	referees, mirrors               []string
 	secureCookies, browsers         bool
@@ -80,13 +82,22 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.policyFile, "policy", "", "file with the deployment's policy (JSON of shardy.event.v1.Policy)")
 	flags.StringVar(&f.tokenFile, "tokens", "",
 		"file with the API's bearer tokens (create it with shardy token create --file); it is reloaded when it changes")
+	flags.StringVar(&f.domain.Name, "domain", "",
+		"public host name to serve over HTTPS, with a certificate that is obtained and renewed automatically; "+
+			"this accepts the authority's terms of service, and requires --tokens and --data-dir")
+	flags.StringVar(&f.domain.Directory, "acme-directory", autotls.DefaultDirectory,
+		"URL of the ACME directory of the certificate authority for --domain")
+	flags.StringVar(&f.domain.HTTPListen, "http-listen", autotls.DefaultHTTPListen,
+		"host:port at which port 80 of --domain arrives, for the authority's challenges and the redirect to HTTPS")
+	flags.StringVar(&f.domain.HTTPSListen, "https-listen", autotls.DefaultHTTPSListen,
+		"host:port at which port 443 of --domain arrives")
 	flags.StringVar(&f.tlsCert, "tls-cert", "", "TLS certificate file (PEM); it is reloaded when it changes")
 	flags.StringVar(&f.tlsKey, "tls-key", "", "TLS private key file (PEM)")
 	flags.StringVar(&f.addressFile, "address-file", "", "write the listen address to this file when the server is ready")
 	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil,
 		"IP prefix of proxies whose X-Forwarded-For header is trusted, for example 10.0.0.0/8")
 	flags.BoolVar(&f.secureCookies, "secure-cookies", false,
-		"mark the dashboard's cookies Secure; set this behind a proxy that terminates TLS (implied by --tls-cert)")
+		"mark the dashboard's cookies Secure; set this behind a proxy that terminates TLS (implied by --tls-cert and --domain)")
 	flags.BoolVar(&f.browsers, "browser-workers", true, "serve /join, the page that turns a browser tab into a worker")
 	flags.BoolVar(&f.requireInvitation, "require-invitation", false,
 		"refuse workers that are not members of a pool; this is recorded in the policy, and lasts until shardy policy require-invitation off")
@@ -152,11 +163,12 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 }
 
 func groupServeFlags(cmd *cobra.Command) {
-	flaggroup.Add(cmd, flaggroup.Common, "data-dir", "listen", "policy", "tokens", "tls-cert", "tls-key",
+	flaggroup.Add(cmd, flaggroup.Common, "data-dir", "listen", "policy", "tokens", "domain", "tls-cert", "tls-key",
 		configFlag, printFlag)
 	flaggroup.Add(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
 		"backup-every", "backup-passphrase-file")
-	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror")
+	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror",
+		"acme-directory", "http-listen", "https-listen")
 	flaggroup.Add(cmd, "Public page", "public", "operator-name", "operator-description", "operator-site",
 		"leaderboard", "release-dir")
 	flaggroup.Add(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
@@ -248,6 +260,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		}
 	}
 	cfg.TokenFile, cfg.LogServerFiles = f.tokenFile, f.logServer.Files()
+	cfg.Domain = f.domain
 	cfg.LogURL = f.logURL
 	cfg.LogListen = f.logServer.Listen
 	cfg.LogServer, err = f.logServer.Config(cfg.Logger)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
@@ -41,6 +42,8 @@ type Config struct {
 	Listen string
 	// TLSCert and TLSKey are the names of PEM files. Set both or neither.
 	TLSCert, TLSKey string
+	// Domain, if it has a name, serves the same routes over HTTPS, with a certificate from an ACME authority.
+	Domain autotls.Config
 	// SecureCookies marks the dashboard's cookies Secure. Set it behind a proxy that terminates
 	// TLS.
 	SecureCookies bool
@@ -166,6 +169,9 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: invitations are required, but the policy sets require_invitation to false", ErrConfig)
 	case c.DrainTimeout < 0:
 		return fmt.Errorf("%w: negative drain timeout", ErrConfig)
+	}
+	if err := c.validateDomain(); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if c.Cluster != nil {
 		if err := c.Cluster.validate(given); err != nil {

@@ -34,6 +34,8 @@ func (l *sharedLedger) announceEndpoint(listenAddress string) {
 	switch {
 	case endpoint == "":
 		return
+	case endpoint == listenEndpoint && l.cfg.Domain.Name != "":
+		endpoint = "https://" + l.cfg.Domain.Name
 	case endpoint == listenEndpoint && l.cfg.TLSCert != "":
 		endpoint = "https://" + listenAddress
 	case endpoint == listenEndpoint:

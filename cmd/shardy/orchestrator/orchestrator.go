@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
@@ -25,7 +26,6 @@ import (
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
-	"github.com/shardy-network/orchestrator/gateway/x/download"
 	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
@@ -66,6 +66,7 @@ type Orchestrator struct {
 	draining atomic.Bool
 	listener net.Listener
 	server   *http.Server
+	domain   *autotls.Server // nil without a domain
 
 	closers closers
 }
@@ -89,7 +90,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 	}()
 	steps := []func(context.Context) error{
 		o.openStores, o.openGate, o.storage.readRestore, o.openBackups, o.ledger.open, o.buildProjections, o.buildHost,
-		o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen,
+		o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listenOnDomain, o.listen,
 	}
 	for _, build := range steps {
 		if err := build(ctx); err != nil {
@@ -369,8 +370,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	if o.ledger.node != nil {
 		o.ledger.announceEndpoint(o.listener.Addr().String())
 	}
-	o.server = operator.NewServer(mux)
-	o.server.ConnContext = download.ConnContext
+	o.server = newServer(mux)
 	o.closers.add(o.server.Close)
 	return nil
 }
@@ -466,8 +466,11 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	if s := o.backups.schedule; s != nil {
 		working.Go(func() { s.Run(work) })
 	}
-	served := make(chan error, 1)
+	served := make(chan error, 2)
 	go func() { served <- o.serve() }()
+	if o.domain != nil {
+		working.Go(func() { served <- o.domain.Serve(work, newServer(o.server.Handler)) })
+	}
 	o.cfg.Logger.Info("serving", "address", o.Addr(), "log_address", o.LogAddr(), "node", o.cfg.Node,
 		"data_dir", o.cfg.DataDir)
 

@@ -77,8 +77,13 @@ func (o *Orchestrator) watchFiles(context.Context) error {
 	return nil
 }
 
-// Certificate returns the certificate that new connections receive, or nil without TLS.
-func (o *Orchestrator) Certificate() *tls.Certificate { return o.reloader.certificate.Load() }
+// Certificate returns the certificate that new connections receive, or nil if there is none.
+func (o *Orchestrator) Certificate() *tls.Certificate {
+	if o.domain != nil {
+		return o.domain.Certificate()
+	}
+	return o.reloader.certificate.Load()
+}
 
 // record records reloads until ctx ends. They take effect without the log, because a new
 // certificate may be what makes it reachable again.
@@ -129,6 +134,8 @@ func (o *Orchestrator) accessMetrics() (all []metrics.Figure) {
 	}
 	if c := o.Certificate(); c != nil && c.Leaf != nil {
 		expiry("api", c.Leaf.NotAfter)
+	} else if o.domain != nil {
+		expiry("api", time.Unix(0, 0)) // A missing certificate raises the same alert as an expired one.
 	}
 	if o.logServer != nil {
 		if at, ok := o.logServer.CertificateExpiry(); ok {
