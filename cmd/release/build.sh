@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# build.sh VERSION DIR [OS/ARCH...] builds a release in the new directory DIR, for the given targets or for all. It
-# publishes nothing. docs/how-to/install.md lists the files and the tools.
+# build.sh [--no-python | --only-workers] VERSION DIR [OS/ARCH...] builds a release in the new directory DIR, for the
+# given targets or for all. It publishes nothing. docs/how-to/install.md lists the files and the tools.
 #
 #   CC_OS_ARCH       a C compiler for another target, such as CC_linux_arm64; its binaries then include wasmtime
 #   PYTHON           a Python with pip and setuptools 70.1 or later; the default is python3
 #   SHARDY_RUNTIMES  the directory in which the runtimes and the sysroot are built, or already were
-#   MAINTAINER       the maintainer of the Debian package
+#   MAINTAINER       the maintainer of the Debian packages
 set -euo pipefail
 shopt -s inherit_errexit nullglob
 export LC_ALL=C
@@ -13,6 +13,7 @@ umask 022
 
 readonly all_targets=(linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64)
 readonly python=${PYTHON:-python3}
+export MAINTAINER=${MAINTAINER:-The Shardy authors}
 runtimes=$(realpath -m "${SHARDY_RUNTIMES:-${XDG_CACHE_HOME:-$HOME/.cache}/shardy/runtimes}")
 
 fail() {
@@ -37,6 +38,7 @@ prepare_target() {
 	cp "$work/$target/NOTICES.txt" "$files/NOTICES_$target.txt"
 }
 
+# build_binaries [FLAG...] passes its flags to GoReleaser.
 build_binaries() {
 	local target list libc
 	for target in "${targets[@]}"; do
@@ -47,8 +49,8 @@ build_binaries() {
 	sed -e "s|\"@TARGETS@\"|${list// /, }|" -e "s|@WORK@|${work##*/}|" -e "s|@LIBC@|libc6 (>= ${libc#* })|" \
 		cmd/release/goreleaser.yaml >"$work/goreleaser.yaml"
 	# Builds that ran in parallel would each compile the packages that they share.
-	RELEASE_VERSION=$version MAINTAINER=${MAINTAINER:-The Shardy authors} \
-		goreleaser release --snapshot --parallelism 1 --timeout 3h --config "$work/goreleaser.yaml"
+	RELEASE_VERSION=$version RELEASE_SCOPE=$scope \
+		goreleaser release --snapshot --parallelism 1 --timeout 3h --config "$work/goreleaser.yaml" "$@"
 	mv "$work"/dist/*.{tar.gz,zip,deb} "$files"
 }
 
@@ -79,7 +81,14 @@ build_sysroot() {
 	cp -r "$sysroot" "$work/share"
 }
 
-(($# >= 2)) || fail "usage: build.sh VERSION DIR [OS/ARCH...]"
+scope=all
+case ${1:-} in
+--no-python | --only-workers)
+	scope=${1#--}
+	shift
+	;;
+esac
+[[ $# -ge 2 && $1 != -* ]] || fail "usage: build.sh [--no-python | --only-workers] VERSION DIR [OS/ARCH...]"
 version=${1#v}
 directory=$(realpath -m "$2")
 shift 2
@@ -93,7 +102,10 @@ targets=("$@")
 for target in "${targets[@]}"; do
 	[[ " ${all_targets[*]} " == *" $target "* ]] || fail "target '$target': want some of ${all_targets[*]}"
 done
-for tool in go git cc goreleaser "$python"; do
+tools=(go git cc goreleaser)
+[[ $scope == only-workers ]] || tools+=(dpkg-deb)
+[[ $scope != all ]] || tools+=("$python")
+for tool in "${tools[@]}"; do
 	command -v "$tool" >/dev/null || fail "$tool is missing; see docs/how-to/install.md"
 done
 mkdir -p "$(dirname "$directory")"
@@ -106,11 +118,18 @@ trap 'rm -rf "$work"' EXIT
 files=$work/files
 mkdir "$files"
 
-build_wheel
-build_runtime python
-build_runtime python-pandas
-build_sysroot
-build_binaries
+if [[ $scope == all ]]; then
+	build_wheel
+	build_runtime python
+	build_runtime python-pandas
+fi
+if [[ $scope == only-workers ]]; then
+	build_binaries --skip nfpm
+else
+	build_sysroot
+	build_binaries
+	cmd/release/server/package.sh "$version" "$files"
+fi
 (cd "$files" && sha256sum -- *) >"$work/checksums.txt"
 mv "$work/checksums.txt" "$files"
 mv -T "$files" "$directory"

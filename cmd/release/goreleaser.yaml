@@ -26,6 +26,7 @@ builds:
     id: shardy
     binary: shardy
     main: ./cmd/shardy
+    skip: '{{ eq .Env.RELEASE_SCOPE "only-workers" }}'
 
 # Package gateway/x/workeroffer reads these names.
 archives:

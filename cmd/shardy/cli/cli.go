@@ -73,7 +73,7 @@ func newRoot(
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
 	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)),
 		admincmd.UsageCommand(a))
-	add(groupOperate, admincmd.PoolCommand(a))
+	add(groupOperate, admincmd.PoolCommand(a), admincmd.SetupCommand(a))
 	add(groupOperate, logcmd.BackupCommand(a), logcmd.RestoreCommand(a))
 	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a),
 		logcmd.Command(a), auditcmd.Command(a), verifycmd.Command(a))
