@@ -51,6 +51,7 @@ var facts = []Fact{
 	&eventv1.QuarantineEnded{},
 	&eventv1.BenchmarkRequested{},
 	&eventv1.WorkerSnapshotTaken{},
+	&eventv1.WorkerNameModerated{},
 	&eventv1.PipelineSubmitted{},
 	&eventv1.StageStarted{},
 	&eventv1.JobsSettled{},

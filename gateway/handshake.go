@@ -187,7 +187,7 @@ func (s *session) sendWelcome(held []uint64) {
 		Session: s.id,
 		Limits: &workerv1.Limits{
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
-			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true,
+			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true, HandBack: true,
 		},
 		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
 		OperatorName: cfg.OperatorName, OperatorDescription: cfg.OperatorDescription, OfferedRelease: cfg.OfferedRelease,
@@ -230,6 +230,11 @@ func (s *session) recordProfile() error {
 	}
 	if verdict, ok := reply.(worker.AdmitReply); ok && verdict.Rejection != nil {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
+	}
+	// The profile is recorded first, so that the operator sees the version and the owner can withdraw a name.
+	s.software.Store(new(s.profile.GetAgent()))
+	if why := s.whyOutdated(); why != nil {
+		return why
 	}
 	s.phase.Store(uint32(wire.PhaseTest))
 	s.work.mu.Lock()

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"cmp"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -58,12 +60,12 @@ func (c *workerConn) whyUnwelcome() *wire.Error {
 	return nil
 }
 
-// ReviewMemberships ends the sessions that the current pools and Deps.RequireInvitation no longer allow, and takes the
+// ReviewMemberships ends the sessions that the current pools and the policy no longer allow, and takes the
 // tasks of a pool away from its former members. The gateway calls it itself when a pool changes. It does not block.
 func (g *Gateway) ReviewMemberships() {
 	g.trySpawn(func() {
 		g.sessions.each(func(s *session) {
-			if why := s.whyUnwelcome(); why != nil {
+			if why := cmp.Or(s.whyUnwelcome(), s.whyOutdated()); why != nil {
 				s.close(why)
 			}
 		})

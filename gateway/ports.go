@@ -120,6 +120,9 @@ type Deps struct {
 	// RequireInvitation, if set, reports whether workers must be members of a pool. Call
 	// Gateway.ReviewMemberships when that has become true.
 	RequireInvitation func() bool
+	// MinWorkerVersion, if set, returns the oldest version that a worker may have, or "". Call
+	// Gateway.ReviewMemberships when that has risen.
+	MinWorkerVersion func() string
 	// Progress, if set, is called for each task_progress message. It MUST NOT block.
 	Progress func(worker []byte, job string, slot, permille uint32)
 	// Paused, if set, reports on pauses of this process, such as being stopped or running on a

@@ -144,7 +144,7 @@ func (s *session) close(cause *wire.Error) {
 	switch cause.Code {
 	case workerv1.ErrorCode_ERROR_CODE_BANNED:
 		reason = eventv1.StripReason_STRIP_REASON_BANNED
-	case workerv1.ErrorCode_ERROR_CODE_INVITATION:
+	case workerv1.ErrorCode_ERROR_CODE_INVITATION, workerv1.ErrorCode_ERROR_CODE_VERSION:
 		reason = eventv1.StripReason_STRIP_REASON_DRAINED
 	case workerv1.ErrorCode_ERROR_CODE_TIMEOUT, workerv1.ErrorCode_ERROR_CODE_SLOW_READER:
 		reason = eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED

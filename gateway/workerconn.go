@@ -30,6 +30,9 @@ type workerConn struct {
 	// onSendError ends the session after a message could not be queued. It acquires the locks of the session's parts,
 	// so none of them may be held while it or send is called.
 	onSendError func(error)
+
+	// software is the agent in the worker's profile, or nil until that is recorded.
+	software atomic.Pointer[string]
 }
 
 // workerIdentity describes the worker at the other end of a session. The handshake fills it in: profile before the

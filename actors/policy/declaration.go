@@ -27,6 +27,9 @@ var declaration = &declare.Entity{
 }
 
 func downgradeChangePolicy(c *eventv1.ChangePolicy, rules uint32) error {
+	if rules < 7 && c.Policy.GetMinWorkerVersion() != "" {
+		return declare.ErrUpgrading
+	}
 	if rules >= 4 {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/events/x/version"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -42,6 +43,8 @@ func Validate(p *eventv1.Policy) error {
 		return invalid("reconnect_grace_ms %d: want 1 to %d", p.ReconnectGraceMs, MaxGraceMs)
 	case p.RetentionMs > uint64(tenant.MaxRetention.Milliseconds()):
 		return invalid("retention_ms %d: want at most 100 years, or 0 to keep everything", p.RetentionMs)
+	case p.MinWorkerVersion != "" && version.Parse(p.MinWorkerVersion) == "":
+		return invalid("min_worker_version %.64q: want a version such as 1.2.3, or an empty string", p.MinWorkerVersion)
 	case p.MaxFuel == 0 || p.MaxFuel > MaxFuel:
 		return invalid("max_fuel %d: want 1 to %d", p.MaxFuel, MaxFuel)
 	case p.MaxInputBytes < 1 || p.MaxInputBytes > MaxInputBytes:

@@ -44,6 +44,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.drain(k.DrainWorker)
 	case *eventv1.Command_BanWorker:
 		return s.ban(k.BanWorker)
+	case *eventv1.Command_ModerateName:
+		return s.moderateName(k.ModerateName)
 	case *eventv1.Command_ReinstateWorker:
 		return s.reinstate(k.ReinstateWorker)
 	default:
@@ -279,6 +281,16 @@ func (s State) reinstate(c *eventv1.ReinstateWorker) (actors.Decision, error) {
 		return actors.Decision{}, nil
 	}
 	return decideFact(&eventv1.WorkerReinstated{By: c.By, Reason: c.Reason}), nil
+}
+
+func (s State) moderateName(c *eventv1.ModerateName) (actors.Decision, error) {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil {
+		return actors.Decision{}, err
+	}
+	if s.NameHidden == c.Hidden {
+		return actors.Decision{}, nil
+	}
+	return decideFact(&eventv1.WorkerNameModerated{Hidden: c.Hidden, By: c.By, Reason: c.Reason}), nil
 }
 
 func checkOperatorAction(by, reason string) error {

@@ -30,6 +30,7 @@ var declaration = &declare.Entity{
 		declare.Fact[*eventv1.QuarantineEnded]{Rules: 4},
 		declare.Fact[*eventv1.BenchmarkRequested]{Rules: 4},
 		declare.Fact[*eventv1.WorkerSnapshotTaken]{Rules: 4},
+		declare.Fact[*eventv1.WorkerNameModerated]{Rules: 7},
 	},
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.ConnectWorker]{Rules: 1, AddsNoContent: declare.Always[*eventv1.ConnectWorker]},
@@ -50,6 +51,7 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.ReinstateWorker]{Rules: 1},
 		// Under earlier rules, the host answers this command from the log.
 		declare.Command[*eventv1.CheckStanding]{Rules: 4},
+		declare.Command[*eventv1.ModerateName]{Rules: 7},
 	},
 	Refusals: map[string]error{
 		"worker.ErrInvalid":       ErrInvalid,

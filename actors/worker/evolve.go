@@ -93,6 +93,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Tier = 0
 		s.Sure = nil
 		s.ChunkBytes = 0
+	case *eventv1.WorkerNameModerated:
+		s.NameHidden = f.Hidden
 	case *eventv1.WorkerReinstated:
 		s.Drained = false
 		s.Banned = false

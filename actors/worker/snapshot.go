@@ -29,7 +29,7 @@ func (s *State) snapshot() *eventv1.WorkerSnapshotTaken {
 		Session:  &eventv1.WorkerConnected{Session: s.Session, Group: s.Group, Node: s.Node}, Connected: s.Connected,
 		Profile: s.Profile, Proven: s.Proven, Nonce: s.Nonce, Failure: s.Failure,
 		Admission: &eventv1.WorkerAdmitted{Tier: s.Tier, Proven: s.Sure, ChunkBytes: s.ChunkBytes}, Rejection: s.Rejected,
-		Drained: s.Drained, Banned: s.Banned, CountedUs: s.countedUs,
+		Drained: s.Drained, Banned: s.Banned, NameHidden: s.NameHidden, CountedUs: s.countedUs,
 		Record: &eventv1.Tally{
 			Agreed:        r.Agreed,
 			Contradicted:  r.Contradicted,
@@ -84,6 +84,7 @@ func restore(id string, f *eventv1.WorkerSnapshotTaken) State {
 		Rejected:   f.Rejection,
 		Drained:    f.Drained,
 		Banned:     f.Banned,
+		NameHidden: f.NameHidden,
 		Record:     Record{}.plus(f.Record),
 		countedUs:  f.CountedUs,
 		conduct: conduct{

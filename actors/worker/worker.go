@@ -69,6 +69,8 @@ type State struct {
 	Drained bool
 	Banned  bool
 
+	NameHidden bool // public pages omit the display name
+
 	Record    Record
 	Speed     Speed
 	countedUs int64 // time of the latest batch of results; 0 if unknown

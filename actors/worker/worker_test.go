@@ -225,6 +225,17 @@ func TestAbsurdProfileIsRejectedOnce(t *testing.T) {
 	}
 }
 
+func TestNameStaysHiddenUntilItIsShown(t *testing.T) {
+	s := admitted(t)
+	s.When(&eventv1.ModerateName{}).Nothing()
+	s.When(&eventv1.ModerateName{Hidden: true}).ThenTypes("WorkerNameModerated")
+	for range worker.SnapshotInterval {
+		s.When(&eventv1.DrainWorker{}).When(&eventv1.ReinstateWorker{})
+	}
+	s.When(&eventv1.ModerateName{Hidden: true}).Nothing()
+	s.When(&eventv1.ModerateName{}).ThenTypes("WorkerNameModerated")
+}
+
 func TestBanAndDrain(t *testing.T) {
 	s := admitted(t)
 	s.When(&eventv1.DrainWorker{By: "op"}).ThenTypes("WorkerDrained")

@@ -43,6 +43,10 @@ type Config struct {
 	Mirrors []string
 	// OperatorName and OperatorDescription say for whom the tab computes.
 	OperatorName, OperatorDescription string
+	// OperatorSite is the URL of the project's own site, if any.
+	OperatorSite string
+	// IsPublic reports whether / shows the project to strangers, so that the page should link to it.
+	IsPublic func() bool
 	// HasLeaderboard reports whether the page should link to the leaderboard.
 	HasLeaderboard func() bool
 	// Release, if it is not nil, has the native workers that the page offers.
@@ -185,11 +189,14 @@ func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 		urls
 		Theme, Scheme         string
 		Operator, Description string
-		Leaderboard           bool
+		Site                  string
+		Leaderboard, Public   bool
 		Offers                []workeroffer.Offer
 	}{urls: p.urls, Theme: "auto", Scheme: "light dark"}
 	view.Operator = p.cfg.OperatorName
 	view.Description = p.cfg.OperatorDescription
+	view.Site = p.cfg.OperatorSite
+	view.Public = p.cfg.IsPublic != nil && p.cfg.IsPublic()
 	view.Leaderboard = p.cfg.HasLeaderboard != nil && p.cfg.HasLeaderboard()
 	if p.cfg.Release != nil {
 		view.Offers = p.cfg.Release.Offers(r)

@@ -105,6 +105,7 @@ type Client struct {
 	op.ClusterServiceClient
 	op.TokenServiceClient
 	op.RuntimeServiceClient
+	op.ModerationServiceClient
 
 	addresses addressList
 	histories *histories
@@ -163,6 +164,7 @@ func New(cfg Config) (*Client, error) {
 	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)
 	c.ClusterServiceClient = op.NewClusterServiceClient(h, at, opts)
 	c.TokenServiceClient = op.NewTokenServiceClient(h, at, opts)
+	c.ModerationServiceClient = op.NewModerationServiceClient(h, at, opts)
 	c.RuntimeServiceClient = op.NewRuntimeServiceClient(h, at, opts)
 	return c, nil
 }

@@ -389,6 +389,15 @@ func (a *localCalls) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest
 	return a.localServices.GetMesh(ctx, req)
 }
 
+// ModerateName calls the procedure of that name in ModerationService. See [API.Act] for the context.
+func (a *localCalls) ModerateName(ctx context.Context, req *operatorv1.ModerateNameRequest) (*operatorv1.ModerateNameResponse, error) {
+	ctx, err := a.authorizeLocal(ctx, op.ModerationServiceModerateNameProcedure)
+	if err != nil {
+		return nil, err
+	}
+	return a.localServices.ModerateName(ctx, req)
+}
+
 // AdmitModule calls the procedure of that name in ModuleService. See [API.Act] for the context.
 func (a *localCalls) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ModuleServiceAdmitModuleProcedure)

@@ -20,6 +20,7 @@ var services = []*service{
 	&moduleServiceDecl,
 	&runtimeServiceDecl,
 	&workerServiceDecl,
+	&moderationServiceDecl,
 	&backupServiceDecl,
 	&clusterServiceDecl,
 	&meshServiceDecl,

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -118,6 +119,8 @@ func (v *workerView) apply(f events.Fact, atUs int64) {
 	case *eventv1.WorkerBanned:
 		v.banned = true
 		v.stateDetail = f.Reason
+	case *eventv1.WorkerNameModerated:
+		w.NameHidden = f.Hidden
 	case *eventv1.WorkerReinstated:
 		v.banned = false
 		v.draining = false
@@ -177,7 +180,9 @@ func checkWorkerKey(key []byte) error {
 	return nil
 }
 
-func (svc *workerService) addLive(w *operatorv1.Worker) {
+// complete sets the fields that the worker's facts do not contain.
+func (svc *workerService) complete(w *operatorv1.Worker) {
+	w.Tag = contributions.Tag(w.Key)
 	w.Pool = svc.pools.Latest(w.Key).Pool
 	if svc.live == nil {
 		return
@@ -214,7 +219,7 @@ func (svc *workerService) GetWorker(
 		return nil, err
 	}
 	w := v.finish()
-	svc.addLive(w)
+	svc.complete(w)
 	return &operatorv1.GetWorkerResponse{Worker: w}, nil
 }
 
@@ -287,7 +292,7 @@ func (svc *workerService) ListWorkers(
 		return nil, err
 	}
 	for _, w := range rows {
-		svc.addLive(w)
+		svc.complete(w)
 	}
 	res := &operatorv1.ListWorkersResponse{Workers: rows, NextPageToken: cursor.token(next)}
 	if req.Counts && svc.counts != nil {

@@ -34,6 +34,11 @@ type Deps struct {
 	Tokens Tokens
 	// Actions executes operators' requests. If it is nil, the dashboard is read-only.
 	Actions Actions
+	// ModerateName hides a worker's display name from the public pages, or shows it again. It is optional.
+	ModerateName func(ctx context.Context, by string, key []byte, hidden bool, reason string) error
+	// PublicPage returns the handler of / for clients that are not logged in. If it is nil or returns nil, they are
+	// redirected to the login.
+	PublicPage func() http.Handler
 	// Deletions lists deletions and, unless the dashboard is read-only, requests them. It is optional.
 	Deletions Deletions
 	// Figures returns in-memory statistics, such as the numbers of connected workers and waiting
@@ -163,7 +168,7 @@ func New(deps Deps) (*Dashboard, error) {
 		return nil, fmt.Errorf("%w: %w", ErrDeps, err)
 	}
 	rt := &router{
-		limits: deps.Limits, auth: auth, render: render, live: newLiveHub(deps, render),
+		limits: deps.Limits, auth: auth, render: render, live: newLiveHub(deps, render), publicPage: deps.PublicPage,
 		requests: make(chan struct{}, deps.Limits.Requests), uploads: make(chan struct{}, deps.Limits.Uploads),
 	}
 	return &Dashboard{handler: rt.handler(pageGroups(deps, rt)), live: rt.live}, nil
@@ -191,7 +196,10 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&tenantPages{source: deps.Tenants},
 		&searchPages{model: model, log: deps.Log, modules: modules, ledger: ledger},
 		&submitPages{model: model, runner: deps.Runner, log: deps.Log, modules: modules, maxUpload: deps.Limits.UploadBytes, actions: actions},
-		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions, pools: deps.Pools},
+		&workerPages{
+			model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions,
+			pools: deps.Pools, moderateName: deps.ModerateName,
+		},
 		&poolPages{pools: deps.Pools, join: deps.Join},
 		&projectionPages{runner: deps.Runner, log: deps.Log, logger: deps.Logger},
 		&tokenPages{tokens: deps.Tokens},

@@ -402,6 +402,8 @@ func commandOrigin(c *eventv1.Command) string {
 		return attributed(k.DrainWorker.GetBy(), "drained the worker")
 	case *eventv1.Command_BanWorker:
 		return attributed(k.BanWorker.GetBy(), "banned the worker")
+	case *eventv1.Command_ModerateName:
+		return attributed(k.ModerateName.GetBy(), "decided whether the worker's name is public")
 	case *eventv1.Command_ReinstateWorker:
 		return attributed(k.ReinstateWorker.GetBy(), "reinstated the worker")
 	case *eventv1.Command_SubmitPipeline:

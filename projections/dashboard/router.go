@@ -21,6 +21,8 @@ type router struct {
 	live     *liveHub
 	requests chan struct{} // semaphore for requests in progress, except live streams
 	uploads  chan struct{} // semaphore for forms with files
+
+	publicPage func() http.Handler // may be nil; see Deps.PublicPage
 }
 
 // pageGroup is a set of related pages with their forms and downloads.
@@ -104,11 +106,7 @@ func (rt *router) authorize(needs audience, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := identityFrom(r.Context())
 		if v.Role == 0 {
-			if r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/live/") {
-				http.Redirect(w, r, linkLogin(r.URL.RequestURI()), http.StatusSeeOther)
-				return
-			}
-			rt.render.fail(w, r, errNoSession)
+			rt.serveAnonymous(w, r)
 			return
 		}
 		if needs == staffOnly && !v.Staff() {
@@ -117,6 +115,22 @@ func (rt *router) authorize(needs audience, next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// serveAnonymous answers a request for a protected route from a client that is not logged in.
+func (rt *router) serveAnonymous(w http.ResponseWriter, r *http.Request) {
+	var public http.Handler
+	if r.URL.Path == linkOverview() && rt.publicPage != nil {
+		public = rt.publicPage()
+	}
+	switch {
+	case public != nil:
+		public.ServeHTTP(w, r)
+	case r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/live/"):
+		http.Redirect(w, r, linkLogin(r.URL.RequestURI()), http.StatusSeeOther)
+	default:
+		rt.render.fail(w, r, errNoSession)
+	}
 }
 
 // run calls do with the page timeout and responds with an error page if it fails. It rejects the

@@ -8,11 +8,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
+type workerAction func(a WorkerActions, ctx context.Context, by string, key []byte, reason string) error
+
 func (pg *workerPages) formActions() []action {
-	act := func(name, done string, do func(WorkerActions, context.Context, string, []byte, string) error) action {
+	act := func(name, done string, do workerAction) action {
 		return action{
 			route: "/workers/{key}/" + name, roles: access.Staff,
 			do: func(ctx context.Context, q *pageRequest) (string, string, error) {
@@ -41,6 +44,17 @@ func (pg *workerPages) formActions() []action {
 		act("ban", "The worker was banned. Its tasks are reassigned to other workers.", WorkerActions.BanWorker),
 		act("reinstate", "The worker was reinstated. It receives tasks once it is connected and benchmarked.",
 			WorkerActions.ReinstateWorker),
+		act("hide-name", "The worker's name is hidden from the leaderboard.", pg.nameAction(true)),
+		act("show-name", "The worker's name is no longer hidden.", pg.nameAction(false)),
+	}
+}
+
+func (pg *workerPages) nameAction(hidden bool) workerAction {
+	return func(_ WorkerActions, ctx context.Context, by string, key []byte, reason string) error {
+		if pg.moderateName == nil {
+			return errReadOnly
+		}
+		return pg.moderateName(ctx, by, key, hidden, reason)
 	}
 }
 
@@ -118,7 +132,7 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		Activity: newActivityChart(attempts, q.Now),
 		JobsLink: withQuery(linkJobs(), "worker", name),
 		Stream:   linkStream("worker-" + name),
-		Forms:    workerForms(w),
+		Forms:    append(workerForms(w), nameForms(w)...),
 	}
 	if readmodel.Caught(w.Record) {
 		v.WrongResults = "This worker returned wrong results: " + wrongResultsText(w.Record) + "."
@@ -141,6 +155,8 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 func (pg *workerPages) properties(w *readmodel.Worker) []property {
 	props := []property{
 		{Name: "State", cell: workerStatusCell(w).withDetail(w.Detail)},
+		{Name: "Display name", cell: textCell(contributions.DescribeName(w.Claim.GetDisplayName(), w.NameHidden))},
+		{Name: "Tag", cell: textCell(contributions.Tag(w.Key))},
 		{Name: "Tier", cell: textCell(tierText(w.Tier))},
 		{Name: "Last seen", cell: timeCell(w.LastSeen)},
 		{Name: "Registered", cell: timeCell(w.Registered)},
@@ -323,4 +339,25 @@ func workerForms(w *readmodel.Worker) []form {
 		return []form{reinstate, ban}
 	}
 	return []form{drain, ban}
+}
+
+// nameForms returns the form that hides or shows a worker's display name, if it has one.
+func nameForms(w *readmodel.Worker) []form {
+	switch {
+	case w.NameHidden:
+		return []form{{
+			Action:  linkWorker(w.Key) + "/show-name",
+			Button:  "Show name",
+			Reason:  true,
+			Confirm: "The worker's current name appears on the leaderboard again.",
+		}}
+	case w.Claim.GetDisplayName() != "":
+		return []form{{
+			Action:  linkWorker(w.Key) + "/hide-name",
+			Button:  "Hide name",
+			Reason:  true,
+			Confirm: "The worker leaves the leaderboard, also under any later name. It keeps working.",
+		}}
+	}
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -22,6 +23,8 @@ type workerPages struct {
 	hasLedger bool
 	pools     Pools   // may be nil
 	actions   Actions // nil if the dashboard is read-only
+
+	moderateName func(ctx context.Context, by string, key []byte, hidden bool, reason string) error // may be nil
 }
 
 func (pg *workerPages) routes() routeSet {
@@ -149,7 +152,7 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	v.Workers = table{
 		Caption: "Workers",
 		Compact: true,
-		Columns: columns("Worker", "Tier", "State", "Measured~", "Record", "Tasks#~", "Last seen~"),
+		Columns: columns("Worker", "Tier", "State", "Measured~", "Record", "Tasks#~", "Version~", "Last seen~"),
 		Empty: emptyState{
 			Title: "No workers found", Text: "Remove a filter, or start a worker on this machine:",
 			Command: workerCommand,
@@ -168,9 +171,10 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	for i := range rows {
 		w := &rows[i]
-		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key), tierCell(w.Tier),
+		name := contributions.DescribeName(w.Claim.GetDisplayName(), w.NameHidden)
+		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key).withDetail(name), tierCell(w.Tier),
 			workerStatusWithBan(pg.actions, q, w), provenCell(w.Proven), recordCell(w.Record),
-			pg.loadCell(w), timeCell(w.LastSeen))
+			pg.loadCell(w), textCell(w.Claim.GetAgent()), timeCell(w.LastSeen))
 		if readmodel.Caught(w.Record) {
 			v.Workers.Rows[i].Tone = toneDead
 		}

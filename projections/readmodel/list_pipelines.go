@@ -43,6 +43,10 @@ func (r row) pipelineSpec() *eventv1.PipelineSpec {
 
 func (r row) pipeline() PipelineRow {
 	spec := r.pipelineSpec()
+	var title string
+	if len(spec.Stages) > 0 {
+		title = spec.Stages[0].GetTemplate().GetTitle()
+	}
 	return PipelineRow{
 		ID: r.text(1), Position: events.Position(r.int(2)), State: operatorv1.PipelineState(r.int(3)), Name: r.text(4), Tenant: r.text(5),
 		Stage: r.u32(6), Stages: r.u32(7), Submitted: timeOf(r.int(8)), Ended: timeOf(r.int(9)), Detail: r.text(10), By: r.text(11),
@@ -50,6 +54,7 @@ func (r row) pipeline() PipelineRow {
 		Reused: r.u32(18), Resumptions: r.u32(19), MoreChunks: r.int(20) != 0, Tainted: r.int(21) != 0,
 		Sample: shownReport(r.blob(22), operatorv1.PipelineState(r.int(3))),
 		Pool:   spec.Pool,
+		Title:  title,
 		Bound:  spec.GetSample().GetMaxWrongPerMillion(),
 	}
 }

@@ -161,6 +161,7 @@ type PipelineRow struct {
 	// progress of the checks and claims no bound.
 	Sample *eventv1.SampleReport
 	Bound  uint32 // the requested max_wrong_per_million, or 0
+	Title  string // the public title of the first stage, if any
 	Pool   string
 }
 
@@ -245,6 +246,7 @@ type Worker struct {
 	Registered time.Time
 	LastSeen   time.Time
 	Sessions   uint64 // total number of sessions so far
+	NameHidden bool   // whether public pages omit the display name
 	Position   events.Position
 }
 

@@ -21,6 +21,7 @@ const (
 	// workers_caught hard-codes its value.
 	flagCaught
 	flagQuarantined
+	flagNameHidden
 )
 
 // A worker is the in-memory form of a row of the workers table.
@@ -193,6 +194,11 @@ func (w *worker) evolve(fact events.Fact) bool {
 	case *eventv1.WorkerBanned:
 		w.tier, w.chunkBytes, w.detail = 0, 0, clipDetail(f.GetReason())
 		w.flags |= flagBanned
+	case *eventv1.WorkerNameModerated:
+		w.flags &^= flagNameHidden
+		if f.GetHidden() {
+			w.flags |= flagNameHidden
+		}
 	case *eventv1.WorkerReinstated:
 		w.detail, w.rejection = "", 0
 		w.flags &^= flagDrained | flagBanned | flagRejected | flagQuarantined

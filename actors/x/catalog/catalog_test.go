@@ -97,6 +97,8 @@ func TestDowngrade(t *testing.T) {
 	}{
 		{command: &eventv1.AddRuntime{}, rules: 3, err: declare.ErrUpgrading},
 		{command: &eventv1.AddRuntime{}, rules: 4},
+		{command: &eventv1.ModerateName{}, rules: 6, err: declare.ErrUpgrading},
+		{command: &eventv1.ChangePolicy{Policy: &eventv1.Policy{MinWorkerVersion: "1"}}, rules: 6, err: declare.ErrUpgrading},
 		{command: &eventv1.OpenSpare{}, rules: 3, err: declare.ErrSkipped},
 		{command: &eventv1.AddChunks{}, rules: 3},
 		{command: &eventv1.SubmitJob{Spec: &eventv1.JobSpec{Pool: "lab"}}, rules: 3, err: declare.ErrUpgrading},

@@ -163,7 +163,7 @@ func (c catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 	return convertRows(rows, next, err, func(w readmodel.Worker) *operatorv1.Worker {
 		return &operatorv1.Worker{
 			Key: w.Key, State: string(w.State), Tier: w.Tier, Claim: w.Claim, Proven: w.Proven, Group: w.Group, Record: w.Record,
-			LastSeenUs: micros(w.LastSeen), Detail: w.Detail,
+			LastSeenUs: micros(w.LastSeen), Detail: w.Detail, NameHidden: w.NameHidden,
 		}
 	})
 }

@@ -23,6 +23,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	if o.cfg.lean() {
 		return nil
 	}
+	o.fleet = o.newFleetPage()
 	deps := dashboard.Deps{
 		Model:       o.views.model,
 		Runner:      o.views.runner,
@@ -49,6 +50,8 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	}
 	deps.DescribePipeline = o.api.PipelineForDashboard
 	deps.Deletions = dashboardDeletions{actions{o.api}}
+	deps.ModerateName = actions{o.api}.moderateName
+	deps.PublicPage = o.publicPage
 	deps.Backups = dashboardBackups{o}
 	if !o.cfg.NoBrowsers {
 		deps.Join = browser.Path
@@ -157,6 +160,12 @@ func (a actions) BanWorker(ctx context.Context, by string, key []byte, reason st
 func (a actions) ReinstateWorker(ctx context.Context, by string, key []byte, reason string) error {
 	_, err := act(ctx, a, by, op.WorkerServiceReinstateWorkerProcedure, a.api.ReinstateWorker,
 		&operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
+	return err
+}
+
+func (a actions) moderateName(ctx context.Context, by string, key []byte, hidden bool, reason string) error {
+	_, err := act(ctx, a, by, op.ModerationServiceModerateNameProcedure, a.api.ModerateName,
+		&operatorv1.ModerateNameRequest{Key: key, Hidden: hidden, Reason: reason})
 	return err
 }
 

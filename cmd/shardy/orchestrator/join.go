@@ -16,6 +16,8 @@ func (o *Orchestrator) addJoinPage(routes routeTable) error {
 		Mark:                mark,
 		OperatorName:        o.cfg.Door.OperatorName,
 		OperatorDescription: o.cfg.Door.OperatorDescription,
+		OperatorSite:        o.cfg.OperatorSite,
+		IsPublic:            o.isPublic,
 		HasLeaderboard:      o.hasLeaderboard,
 		Release:             o.release,
 		Mirrors:             o.cfg.Door.Mirrors,

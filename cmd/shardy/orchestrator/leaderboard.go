@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/x/contributions"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func (v *views) openContributions(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
@@ -32,19 +33,53 @@ func (o *Orchestrator) hasLeaderboard() bool {
 	return !o.cfg.NoLeaderboard && !o.policy.requiresInvitation()
 }
 
-// addContributions registers the leaderboard and the workers' own records, which need no token.
+// isPublic reports whether the project has a page for strangers.
+func (o *Orchestrator) isPublic() bool { return o.cfg.Public && !o.policy.requiresInvitation() }
+
+// publicPage returns the project's page, or nil if it has none.
+func (o *Orchestrator) publicPage() http.Handler {
+	if !o.isPublic() {
+		return nil
+	}
+	return o.fleet
+}
+
+// addContributions registers the project's page, the leaderboard and the workers' own records, which need no token.
 func (o *Orchestrator) addContributions(routes routeTable) {
 	page, records := o.contributionHandlers()
 	routes["GET "+ownrecord.Path] = records
-	ifPublic := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !o.hasLeaderboard() {
-			http.Error(w, "this orchestrator has no public leaderboard", http.StatusNotFound)
-			return
-		}
-		page.ServeHTTP(w, r)
-	})
-	routes["GET "+fleetpage.Path] = ifPublic
-	routes["GET "+fleetpage.Path+"/"] = ifPublic
+	add := func(path, name string, enabled func() bool) {
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !enabled() {
+				http.Error(w, "this orchestrator has no public "+name, http.StatusNotFound)
+				return
+			}
+			page.ServeHTTP(w, r)
+		})
+		routes["GET "+path] = handler
+		routes["GET "+path+"/"] = handler
+	}
+	add(fleetpage.Path, "leaderboard", o.hasLeaderboard)
+	add(fleetpage.ProjectPath, "page", o.isPublic)
+}
+
+func (o *Orchestrator) newFleetPage() *fleetpage.Page {
+	cfg := fleetpage.Config{
+		Operator:       o.cfg.Door.OperatorName,
+		Description:    o.cfg.Door.OperatorDescription,
+		Site:           o.cfg.OperatorSite,
+		OffersWorker:   o.release != nil,
+		HasLeaderboard: !o.cfg.NoLeaderboard,
+		Load:           o.views.fleetFigures,
+	}
+	cfg.Style, cfg.Mark = dashboard.Look()
+	if !o.cfg.NoBrowsers {
+		cfg.JoinPath = browser.Path
+	}
+	if o.cfg.Public {
+		cfg.Runs = o.views.publicRuns
+	}
+	return fleetpage.New(cfg)
 }
 
 func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {
@@ -52,18 +87,12 @@ func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {
 		forward := o.cluster.forwardPages()
 		return forward, forward
 	}
-	cfg := fleetpage.Config{Load: o.views.fleetFigures}
-	cfg.Style, cfg.Mark = dashboard.Look()
-	if !o.cfg.NoBrowsers {
-		cfg.JoinPath = browser.Path
-	}
-	fleet := fleetpage.New(cfg)
-	return o.api.Local(fleet), ownrecord.Handler(func(ctx context.Context, key []byte) (ownrecord.Record, error) {
+	return o.api.Local(o.fleet), ownrecord.Handler(func(ctx context.Context, key []byte) (ownrecord.Record, error) {
 		record, err := o.views.recordOf(ctx, key)
 		if err != nil {
 			return record, err
 		}
-		if board, err := fleet.Board(); err == nil {
+		if board, err := o.fleet.Board(); err == nil {
 			record.Contribution = new(ownrecord.Contribution(board.Row(key)))
 			if !o.hasLeaderboard() {
 				record.Contribution.Rank = 0
@@ -90,17 +119,28 @@ func (v *views) fleetFigures(ctx context.Context) (fleetpage.Figures, error) {
 	if err != nil {
 		return fleetpage.Figures{}, err
 	}
-	figures := fleetpage.Figures{
-		Operator:    v.cfg.Door.OperatorName,
-		Description: v.cfg.Door.OperatorDescription,
-		Board:       v.contributions.Board(),
-	}
+	figures := fleetpage.Figures{Board: v.contributions.Board()}
 	for _, workers := range totals.Workers {
 		if workers.State == readmodel.WorkerConnected && workers.Tier > 0 {
 			figures.Connected += workers.N
 		}
 	}
 	return figures, nil
+}
+
+// examinedRuns is the number of running pipelines, newest first, among which publicRuns chooses.
+const examinedRuns = 200
+
+// publicRuns fails during a rebuild, when the read model may list runs that ended long ago as running.
+func (v *views) publicRuns(ctx context.Context) ([]fleetpage.Run, error) {
+	if v.model.Partial() {
+		return nil, readmodel.ErrRebuilding
+	}
+	rows, _, err := v.model.Pipelines(ctx, readmodel.PipelineQuery{
+		Page:   readmodel.Page{Limit: examinedRuns},
+		States: []operatorv1.PipelineState{operatorv1.PipelineState_PIPELINE_STATE_RUNNING},
+	})
+	return fleetpage.PublicRuns(rows), err
 }
 
 // recordOf returns the part of a worker's track record that the worker itself may see.

@@ -26,6 +26,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	"github.com/shardy-network/orchestrator/gateway/x/fleetpage"
 	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
@@ -60,6 +61,7 @@ type Orchestrator struct {
 	release    *workeroffer.Release // nil if no workers are offered
 	api        *operator.API
 	dashboard  *dashboard.Dashboard
+	fleet      *fleetpage.Page // the public pages; nil if there is no dashboard
 	challenges *challenges
 
 	hosting  atomic.Bool // whether host has been set
@@ -265,6 +267,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		Orchestrator: o.host, Blobs: blobStore{o.gate.Store()}, Challenges: o.challenges,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
 		Paused: o.host.Paused, Attested: new(keyring).Verify, Pools: o.pools, RequireInvitation: o.policy.requiresInvitation,
+		MinWorkerVersion: func() string { return o.policy.Load().GetMinWorkerVersion() },
 	}
 	if o.ledger.attestations != nil {
 		deps.Attested = o.ledger.attestations.Verify
@@ -281,7 +284,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		return err
 	}
 	o.closers.add(o.gateway.Close)
-	o.host.Observe(o.enforceInvitations)
+	o.host.Observe(o.enforcePolicy)
 	return nil
 }
 

@@ -36,10 +36,10 @@ func (o *Orchestrator) buildPools(ctx context.Context) error {
 	return o.pools.Load(ctx, o.views.open.Pools()...)
 }
 
-// enforceInvitations disconnects the uninvited workers when the policy begins to refuse them. It must observe after
+// enforcePolicy disconnects the uninvited or outdated workers that a new policy refuses. It must observe after
 // currentPolicy.observe.
-func (o *Orchestrator) enforceInvitations(to actors.Address, _ []events.Fact) {
-	if to == policyAddress && o.policy.requiresInvitation() {
+func (o *Orchestrator) enforcePolicy(to actors.Address, _ []events.Fact) {
+	if to == policyAddress {
 		o.gateway.ReviewMemberships()
 	}
 }

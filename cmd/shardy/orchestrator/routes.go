@@ -59,7 +59,7 @@ func (o *Orchestrator) pageRoutes() (routeTable, error) {
 		"/":               dashboard,
 	}
 	// These routes of the dashboard need no token, and must not share the limits of its pages.
-	for _, pattern := range []string{"/login", "/logout", "/theme", "/static/"} {
+	for _, pattern := range []string{"/{$}", "/login", "/logout", "/theme", "/static/"} {
 		routes[pattern] = dashboard
 	}
 	if o.ledger.node != nil {

@@ -121,7 +121,7 @@ func TestManualListsThePublicRoutes(t *testing.T) {
 		for _, r := range requestsFor(pattern) {
 			w := httptest.NewRecorder()
 			o.server.Handler.ServeHTTP(w, r)
-			if path != "/" && !asksForToken(w) {
+			if path != "/" && path != "/{$}" && !asksForToken(w) {
 				public[path] = true
 			}
 		}

@@ -28,6 +28,8 @@ const (
 // maxMarks limits the combining marks on one character. Browsers stack them over the neighbouring lines.
 const maxMarks = 4
 
+const ideographicSpace = '\u3000'
+
 // Check returns an error that completes a sentence about the text, unless the text is valid or empty.
 func (l Limit) Check(text string) error {
 	if !utf8.ValidString(text) {
@@ -36,11 +38,18 @@ func (l Limit) Check(text string) error {
 	if n := utf8.RuneCountInString(text); n > int(l) {
 		return fmt.Errorf("must have at most %d characters, but has %d", l, n)
 	}
-	if strings.Trim(text, " ") != text {
+	if strings.Trim(text, " "+string(ideographicSpace)) != text {
 		return errors.New("must not begin or end with a space")
 	}
 	marks := maxMarks // A mark at the beginning would combine with the surrounding text.
+	joinable := false
 	for _, r := range text {
+		// Persian, Indic scripts and emoji need the two joiners. After ASCII, one would only disguise a copied name.
+		if joinable && unicode.Is(unicode.Join_Control, r) {
+			joinable = false
+			continue
+		}
+		joinable = r > unicode.MaxASCII && r != ideographicSpace
 		if !visible(r) {
 			return fmt.Errorf("must not contain the control or invisible character %U", r)
 		}
@@ -66,6 +75,9 @@ func (l Limit) OrEmpty(text string) string {
 
 func visible(r rune) bool {
 	const blankBraille = '\u2800'
+	if r == ideographicSpace {
+		return true
+	}
 	return unicode.IsPrint(r) && r != blankBraille && !unicode.Is(unicode.Other_Default_Ignorable_Code_Point, r)
 }
 

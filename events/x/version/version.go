@@ -12,10 +12,11 @@ const maxBytes = 64
 // Parse returns a version such as 1.2.3 or v1.2.3-rc.1+dirty with its "v" and without its build suffix. It returns ""
 // for any other text.
 func Parse(text string) string {
-	if len(text) > maxBytes {
+	v := semver.Canonical("v" + strings.TrimPrefix(text, "v"))
+	if len(v) > maxBytes {
 		return ""
 	}
-	return semver.Canonical("v" + strings.TrimPrefix(text, "v"))
+	return v
 }
 
 // Older reports whether version a precedes version b. A text that is no version precedes all versions.

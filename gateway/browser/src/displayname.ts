@@ -9,8 +9,9 @@ export const displayName = (): string => localStorage.getItem(storageKey) ?? "";
 /** nameError applies the rule of the Go package publictext, so that the orchestrator need not refuse the worker. */
 function nameError(name: string): string {
   if ([...name].length > maxLength) return `A name has at most ${maxLength} characters.`;
-  const invalid = /[^\p{L}\p{M}\p{N}\p{P}\p{S} ]|(?!\p{VS})\p{DI}|\u2800|^\p{M}|\p{M}{5}/u;
-  return invalid.test(name) ? "A name cannot contain control or invisible characters." : "";
+  const invalid = /[^\p{L}\p{M}\p{N}\p{P}\p{S} \u3000]|(?!\p{VS})\p{DI}|\u2800|^\p{M}|\p{M}{5}/u;
+  const withoutJoiners = name.replace(/([^\p{ASCII}\u3000])[\u200c\u200d]/gu, "$1");
+  return invalid.test(withoutJoiners) ? "A name cannot contain control or invisible characters." : "";
 }
 
 /**

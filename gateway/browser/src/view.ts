@@ -8,9 +8,9 @@ export const element = <T extends HTMLElement = HTMLElement>(id: string): T => d
 
 /**
  * sanitize replaces control and formatting characters, such as changes of direction, and limits the
- * length.
+ * length. It keeps the joiners that some scripts and emoji need.
  */
-const sanitize = (text: string): string => text.replace(/[\p{Cc}\p{Cf}]/gu, " ").slice(0, 400);
+const sanitize = (text: string): string => text.replace(/(?![\u200c\u200d])[\p{Cc}\p{Cf}]/gu, " ").slice(0, 400);
 
 export function setText(id: string, value: string | number): void {
   const e = element(id), content = sanitize(String(value));

@@ -20,12 +20,33 @@ func get(p *Page, path string) *httptest.ResponseRecorder {
 
 func TestTextStaysText(t *testing.T) {
 	const markup = "</title><i>"
-	p := New(Config{Load: func(context.Context) (Figures, error) {
+	runs := func(context.Context) ([]Run, error) { return []Run{{Title: markup}}, nil }
+	load := func(context.Context) (Figures, error) {
 		board := &contributions.Board{Leaders: []contributions.Row{{Name: markup}}}
-		return Figures{Operator: markup, Description: markup, Board: board}, nil
-	}})
-	if page := get(p, Path).Body.String(); strings.Contains(page, "<i>") || strings.Count(page, "&lt;i&gt;") != 4 {
-		t.Error(page)
+		return Figures{Board: board}, nil
+	}
+	p := New(Config{Operator: markup, Description: markup, HasLeaderboard: true, Load: load, Runs: runs})
+	for path, want := range map[string]int{Path: 4, "/": 6} {
+		if page := get(p, path).Body.String(); strings.Contains(page, "<i>") || strings.Count(page, "&lt;i&gt;") != want {
+			t.Error(page)
+		}
+	}
+}
+
+func TestProjectPageOmitsPrivateOrIncompleteFigures(t *testing.T) {
+	for public, err := range map[bool]error{false: nil, true: context.DeadlineExceeded} {
+		p := New(Config{
+			Operator:       "Lab",
+			HasLeaderboard: public,
+			Runs:           func(context.Context) ([]Run, error) { return nil, err },
+			Load: func(context.Context) (Figures, error) {
+				return Figures{Board: &contributions.Board{Results: 987, Leaders: []contributions.Row{{Name: "Ada"}}}}, err
+			},
+		})
+		page := get(p, "/").Body.String()
+		if !strings.Contains(page, "Lab") || strings.Contains(page, "Ada") || strings.Contains(page, "987") {
+			t.Error(page)
+		}
 	}
 }
 

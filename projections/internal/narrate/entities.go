@@ -62,6 +62,11 @@ func workerFact(f events.Fact) Sentence {
 		return sentence("%s", Action("drained", f.By, f.Reason))
 	case *eventv1.WorkerBanned:
 		return sentence("%s", Action("banned", f.By, f.Reason))
+	case *eventv1.WorkerNameModerated:
+		if f.Hidden {
+			return sentence("%s", Action("hidden from the leaderboard", f.By, f.Reason))
+		}
+		return sentence("%s", Action("restored to the leaderboard", f.By, f.Reason))
 	case *eventv1.WorkerReinstated:
 		return sentence("%s", Action("reinstated", f.By, f.Reason))
 	}

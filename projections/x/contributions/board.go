@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/shardy-network/orchestrator/events/x/publictext"
 )
@@ -32,11 +33,25 @@ type Board struct {
 	rows map[string]*Row // by key
 }
 
-// tag returns the text that tells workers with the same name apart. Copying it takes about 2^80 keys. It is a hash
+// TagLength is the number of hexadecimal digits in a tag.
+const TagLength = 20
+
+// Tag returns the text that tells workers with the same name apart. Copying it takes about 2^80 keys. It is a hash
 // because the key itself also names the worker's account.
-func tag(key string) string {
-	sum := sha256.Sum256([]byte("shardy/tag/v1\x00" + key))
-	return hex.EncodeToString(sum[:10])
+func Tag(key []byte) string {
+	sum := sha256.Sum256([]byte("shardy/tag/v1\x00" + string(key)))
+	return hex.EncodeToString(sum[:TagLength/2])
+}
+
+// DescribeName returns a display name for the operator. It is quoted, so that it cannot imitate a hidden one.
+func DescribeName(name string, hidden bool) string {
+	switch {
+	case hidden:
+		return strconv.Quote(name) + " (hidden)"
+	case name == "":
+		return ""
+	}
+	return strconv.Quote(name)
 }
 
 // Row returns the row of any worker, also of one that is not on the leaderboard.
@@ -45,7 +60,7 @@ func (b *Board) Row(key []byte) Row {
 	if found := b.rows[string(key)]; found != nil {
 		row = *found
 	}
-	row.Tag = tag(string(key))
+	row.Tag = Tag(key)
 	return row
 }
 
@@ -79,9 +94,14 @@ func (x *Index) rows() map[string]*Row {
 	defer x.mu.Unlock()
 	rows := make(map[string]*Row, len(x.state.Workers))
 	for key, w := range x.state.Workers {
-		if !w.Banned && w.Results > 0 {
-			rows[key] = &Row{Name: w.Name, Results: w.Results, Fuel: w.fuel()}
+		if w.Banned || w.Results == 0 {
+			continue
 		}
+		row := &Row{Results: w.Results, Fuel: w.fuel()}
+		if !w.NameHidden {
+			row.Name = w.Name
+		}
+		rows[key] = row
 	}
 	return rows
 }

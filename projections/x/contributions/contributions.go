@@ -105,6 +105,7 @@ func (x *Index) Filter() events.Filter {
 	return saved.WithAnchors(
 		"JobSubmitted", "JobRequeued", "ReplicaReturned", "TaskVerified", "JobDeadLettered", "JobCancelled",
 		"JobsSettled", "RecomputationEnded", "ProfileReported", "WorkerBanned", "WorkerReinstated",
+		"WorkerNameModerated",
 	)
 }
 

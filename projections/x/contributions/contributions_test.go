@@ -237,6 +237,18 @@ func TestNamesAndBans(t *testing.T) {
 	}
 }
 
+func TestHiddenNameKeepsItsWork(t *testing.T) {
+	s := newScene(t)
+	s.write(actors.WorkerAddress(hash("a")), &eventv1.WorkerNameModerated{Hidden: true})
+	s.write(s.compute("job", nil, "a", "b"), verdict("x", 5, 0, 1))
+	s.want("2/10 b=5")
+	s.name("a", "another")
+	s.want("2/10 b=5")
+	s.write(actors.WorkerAddress(hash("a")), &eventv1.WorkerNameModerated{})
+	s.write(actors.WorkerAddress(hash("b")), &eventv1.WorkerNameModerated{Hidden: true})
+	s.want("2/10 another=5")
+}
+
 func TestLeaderboardIsBounded(t *testing.T) {
 	s := newScene(t)
 	for i := range uint64(MaxLeaders + 5) {

@@ -12,9 +12,10 @@ import (
 )
 
 type contributor struct {
-	Name    string
-	Banned  bool
-	Results uint64
+	Name       string
+	NameHidden bool
+	Banned     bool
+	Results    uint64
 	// The fuel has 128 bits, because a large machine exceeds 64 within a year, and a removal must be exact.
 	FuelHigh, FuelLow uint64
 }
@@ -40,6 +41,9 @@ func (w *contributor) evolve(fact events.Fact) {
 	case *eventv1.WorkerSnapshotTaken:
 		w.Name = f.Profile.GetDisplayName()
 		w.Banned = f.Banned
+		w.NameHidden = f.NameHidden
+	case *eventv1.WorkerNameModerated:
+		w.NameHidden = f.Hidden
 	case *eventv1.ProfileReported:
 		w.Name = f.Profile.GetDisplayName()
 	case *eventv1.WorkerBanned:

@@ -2,7 +2,10 @@ package tab
 
 import (
 	"fmt"
+	"net/http"
+	"net/url"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -20,8 +23,8 @@ func saveName(tab *browsertest.Tab, name, wantStatus string) {
 	tab.Await(fmt.Sprintf(`document.getElementById("name-status").textContent.includes(%q)`, wantStatus))
 }
 
-// TestLeaderboard follows the work of a tab and a native worker through its reuse under another title, its deletion, a
-// restart, the withdrawal of a name and a ban.
+// TestLeaderboard follows the work of a tab and a native worker through its reuse under another title, a hidden name,
+// its deletion, a restart, the withdrawal of a name and a ban.
 func TestLeaderboard(t *testing.T) {
 	soaktest.SkipShort(t)
 	browser := browsertest.Start(t)
@@ -31,6 +34,7 @@ func TestLeaderboard(t *testing.T) {
 	tab.Await(`document.getElementById("operator").textContent.includes("<b>Lab</b>")`)
 	awaitState(tab, "Ready")
 	saveName(tab, "a\u202eb", "invisible")
+	saveName(tab, "علی\u200cرضا", "saved")
 	saveName(tab, "<i>Tab", "saved")
 
 	run := s.NewMarkedRun(site.Rand(t), "--title", "First")
@@ -41,8 +45,17 @@ func TestLeaderboard(t *testing.T) {
 	keyFile := filepath.Join(s.LogDir, native.Name+".key")
 	site.Command(t, nil, "worker", "record", "--server", s.URL(), "--key-file", keyFile, "--json").JSON(t, &record)
 	if c := record.Contribution; c == nil || c.Results != 3 || c.Name != "Ada" || c.Rank == 0 {
-		t.Errorf("the worker's record is %+v with %+v", record, c)
+		t.Fatalf("the worker's record is %+v with %+v", record, c)
 	}
+
+	s.MustRun("worker", "hide-name", record.Contribution.Tag)
+	s.AwaitLeaderboard(s.Addr, 6, "<i>Tab")
+	if list := s.MustRun("worker", "list").Out; !strings.Contains(list, `"Ada" (hidden)`) || !strings.Contains(list, "shardy/") {
+		t.Errorf("the list lacks a name or a version:\n%s", list)
+	}
+	res, err := http.PostForm(s.URL()+"/workers/"+native.Key+"/show-name", url.Values{"reason": {"test"}})
+	s.Must(err)
+	s.Must(res.Body.Close())
 
 	tab.Do(chromedp.Click("#go"))
 	awaitState(tab, "Off")

@@ -464,8 +464,10 @@ type Policy struct {
 	// that a policy which was written without this field does not open the deployment.
 	RequireInvitation   *bool `protobuf:"varint,20,opt,name=require_invitation,json=requireInvitation,proto3,oneof" json:"require_invitation,omitempty"`
 	ForbidSingleReplica bool  `protobuf:"varint,26,opt,name=forbid_single_replica,json=forbidSingleReplica,proto3" json:"forbid_single_replica,omitempty"` // Even a pipeline with a bound must have the redundancy and margin of its kind.
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// If set, a version such as 1.2.3. Workers that report an older version or none are refused, except browser tabs.
+	MinWorkerVersion string `protobuf:"bytes,27,opt,name=min_worker_version,json=minWorkerVersion,proto3" json:"min_worker_version,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -608,6 +610,13 @@ func (x *Policy) GetForbidSingleReplica() bool {
 		return x.ForbidSingleReplica
 	}
 	return false
+}
+
+func (x *Policy) GetMinWorkerVersion() string {
+	if x != nil {
+		return x.MinWorkerVersion
+	}
+	return ""
 }
 
 // AllowancePolicy configures how the bound max_wrong_per_million is enforced. A zero field selects
@@ -1011,7 +1020,7 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1a\n" +
-	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xac\x06\n" +
+	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xda\x06\n" +
 	"\x06Policy\x126\n" +
 	"\bstandard\x18\x01 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\bstandard\x122\n" +
 	"\x06stress\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06stress\x127\n" +
@@ -1029,7 +1038,8 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\x15no_worker_patience_ms\x18\f \x01(\rR\x12noWorkerPatienceMs\x12>\n" +
 	"\tallowance\x18\r \x01(\v2 .shardy.event.v1.AllowancePolicyR\tallowance\x122\n" +
 	"\x12require_invitation\x18\x14 \x01(\bH\x00R\x11requireInvitation\x88\x01\x01\x122\n" +
-	"\x15forbid_single_replica\x18\x1a \x01(\bR\x13forbidSingleReplicaB\x15\n" +
+	"\x15forbid_single_replica\x18\x1a \x01(\bR\x13forbidSingleReplica\x12,\n" +
+	"\x12min_worker_version\x18\x1b \x01(\tR\x10minWorkerVersionB\x15\n" +
 	"\x13_require_invitation\"\\\n" +
 	"\x0fAllowancePolicy\x12\x12\n" +
 	"\x04span\x18\x01 \x01(\x04R\x04span\x12\x18\n" +

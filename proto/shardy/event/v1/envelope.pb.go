@@ -62,6 +62,7 @@ type Command struct {
 	//	*Command_BanWorker
 	//	*Command_ReinstateWorker
 	//	*Command_CheckStanding
+	//	*Command_ModerateName
 	//	*Command_SubmitPipeline
 	//	*Command_SettleJobs
 	//	*Command_StartStage
@@ -461,6 +462,15 @@ func (x *Command) GetCheckStanding() *CheckStanding {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_CheckStanding); ok {
 			return x.CheckStanding
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetModerateName() *ModerateName {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ModerateName); ok {
+			return x.ModerateName
 		}
 	}
 	return nil
@@ -1047,6 +1057,10 @@ type Command_CheckStanding struct {
 	CheckStanding *CheckStanding `protobuf:"bytes,59,opt,name=check_standing,json=checkStanding,proto3,oneof"`
 }
 
+type Command_ModerateName struct {
+	ModerateName *ModerateName `protobuf:"bytes,60,opt,name=moderate_name,json=moderateName,proto3,oneof"`
+}
+
 type Command_SubmitPipeline struct {
 	SubmitPipeline *SubmitPipeline `protobuf:"bytes,70,opt,name=submit_pipeline,json=submitPipeline,proto3,oneof"`
 }
@@ -1311,6 +1325,8 @@ func (*Command_ReinstateWorker) isCommand_Kind() {}
 
 func (*Command_CheckStanding) isCommand_Kind() {}
 
+func (*Command_ModerateName) isCommand_Kind() {}
+
 func (*Command_SubmitPipeline) isCommand_Kind() {}
 
 func (*Command_SettleJobs) isCommand_Kind() {}
@@ -1518,7 +1534,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\x81.\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xc7.\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1568,7 +1584,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
 	"ban_worker\x189 \x01(\v2\x1a.shardy.event.v1.BanWorkerH\x00R\tbanWorker\x12M\n" +
 	"\x10reinstate_worker\x18: \x01(\v2 .shardy.event.v1.ReinstateWorkerH\x00R\x0freinstateWorker\x12G\n" +
-	"\x0echeck_standing\x18; \x01(\v2\x1e.shardy.event.v1.CheckStandingH\x00R\rcheckStanding\x12J\n" +
+	"\x0echeck_standing\x18; \x01(\v2\x1e.shardy.event.v1.CheckStandingH\x00R\rcheckStanding\x12D\n" +
+	"\rmoderate_name\x18< \x01(\v2\x1d.shardy.event.v1.ModerateNameH\x00R\fmoderateName\x12J\n" +
 	"\x0fsubmit_pipeline\x18F \x01(\v2\x1f.shardy.event.v1.SubmitPipelineH\x00R\x0esubmitPipeline\x12>\n" +
 	"\vsettle_jobs\x18G \x01(\v2\x1b.shardy.event.v1.SettleJobsH\x00R\n" +
 	"settleJobs\x12>\n" +
@@ -1688,55 +1705,56 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*BanWorker)(nil),          // 33: shardy.event.v1.BanWorker
 	(*ReinstateWorker)(nil),    // 34: shardy.event.v1.ReinstateWorker
 	(*CheckStanding)(nil),      // 35: shardy.event.v1.CheckStanding
-	(*SubmitPipeline)(nil),     // 36: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 37: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 38: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 39: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 40: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 41: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 42: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 43: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 44: shardy.event.v1.ChangeWindow
-	(*ResumePipeline)(nil),     // 45: shardy.event.v1.ResumePipeline
-	(*DrawSample)(nil),         // 46: shardy.event.v1.DrawSample
-	(*RecordChecks)(nil),       // 47: shardy.event.v1.RecordChecks
-	(*DistrustWorkers)(nil),    // 48: shardy.event.v1.DistrustWorkers
-	(*RecomputeChunks)(nil),    // 49: shardy.event.v1.RecomputeChunks
-	(*CloseSample)(nil),        // 50: shardy.event.v1.CloseSample
-	(*RequestDeletion)(nil),    // 51: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 52: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 53: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 54: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 55: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 56: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 57: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 58: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 59: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 60: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 61: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 62: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 63: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 64: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 65: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 66: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 67: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 68: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 69: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 70: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 71: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 72: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 73: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 74: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 75: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 76: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 77: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 78: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 79: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 80: shardy.event.v1.RestoreDeployment
-	(*CreateToken)(nil),        // 81: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 82: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 83: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 84: shardy.event.v1.AddRuntime
+	(*ModerateName)(nil),       // 36: shardy.event.v1.ModerateName
+	(*SubmitPipeline)(nil),     // 37: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 38: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 39: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 40: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 41: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 42: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 43: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 44: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 45: shardy.event.v1.ChangeWindow
+	(*ResumePipeline)(nil),     // 46: shardy.event.v1.ResumePipeline
+	(*DrawSample)(nil),         // 47: shardy.event.v1.DrawSample
+	(*RecordChecks)(nil),       // 48: shardy.event.v1.RecordChecks
+	(*DistrustWorkers)(nil),    // 49: shardy.event.v1.DistrustWorkers
+	(*RecomputeChunks)(nil),    // 50: shardy.event.v1.RecomputeChunks
+	(*CloseSample)(nil),        // 51: shardy.event.v1.CloseSample
+	(*RequestDeletion)(nil),    // 52: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 53: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 54: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 55: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 56: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 57: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 58: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 59: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 60: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 61: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 62: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 63: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 64: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 65: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 66: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 67: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 68: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 69: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 70: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 71: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 72: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 73: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 74: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 75: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 76: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 77: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 78: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 79: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 80: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 81: shardy.event.v1.RestoreDeployment
+	(*CreateToken)(nil),        // 82: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 83: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 84: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 85: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1773,61 +1791,62 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	33, // 31: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
 	34, // 32: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
 	35, // 33: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
-	36, // 34: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	37, // 35: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	38, // 36: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	39, // 37: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	40, // 38: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	41, // 39: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	42, // 40: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	43, // 41: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	44, // 42: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	45, // 43: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	46, // 44: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
-	47, // 45: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
-	48, // 46: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
-	49, // 47: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
-	50, // 48: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
-	51, // 49: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	52, // 50: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	53, // 51: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	54, // 52: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	55, // 53: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	56, // 54: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	57, // 55: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	58, // 56: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	59, // 57: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	60, // 58: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	61, // 59: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	62, // 60: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	63, // 61: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	64, // 62: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	65, // 63: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	66, // 64: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	67, // 65: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	68, // 66: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	69, // 67: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	70, // 68: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	71, // 69: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	72, // 70: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	73, // 71: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	74, // 72: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	75, // 73: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	76, // 74: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	77, // 75: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	78, // 76: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	79, // 77: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	80, // 78: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	81, // 79: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	82, // 80: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	83, // 81: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	84, // 82: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 83: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	84, // [84:84] is the sub-list for method output_type
-	84, // [84:84] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	36, // 34: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
+	37, // 35: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	38, // 36: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	39, // 37: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	40, // 38: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	41, // 39: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	42, // 40: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	43, // 41: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	44, // 42: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	45, // 43: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	46, // 44: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
+	47, // 45: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
+	48, // 46: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
+	49, // 47: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
+	50, // 48: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
+	51, // 49: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
+	52, // 50: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	53, // 51: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	54, // 52: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	55, // 53: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	56, // 54: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	57, // 55: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	58, // 56: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	59, // 57: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	60, // 58: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	61, // 59: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	62, // 60: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	63, // 61: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	64, // 62: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	65, // 63: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	66, // 64: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	67, // 65: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	68, // 66: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	69, // 67: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	70, // 68: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	71, // 69: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	72, // 70: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	73, // 71: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	74, // 72: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	75, // 73: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	76, // 74: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	77, // 75: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	78, // 76: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	79, // 77: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	80, // 78: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	81, // 79: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	82, // 80: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	83, // 81: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	84, // 82: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	85, // 83: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 84: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1886,6 +1905,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_BanWorker)(nil),
 		(*Command_ReinstateWorker)(nil),
 		(*Command_CheckStanding)(nil),
+		(*Command_ModerateName)(nil),
 		(*Command_SubmitPipeline)(nil),
 		(*Command_SettleJobs)(nil),
 		(*Command_StartStage)(nil),

@@ -1556,6 +1556,67 @@ func (x *WorkerReinstated) GetReason() string {
 	return ""
 }
 
+// WorkerNameModerated records whether public pages omit the worker's display name, including any later one.
+type WorkerNameModerated struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hidden        bool                   `protobuf:"varint,1,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerNameModerated) Reset() {
+	*x = WorkerNameModerated{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerNameModerated) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerNameModerated) ProtoMessage() {}
+
+func (x *WorkerNameModerated) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerNameModerated.ProtoReflect.Descriptor instead.
+func (*WorkerNameModerated) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *WorkerNameModerated) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
+func (x *WorkerNameModerated) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *WorkerNameModerated) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // WorkerSnapshotTaken repeats the state that all earlier facts of the worker give, so that the
 // worker can be loaded without them. It changes nothing.
 type WorkerSnapshotTaken struct {
@@ -1575,13 +1636,14 @@ type WorkerSnapshotTaken struct {
 	Speeds        []uint64               `protobuf:"varint,13,rep,packed,name=speeds,proto3" json:"speeds,omitempty"`                 // The latest samples in fuel per millisecond, oldest first.
 	CountedUs     int64                  `protobuf:"varint,14,opt,name=counted_us,json=countedUs,proto3" json:"counted_us,omitempty"` // Time of the latest batch.
 	Conduct       *WorkerConduct         `protobuf:"bytes,15,opt,name=conduct,proto3" json:"conduct,omitempty"`
+	NameHidden    bool                   `protobuf:"varint,16,opt,name=name_hidden,json=nameHidden,proto3" json:"name_hidden,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerSnapshotTaken) Reset() {
 	*x = WorkerSnapshotTaken{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1655,7 @@ func (x *WorkerSnapshotTaken) String() string {
 func (*WorkerSnapshotTaken) ProtoMessage() {}
 
 func (x *WorkerSnapshotTaken) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1668,7 @@ func (x *WorkerSnapshotTaken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSnapshotTaken.ProtoReflect.Descriptor instead.
 func (*WorkerSnapshotTaken) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WorkerSnapshotTaken) GetIdentity() *WorkerRegistered {
@@ -1714,6 +1776,13 @@ func (x *WorkerSnapshotTaken) GetConduct() *WorkerConduct {
 	return nil
 }
 
+func (x *WorkerSnapshotTaken) GetNameHidden() bool {
+	if x != nil {
+		return x.NameHidden
+	}
+	return false
+}
+
 // WorkerConduct is the part of a snapshot that decides a worker's trial, quarantine and probation.
 // The type conduct in actors/worker documents its fields.
 type WorkerConduct struct {
@@ -1736,7 +1805,7 @@ type WorkerConduct struct {
 
 func (x *WorkerConduct) Reset() {
 	*x = WorkerConduct{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1817,7 @@ func (x *WorkerConduct) String() string {
 func (*WorkerConduct) ProtoMessage() {}
 
 func (x *WorkerConduct) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1830,7 @@ func (x *WorkerConduct) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConduct.ProtoReflect.Descriptor instead.
 func (*WorkerConduct) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WorkerConduct) GetVersion() uint64 {
@@ -1861,7 +1930,7 @@ type ConnectWorker struct {
 
 func (x *ConnectWorker) Reset() {
 	*x = ConnectWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +1942,7 @@ func (x *ConnectWorker) String() string {
 func (*ConnectWorker) ProtoMessage() {}
 
 func (x *ConnectWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +1955,7 @@ func (x *ConnectWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectWorker.ProtoReflect.Descriptor instead.
 func (*ConnectWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ConnectWorker) GetKey() []byte {
@@ -1933,7 +2002,7 @@ type ReportProfile struct {
 
 func (x *ReportProfile) Reset() {
 	*x = ReportProfile{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2014,7 @@ func (x *ReportProfile) String() string {
 func (*ReportProfile) ProtoMessage() {}
 
 func (x *ReportProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2027,7 @@ func (x *ReportProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportProfile.ProtoReflect.Descriptor instead.
 func (*ReportProfile) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReportProfile) GetProfile() *Profile {
@@ -1990,7 +2059,7 @@ type RecordChallenge struct {
 
 func (x *RecordChallenge) Reset() {
 	*x = RecordChallenge{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2071,7 @@ func (x *RecordChallenge) String() string {
 func (*RecordChallenge) ProtoMessage() {}
 
 func (x *RecordChallenge) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2084,7 @@ func (x *RecordChallenge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChallenge.ProtoReflect.Descriptor instead.
 func (*RecordChallenge) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordChallenge) GetKind() ChallengeKind {
@@ -2098,7 +2167,7 @@ type AdmitWorker struct {
 
 func (x *AdmitWorker) Reset() {
 	*x = AdmitWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2179,7 @@ func (x *AdmitWorker) String() string {
 func (*AdmitWorker) ProtoMessage() {}
 
 func (x *AdmitWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2192,7 @@ func (x *AdmitWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitWorker.ProtoReflect.Descriptor instead.
 func (*AdmitWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdmitWorker) GetPolicy() *AdmissionPolicy {
@@ -2146,7 +2215,7 @@ type AdmissionPolicy struct {
 
 func (x *AdmissionPolicy) Reset() {
 	*x = AdmissionPolicy{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2227,7 @@ func (x *AdmissionPolicy) String() string {
 func (*AdmissionPolicy) ProtoMessage() {}
 
 func (x *AdmissionPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2240,7 @@ func (x *AdmissionPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionPolicy.ProtoReflect.Descriptor instead.
 func (*AdmissionPolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdmissionPolicy) GetTiers() []*TierFloor {
@@ -2217,7 +2286,7 @@ type QuarantinePolicy struct {
 
 func (x *QuarantinePolicy) Reset() {
 	*x = QuarantinePolicy{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2298,7 @@ func (x *QuarantinePolicy) String() string {
 func (*QuarantinePolicy) ProtoMessage() {}
 
 func (x *QuarantinePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2311,7 @@ func (x *QuarantinePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuarantinePolicy.ProtoReflect.Descriptor instead.
 func (*QuarantinePolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *QuarantinePolicy) GetDisabled() bool {
@@ -2295,7 +2364,7 @@ type TierFloor struct {
 
 func (x *TierFloor) Reset() {
 	*x = TierFloor{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2376,7 @@ func (x *TierFloor) String() string {
 func (*TierFloor) ProtoMessage() {}
 
 func (x *TierFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2389,7 @@ func (x *TierFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierFloor.ProtoReflect.Descriptor instead.
 func (*TierFloor) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TierFloor) GetTier() uint32 {
@@ -2361,7 +2430,7 @@ type DisconnectWorker struct {
 
 func (x *DisconnectWorker) Reset() {
 	*x = DisconnectWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2373,7 +2442,7 @@ func (x *DisconnectWorker) String() string {
 func (*DisconnectWorker) ProtoMessage() {}
 
 func (x *DisconnectWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2386,7 +2455,7 @@ func (x *DisconnectWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisconnectWorker.ProtoReflect.Descriptor instead.
 func (*DisconnectWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{30}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DisconnectWorker) GetSession() []byte {
@@ -2417,7 +2486,7 @@ type RecordWork struct {
 
 func (x *RecordWork) Reset() {
 	*x = RecordWork{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2429,7 +2498,7 @@ func (x *RecordWork) String() string {
 func (*RecordWork) ProtoMessage() {}
 
 func (x *RecordWork) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2442,7 +2511,7 @@ func (x *RecordWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordWork.ProtoReflect.Descriptor instead.
 func (*RecordWork) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{31}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RecordWork) GetDelta() *Tally {
@@ -2489,7 +2558,7 @@ type CheckStanding struct {
 
 func (x *CheckStanding) Reset() {
 	*x = CheckStanding{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2570,7 @@ func (x *CheckStanding) String() string {
 func (*CheckStanding) ProtoMessage() {}
 
 func (x *CheckStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2583,7 @@ func (x *CheckStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStanding.ProtoReflect.Descriptor instead.
 func (*CheckStanding) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{32}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 type DrainWorker struct {
@@ -2527,7 +2596,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2608,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2621,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{33}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DrainWorker) GetBy() string {
@@ -2579,7 +2648,7 @@ type BanWorker struct {
 
 func (x *BanWorker) Reset() {
 	*x = BanWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[34]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2660,7 @@ func (x *BanWorker) String() string {
 func (*BanWorker) ProtoMessage() {}
 
 func (x *BanWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[34]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2673,7 @@ func (x *BanWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorker.ProtoReflect.Descriptor instead.
 func (*BanWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{34}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BanWorker) GetBy() string {
@@ -2631,7 +2700,7 @@ type ReinstateWorker struct {
 
 func (x *ReinstateWorker) Reset() {
 	*x = ReinstateWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[35]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2712,7 @@ func (x *ReinstateWorker) String() string {
 func (*ReinstateWorker) ProtoMessage() {}
 
 func (x *ReinstateWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[35]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2725,7 @@ func (x *ReinstateWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorker.ProtoReflect.Descriptor instead.
 func (*ReinstateWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{35}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReinstateWorker) GetBy() string {
@@ -2667,6 +2736,66 @@ func (x *ReinstateWorker) GetBy() string {
 }
 
 func (x *ReinstateWorker) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type ModerateName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hidden        bool                   `protobuf:"varint,1,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ModerateName) Reset() {
+	*x = ModerateName{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ModerateName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ModerateName) ProtoMessage() {}
+
+func (x *ModerateName) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ModerateName.ProtoReflect.Descriptor instead.
+func (*ModerateName) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ModerateName) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
+func (x *ModerateName) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *ModerateName) GetReason() string {
 	if x != nil {
 		return x.Reason
 	}
@@ -2780,7 +2909,11 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\":\n" +
 	"\x10WorkerReinstated\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb9\x05\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"U\n" +
+	"\x13WorkerNameModerated\x12\x16\n" +
+	"\x06hidden\x18\x01 \x01(\bR\x06hidden\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xda\x05\n" +
 	"\x13WorkerSnapshotTaken\x12=\n" +
 	"\bidentity\x18\x01 \x01(\v2!.shardy.event.v1.WorkerRegisteredR\bidentity\x12:\n" +
 	"\asession\x18\x02 \x01(\v2 .shardy.event.v1.WorkerConnectedR\asession\x12\x1c\n" +
@@ -2798,7 +2931,9 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x06speeds\x18\r \x03(\x04R\x06speeds\x12\x1d\n" +
 	"\n" +
 	"counted_us\x18\x0e \x01(\x03R\tcountedUs\x128\n" +
-	"\aconduct\x18\x0f \x01(\v2\x1e.shardy.event.v1.WorkerConductR\aconduct\"\x8b\x03\n" +
+	"\aconduct\x18\x0f \x01(\v2\x1e.shardy.event.v1.WorkerConductR\aconduct\x12\x1f\n" +
+	"\vname_hidden\x18\x10 \x01(\bR\n" +
+	"nameHidden\"\x8b\x03\n" +
 	"\rWorkerConduct\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x18\n" +
 	"\atrusted\x18\x02 \x01(\bR\atrusted\x12B\n" +
@@ -2878,7 +3013,11 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"9\n" +
 	"\x0fReinstateWorker\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason*~\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"N\n" +
+	"\fModerateName\x12\x16\n" +
+	"\x06hidden\x18\x01 \x01(\bR\x06hidden\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason*~\n" +
 	"\rChallengeKind\x12\x1e\n" +
 	"\x1aCHALLENGE_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CHALLENGE_KIND_COMPUTE\x10\x01\x12\x19\n" +
@@ -2912,7 +3051,7 @@ func file_shardy_event_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_shardy_event_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_shardy_event_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_shardy_event_v1_worker_proto_goTypes = []any{
 	(ChallengeKind)(0),          // 0: shardy.event.v1.ChallengeKind
 	(RejectionReason)(0),        // 1: shardy.event.v1.RejectionReason
@@ -2938,21 +3077,23 @@ var file_shardy_event_v1_worker_proto_goTypes = []any{
 	(*WorkerDrained)(nil),       // 21: shardy.event.v1.WorkerDrained
 	(*WorkerBanned)(nil),        // 22: shardy.event.v1.WorkerBanned
 	(*WorkerReinstated)(nil),    // 23: shardy.event.v1.WorkerReinstated
-	(*WorkerSnapshotTaken)(nil), // 24: shardy.event.v1.WorkerSnapshotTaken
-	(*WorkerConduct)(nil),       // 25: shardy.event.v1.WorkerConduct
-	(*ConnectWorker)(nil),       // 26: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),       // 27: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),     // 28: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),         // 29: shardy.event.v1.AdmitWorker
-	(*AdmissionPolicy)(nil),     // 30: shardy.event.v1.AdmissionPolicy
-	(*QuarantinePolicy)(nil),    // 31: shardy.event.v1.QuarantinePolicy
-	(*TierFloor)(nil),           // 32: shardy.event.v1.TierFloor
-	(*DisconnectWorker)(nil),    // 33: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),          // 34: shardy.event.v1.RecordWork
-	(*CheckStanding)(nil),       // 35: shardy.event.v1.CheckStanding
-	(*DrainWorker)(nil),         // 36: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),           // 37: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),     // 38: shardy.event.v1.ReinstateWorker
+	(*WorkerNameModerated)(nil), // 24: shardy.event.v1.WorkerNameModerated
+	(*WorkerSnapshotTaken)(nil), // 25: shardy.event.v1.WorkerSnapshotTaken
+	(*WorkerConduct)(nil),       // 26: shardy.event.v1.WorkerConduct
+	(*ConnectWorker)(nil),       // 27: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),       // 28: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),     // 29: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),         // 30: shardy.event.v1.AdmitWorker
+	(*AdmissionPolicy)(nil),     // 31: shardy.event.v1.AdmissionPolicy
+	(*QuarantinePolicy)(nil),    // 32: shardy.event.v1.QuarantinePolicy
+	(*TierFloor)(nil),           // 33: shardy.event.v1.TierFloor
+	(*DisconnectWorker)(nil),    // 34: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),          // 35: shardy.event.v1.RecordWork
+	(*CheckStanding)(nil),       // 36: shardy.event.v1.CheckStanding
+	(*DrainWorker)(nil),         // 37: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),           // 38: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),     // 39: shardy.event.v1.ReinstateWorker
+	(*ModerateName)(nil),        // 40: shardy.event.v1.ModerateName
 }
 var file_shardy_event_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.event.v1.Profile.gpu:type_name -> shardy.event.v1.Gpu
@@ -2973,16 +3114,16 @@ var file_shardy_event_v1_worker_proto_depIdxs = []int32{
 	10, // 15: shardy.event.v1.WorkerSnapshotTaken.admission:type_name -> shardy.event.v1.WorkerAdmitted
 	11, // 16: shardy.event.v1.WorkerSnapshotTaken.rejection:type_name -> shardy.event.v1.AdmissionRejected
 	15, // 17: shardy.event.v1.WorkerSnapshotTaken.record:type_name -> shardy.event.v1.Tally
-	25, // 18: shardy.event.v1.WorkerSnapshotTaken.conduct:type_name -> shardy.event.v1.WorkerConduct
+	26, // 18: shardy.event.v1.WorkerSnapshotTaken.conduct:type_name -> shardy.event.v1.WorkerConduct
 	18, // 19: shardy.event.v1.WorkerConduct.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
 	3,  // 20: shardy.event.v1.ReportProfile.profile:type_name -> shardy.event.v1.Profile
 	0,  // 21: shardy.event.v1.RecordChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
 	1,  // 22: shardy.event.v1.RecordChallenge.failure:type_name -> shardy.event.v1.RejectionReason
-	30, // 23: shardy.event.v1.AdmitWorker.policy:type_name -> shardy.event.v1.AdmissionPolicy
-	32, // 24: shardy.event.v1.AdmissionPolicy.tiers:type_name -> shardy.event.v1.TierFloor
-	31, // 25: shardy.event.v1.AdmissionPolicy.quarantine:type_name -> shardy.event.v1.QuarantinePolicy
+	31, // 23: shardy.event.v1.AdmitWorker.policy:type_name -> shardy.event.v1.AdmissionPolicy
+	33, // 24: shardy.event.v1.AdmissionPolicy.tiers:type_name -> shardy.event.v1.TierFloor
+	32, // 25: shardy.event.v1.AdmissionPolicy.quarantine:type_name -> shardy.event.v1.QuarantinePolicy
 	15, // 26: shardy.event.v1.RecordWork.delta:type_name -> shardy.event.v1.Tally
-	31, // 27: shardy.event.v1.RecordWork.policy:type_name -> shardy.event.v1.QuarantinePolicy
+	32, // 27: shardy.event.v1.RecordWork.policy:type_name -> shardy.event.v1.QuarantinePolicy
 	28, // [28:28] is the sub-list for method output_type
 	28, // [28:28] is the sub-list for method input_type
 	28, // [28:28] is the sub-list for extension type_name
@@ -3001,7 +3142,7 @@ func file_shardy_event_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_worker_proto_rawDesc), len(file_shardy_event_v1_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3253,7 +3253,9 @@ type Worker struct {
 	Credits       uint32                 `protobuf:"varint,9,opt,name=credits,proto3" json:"credits,omitempty"`                    // Number of tasks that the worker is willing to hold at once.
 	InFlight      uint32                 `protobuf:"varint,10,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"` // Number of tasks that the worker holds.
 	Detail        string                 `protobuf:"bytes,11,opt,name=detail,proto3" json:"detail,omitempty"`
-	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"` // The pool of which the worker is a member. Of several, it is the one that it joined last.
+	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                                // The pool of which the worker is a member. Of several, it is the one that it joined last.
+	Tag           string                 `protobuf:"bytes,21,opt,name=tag,proto3" json:"tag,omitempty"`                                  // The hash of the key that the leaderboard shows.
+	NameHidden    bool                   `protobuf:"varint,22,opt,name=name_hidden,json=nameHidden,proto3" json:"name_hidden,omitempty"` // Public pages omit the worker's display name.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3370,6 +3372,20 @@ func (x *Worker) GetPool() string {
 		return x.Pool
 	}
 	return ""
+}
+
+func (x *Worker) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *Worker) GetNameHidden() bool {
+	if x != nil {
+		return x.NameHidden
+	}
+	return false
 }
 
 type ListWorkersRequest struct {
@@ -6948,7 +6964,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\"x\n" +
 	"\x13ListModulesResponse\x129\n" +
 	"\amodules\x18\x01 \x03(\v2\x1f.shardy.event.v1.ModuleAdmittedR\amodules\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xf0\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa3\x03\n" +
 	"\x06Worker\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -6963,7 +6979,10 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\tin_flight\x18\n" +
 	" \x01(\rR\binFlight\x12\x16\n" +
 	"\x06detail\x18\v \x01(\tR\x06detail\x12\x12\n" +
-	"\x04pool\x18\x14 \x01(\tR\x04pool\"\xaa\x01\n" +
+	"\x04pool\x18\x14 \x01(\tR\x04pool\x12\x10\n" +
+	"\x03tag\x18\x15 \x01(\tR\x03tag\x12\x1f\n" +
+	"\vname_hidden\x18\x16 \x01(\bR\n" +
+	"nameHidden\"\xaa\x01\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1b\n" +

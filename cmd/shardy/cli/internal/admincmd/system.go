@@ -141,6 +141,9 @@ func policySet(a *core.App) *cobra.Command {
 			if p.RetentionMs != 0 {
 				question += ", and " + retentionText(p.RetentionMs)
 			}
+			if p.MinWorkerVersion != "" {
+				question += ", and stop all workers that are older than " + p.MinWorkerVersion
+			}
 			if err := a.Confirm("%s", question); err != nil {
 				return err
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -30,12 +31,27 @@ func WorkerCommand(a *core.App, extra ...*cobra.Command) *cobra.Command {
 				_, err := api.BanWorker(ctx, &operatorv1.BanWorkerRequest{Key: key, Reason: reason})
 				return err
 			}),
+		workerActionCommand(a, "hide-name", "Remove a worker's display name from the leaderboard, but keep its work",
+			"name hidden", false, moderateName(true)),
+		workerActionCommand(a, "show-name", "Return a worker's hidden display name to the leaderboard",
+			"name shown", false, moderateName(false)),
 		workerActionCommand(a, "reinstate", "End the drain, quarantine or ban of a worker", "reinstated", false,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.ReinstateWorker(ctx, &operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
 				return err
 			}))
 	return c
+}
+
+func moderateName(hidden bool) workerAction {
+	return func(ctx context.Context, api *core.Client, key []byte, reason string) error {
+		_, err := api.ModerateName(ctx, &operatorv1.ModerateNameRequest{Key: key, Hidden: hidden, Reason: reason})
+		return err
+	}
+}
+
+func nameText(w *operatorv1.Worker) string {
+	return contributions.DescribeName(w.Claim.GetDisplayName(), w.NameHidden)
 }
 
 func workerList(a *core.App) *cobra.Command {
@@ -56,10 +72,11 @@ func workerList(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return core.PrintList(a, "workers", rows, next, "KEY STATE TIER PROVEN CREDITS HOLDS AGREED CONTRADICTED SEEN POOL", func(w *operatorv1.Worker) []any {
+			const heading = "KEY STATE TIER PROVEN CREDITS HOLDS AGREED CONTRADICTED SEEN POOL VERSION NAME"
+			return core.PrintList(a, "workers", rows, next, heading, func(w *operatorv1.Worker) []any {
 				return []any{
 					core.Hex(w.Key), w.State, w.Tier, gflops(w.Proven), w.Credits, w.InFlight, w.Record.GetAgreed(),
-					w.Record.GetContradicted(), core.FormatTime(w.LastSeenUs), w.Pool,
+					w.Record.GetContradicted(), core.FormatTime(w.LastSeenUs), w.Pool, w.Claim.GetAgent(), nameText(w),
 				}
 			})
 		}),
@@ -107,6 +124,7 @@ func workerDescribe(a *core.App) *cobra.Command {
 			}
 			claim, r := w.GetClaim(), w.GetRecord()
 			return a.PrintFields("worker", core.Hex(w.Key), "state", w.State, "detail", w.Detail, "tier", w.Tier, "group", w.Group, "pool", w.Pool,
+				"name", nameText(w), "tag", w.Tag,
 				"claims", fmt.Sprintf("%.2f GFLOPS, %s, %d cores, %s/%s, %s", float64(claim.GetMflops())/1000,
 					core.FormatBytes(claim.GetMaxAllocationBytes()), claim.GetCores(), claim.GetOs(), claim.GetArch(), claim.GetAgent())+gpuText(claim.GetGpu()),
 				"proved", gflops(w.Proven)+", "+core.FormatBytes(w.Proven.GetMemoryBytes())+gpuSpeedText(w.Proven),

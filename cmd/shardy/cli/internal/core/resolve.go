@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -179,13 +180,39 @@ func (c *Client) PipelineIDs(ctx context.Context) IDLister {
 	}
 }
 
-// ResolveWorker expands a unique hex prefix to a worker's key.
+// ResolveWorker returns the key of the worker with a tag from the leaderboard, or with a unique hex prefix.
 func (c *Client) ResolveWorker(ctx context.Context, text string) ([]byte, error) {
+	if len(text) == contributions.TagLength {
+		key, err := c.findTag(ctx, strings.ToLower(text))
+		if key != nil || err != nil {
+			return key, err
+		}
+	}
 	id, err := CompleteID("worker", text, IsHex32, c.WorkerKeys(ctx))
 	if err != nil {
 		return nil, err
 	}
 	return hex.DecodeString(id)
+}
+
+// findTag returns the key of the worker with a tag, or nil.
+func (c *Client) findTag(ctx context.Context, tag string) ([]byte, error) {
+	req := &operatorv1.ListWorkersRequest{PageSize: 500}
+	for {
+		res, err := c.ListWorkers(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		for _, w := range res.Workers {
+			if contributions.Tag(w.Key) == tag {
+				return w.Key, nil
+			}
+		}
+		if res.NextPageToken == "" {
+			return nil, nil
+		}
+		req.PageToken = res.NextPageToken
+	}
 }
 
 // WorkerKeys returns a lister of worker keys in hex.
