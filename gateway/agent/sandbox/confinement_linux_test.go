@@ -3,6 +3,7 @@ package sandbox
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -43,6 +44,37 @@ func TestChildNeverRaisesItsPriority(t *testing.T) {
 	checkUsable(t, s)
 	if priority, err := unix.Getpriority(unix.PRIO_PROCESS, s.child.cmd.Process.Pid); err != nil || 20-priority != 19 {
 		t.Errorf("the child's nice value is %d (%v), want 19", 20-priority, err)
+	}
+}
+
+func TestChildInheritsNoAmbientCapability(t *testing.T) {
+	hasAmbient := func(pid int) bool {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return !strings.Contains(string(status), "CapAmb:\t0000000000000000")
+	}
+	const argument = "as-service"
+	if os.Args[len(os.Args)-1] != argument {
+		service := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", argument)
+		service.SysProcAttr = &unix.SysProcAttr{AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}}
+		out, err := service.CombinedOutput()
+		if os.IsPermission(err) {
+			t.Skip("this user cannot grant a capability")
+		}
+		if err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	if !hasAmbient(os.Getpid()) {
+		t.Fatal("the parent lacks the capability")
+	}
+	s := open(t, Config{})
+	checkUsable(t, s)
+	if hasAmbient(s.child.cmd.Process.Pid) {
+		t.Error("the child has inherited the capability")
 	}
 }
 

@@ -65,12 +65,12 @@ func startChild(cfg Config, group *processGroup) (*child, error) {
 	c.cmd.Stdout = outWrite
 	c.cmd.Stderr = c.stderr
 	c.cmd.WaitDelay = time.Second
-	prepare(c.cmd, cfg)
 
 	started := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
+		prepare(c.cmd, cfg)
 		if err := c.cmd.Start(); err != nil {
 			started <- err
 			return

@@ -22,7 +22,11 @@ import (
 //
 // Linux compares nice values only within a session (see "autogroup" in sched(7)), so a Background child gets its own
 // session, whose priority is then lowered.
+//
+// The child does not inherit a service's ambient capabilities. They belong to a thread, so prepare MUST run on the
+// thread that starts the child. That thread keeps its effective capabilities.
 func prepare(cmd *exec.Cmd, cfg Config) {
+	_ = unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0) // A kernel without this call has none.
 	session := cfg.Background && cfg.Nice > 0 && canReniceSessions()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: !session, Setsid: session}
 	if self, _ := Self(); cmd.Path == self {
