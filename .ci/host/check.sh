@@ -67,11 +67,13 @@ repeat_and_reinstall() {
   bash -ex commands.sh
   fails 'port 80 is open' shardy setup --domain unknown.example
   shardy setup --domain shardy.example --description 'We count primes.'
-  apt install -y --reinstall ./*.deb
+  cp /lib/systemd/system/shardy.service /etc/systemd/system
+  apt install -y --reinstall ./*.deb 2>&1 | grep -c 'shardy.service is used instead'
+  rm /etc/systemd/system/shardy.service
   curl -fs --retry 10 --retry-connrefused "$url/readyz"
   apt purge -y shardy-server
   fails connect curl -sS "$url"
-  bash -ex commands.sh
+  prints 'To start the orchestrator' bash -ex commands.sh
   state | diff before -
   grep 777 /etc/shardy/serve.json
   prints 'We count primes.' curl -fsS "$url"

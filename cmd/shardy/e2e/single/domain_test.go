@@ -154,6 +154,7 @@ func TestDomainStartsWithoutAuthority(t *testing.T) {
 
 func TestDomainRenewsCertificate(t *testing.T) {
 	d := newDomainSite(t)
+	t.Setenv("PEBBLE_AUTHZREUSE", "100") // The second order reuses the authorisation, and the third has a new account.
 	stop := d.startAuthority(site.Scale(30*time.Second), d.plain)
 	d.Start()
 	first := d.awaitCertificate(nil)

@@ -36,6 +36,7 @@ const deployDir = "../../../../docs/deploy"
 type proxied struct {
 	*site.Site
 	url, token string
+	plainURL   string       // of port 80
 	env        []string     // makes the shardy command use the proxy
 	anonymous  *http.Client // uses HTTP/2
 	admin      *http.Client // also sends the token
@@ -51,6 +52,7 @@ func TestBehindNginx(t *testing.T) {
 	if r := p.ShardyEnv(p.env, "example", "run", "primes"); r.Code != 0 {
 		t.Fatalf("example run: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
 	}
+	p.checkPort80()
 	p.checkLargeUpload()
 	p.checkJobStream()
 	p.checkDashboard()
@@ -93,8 +95,10 @@ func startProxied(t *testing.T) *proxied {
 	source.StartTLS()
 	t.Cleanup(source.Close)
 	addr := site.FreeAddress(t)
-	certificate := startNginx(s, "nginx.conf", addr, source.TLS.Certificates[0], "127.0.0.1:7420", s.Addr)
-	p := &proxied{Site: s, url: "https://" + addr, token: created.Secret, anonymous: source.Client()}
+	plain := site.FreeAddress(t)
+	certificate := startNginx(s, "nginx.conf", addr, source.TLS.Certificates[0], "127.0.0.1:7420", s.Addr,
+		"listen 80", "listen "+plain, "/var/www/html", s.LogDir)
+	p := &proxied{Site: s, url: "https://" + addr, plainURL: "http://" + plain, token: created.Secret, anonymous: source.Client()}
 	t.Setenv("SSL_CERT_FILE", certificate) // The workers and commands inherit it.
 	p.env = []string{"SHARDY_ADDRESS=" + p.url, "SHARDY_TOKEN=" + p.token}
 	p.admin = &http.Client{Transport: bearer{p.anonymous.Transport, p.token}}
@@ -141,6 +145,32 @@ http {
 	s.Must(nginx.Start())
 	s.Cleanup(func() { _ = nginx.Wait() }) // The end of the test kills it.
 	return certificate
+}
+
+// checkPort80 checks that browsers are redirected, API clients are refused, and certbot can still renew.
+func (p *proxied) checkPort80() {
+	const challenge = "/.well-known/acme-challenge/a"
+	p.Must(os.MkdirAll(filepath.Dir(p.LogDir+challenge), 0o700))
+	p.Must(os.WriteFile(p.LogDir+challenge, nil, 0o600))
+	for _, c := range []struct {
+		client                 *http.Client
+		method, path, location string
+		status                 int
+	}{
+		{client: p.anonymous, method: "GET", path: "/join?a=b", status: 308, location: "https://shardy.example/join?a=b"},
+		{client: p.anonymous, method: "GET", path: challenge, status: 200},
+		{client: p.anonymous, method: "POST", path: "/login", status: 400},
+		{client: p.admin, method: "GET", path: "/metrics", status: 400},
+	} {
+		req, err := http.NewRequestWithContext(p.Context(), c.method, p.plainURL+c.path, nil)
+		p.Must(err)
+		res, err := c.client.Transport.RoundTrip(req)
+		p.Must(err)
+		p.Must(res.Body.Close())
+		if location := res.Header.Get("Location"); res.StatusCode != c.status || location != c.location {
+			p.Errorf("%s %s: status %d and location %q, want %d and %q", c.method, c.path, res.StatusCode, location, c.status, c.location)
+		}
+	}
 }
 
 // checkLargeUpload sends a blob of 14 MiB as JSON over HTTP/1.1, and downloads it again.

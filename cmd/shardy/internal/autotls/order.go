@@ -26,6 +26,9 @@ const (
 // errCounted marks a failure after a challenge or an issuance has begun. Authorities allow only a few of those.
 var errCounted = errors.New("the order failed")
 
+// errIssued marks a failure although the authority has issued a certificate. Another one would fare no better.
+var errIssued = errors.New("the new certificate is unsuitable")
+
 // An issuer orders certificates, one at a time.
 type issuer struct {
 	name      string
@@ -52,12 +55,19 @@ func newIssuer(cfg Config, accountSecret []byte) (*issuer, error) {
 }
 
 // requestBackoff ends the library's retries early. By default they last until the order times out, which delays the
-// report of the cause.
+// report of the cause. If the authority asks for a pause, retryDelay observes it.
 func requestBackoff(n int, _ *http.Request, res *http.Response) time.Duration {
-	if n > requestRetries || res.StatusCode == http.StatusTooManyRequests {
+	if n > requestRetries || res.StatusCode == http.StatusTooManyRequests || requestedDelay(res.Header) > 0 {
 		return -1
 	}
 	return time.Duration(n) * 200 * time.Millisecond
+}
+
+// requestedDelay returns the pause that a Retry-After header asks for, or 0. The library parses that header only for
+// a rate limit, but an overloaded authority sends it with other errors too.
+func requestedDelay(header http.Header) time.Duration {
+	delay, _ := acme.RateLimit(&acme.Error{ProblemType: "urn:ietf:params:acme:error:rateLimited", Header: header})
+	return delay
 }
 
 // order returns a new private key and its certificate chain, as PEM.

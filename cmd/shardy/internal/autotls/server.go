@@ -34,6 +34,7 @@ type Server struct {
 	file          string // holds the certificate and its key
 	logger        *slog.Logger
 	plain, secure net.Listener
+	unstored      []byte // the file's next content, or nil; only keepRenewed's goroutine uses it
 
 	certificate atomic.Pointer[tls.Certificate]
 	failure     atomic.Pointer[error] // nil unless the latest order has failed
@@ -134,7 +135,8 @@ func (s *Server) servePlain(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case pending != nil && r.URL.Path == pending.path:
 		_, _ = io.WriteString(w, pending.body) // The authority reports a lost response.
-	case r.Method != http.MethodGet && r.Method != http.MethodHead, !strings.HasPrefix(r.URL.Path, "/"):
+	case r.Method != http.MethodGet && r.Method != http.MethodHead, r.Header.Get("Authorization") != "",
+		!strings.HasPrefix(r.URL.Path, "/"):
 		// An API client would follow a redirect silently, and keep sending its token unencrypted.
 		http.Error(w, "use "+origin, http.StatusBadRequest)
 	case certificate != nil && time.Now().Before(certificate.Leaf.NotAfter):

@@ -2,6 +2,8 @@ package serverhost
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -18,6 +20,23 @@ func TestMergeKeepsOtherSettings(t *testing.T) {
 		if !strings.Contains(string(c.after), want) {
 			t.Errorf("the file lacks %s:\n%s", want, c.after)
 		}
+	}
+}
+
+func TestTokenFileElsewhereIsLeftAlone(t *testing.T) {
+	c := Config{TokenFile: filepath.Join(t.TempDir(), "tokens.json")}
+	create := func() error { return os.WriteFile(c.TokenFile, nil, 0o600) }
+	if err := c.PrepareTokens(create); err == nil || !strings.Contains(err.Error(), "shardy token create") {
+		t.Errorf("a missing file gives the error %v", err)
+	}
+	if err := create(); err != nil {
+		t.Fatal(err)
+	}
+	before, _ := os.Stat(c.TokenFile)
+	err := c.PrepareTokens(create)
+	after, _ := os.Stat(c.TokenFile)
+	if err != nil || after.Mode() != before.Mode() {
+		t.Errorf("the mode was %s and is %s (error: %v)", before.Mode(), after.Mode(), err)
 	}
 }
 

@@ -27,8 +27,31 @@ const (
 
 var errExited = errors.New("the orchestrator has exited")
 
-// Share lets the service read a file, but not change it.
-func Share(name string) error {
+// PrepareTokens calls create if the token file is missing, and lets the service read the file.
+//
+// It changes only a regular file beside ConfigFile, where the unit cannot write. Elsewhere, the service might replace
+// the file with a link, and root would then grant it access to the link's target.
+func (c *Config) PrepareTokens(create func() error) error {
+	dir, _ := filepath.Split(c.TokenFile)
+	configDir, _ := filepath.Split(ConfigFile)
+	info, err := os.Lstat(c.TokenFile)
+	switch {
+	case errors.Is(err, os.ErrNotExist) && dir != configDir:
+		return fmt.Errorf("%s is missing; create it with \"shardy token create\", or set \"tokens\" to a file in %s", c.TokenFile, configDir)
+	case errors.Is(err, os.ErrNotExist):
+		if err := create(); err != nil {
+			return err
+		}
+	case err != nil:
+		return err
+	case dir != configDir || !info.Mode().IsRegular():
+		return nil
+	}
+	return share(c.TokenFile)
+}
+
+// share lets the service read a file, but not change it.
+func share(name string) error {
 	g, err := user.LookupGroup(group)
 	if err != nil {
 		return fmt.Errorf("%w; install the package shardy-server", err)
@@ -83,7 +106,7 @@ func install(ctx context.Context, content []byte, action string) error {
 	if err := durable.Replace(next, content); err != nil {
 		return err
 	}
-	if err := Share(next); err != nil {
+	if err := share(next); err != nil {
 		return err
 	}
 	if err := os.Rename(next, name); err != nil {

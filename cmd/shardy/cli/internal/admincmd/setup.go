@@ -3,10 +3,7 @@ package admincmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -87,12 +84,8 @@ func setUp(ctx context.Context, a *core.App, cfg *serverhost.Config) error {
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(cfg.TokenFile); errors.Is(err, fs.ErrNotExist) {
-		if err := createFirstToken(ctx, a, saved, cfg.TokenFile, address); err != nil {
-			return err
-		}
-	}
-	if err := serverhost.Share(cfg.TokenFile); err != nil {
+	err = cfg.PrepareTokens(func() error { return createFirstToken(ctx, a, saved, cfg.TokenFile, address) })
+	if err != nil {
 		return err
 	}
 	a.Logf("starting the orchestrator")
