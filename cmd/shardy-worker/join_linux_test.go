@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -107,6 +109,8 @@ func TestSecondCommandAddsItsOperatorToTheRunningWorker(t *testing.T) {
 	expect(t, "--key-file other.key --state-dir shardy/worker.state --server "+b, 1, "its own --state-dir")
 	expect(t, "--sandboxes 1 --display-name Ann --server "+b, 0, "Added "+b)
 	awaitOperators(t, a, b)
+	expect(t, "service install", 0, "for "+a+" and "+b+".") // A start without flags serves both.
+	expect(t, "service uninstall", 0, "Removed")
 	expect(t, "leave "+a, 0, "Left")
 	awaitOperators(t, b)
 	expect(t, "leave "+a, 3, "do not name")
@@ -155,6 +159,90 @@ Environment="NO_PROXY=kept"
 	expect(t, "service install --server https://a.example", 0, "for https://a.example.")
 	wantUnit("a.example", "--nice")
 	expect(t, "service install --nice 3", 0, "for https://a.example.")
+	writeFile(t, "other.json", "{}")
+	expect(t, "service install --settings-file other.json", 0, "for https://a.example.")
+}
+
+func TestJoiningDoesNotBreakAServiceWithAnImpliedServer(t *testing.T) {
+	privateHome(t)
+	expect(t, "service install --gpu lib.so", 0, "Installed")
+	expect(t, "service install --server https://b.example", 2, "without --server")
+}
+
+func TestOperatorIsNotStoredWithoutItsInvitation(t *testing.T) {
+	privateHome(t)
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	a := server.URL + "/a"
+	b := server.URL + "/b"
+	startWorker(t, "--server "+a+" --invitation "+pool.FormatInvitation("office", [pool.SecretSize]byte{1}))
+	awaitOperators(t, a)
+	expect(t, "--server "+b, 0, a+" is not stored")
+	if stored := awaitOperators(t, a, b).Settings.Operators; !slices.Equal(stored, []string{b}) {
+		t.Errorf("the settings name %q", stored)
+	}
+}
+
+func awaitCode(t *testing.T, args string, code int) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		if run(t.Context(), strings.Fields(args), io.Discard, io.Discard) == code {
+			return
+		}
+	}
+	t.Fatalf("%s never had exit code %d", args, code)
+}
+
+func TestPauseCoversAllWorkersWithTheSameSettings(t *testing.T) {
+	for name, file := range map[string]string{
+		"after a kill":      "shardy/worker.settings.json.workers/killed.json",
+		"unwritable roster": "shardy/worker.settings.json.workers",
+	} {
+		t.Run(name, func(t *testing.T) {
+			privateHome(t)
+			server := httptest.NewServer(http.NotFoundHandler())
+			defer server.Close()
+			common := " --server " + server.URL
+			writeFile(t, file, `{"PID": 1}`)
+			writeFile(t, "shardy/worker.settings.json", "{}")
+			startWorker(t, common)
+			awaitCode(t, "status", 0)
+			startWorker(t, "--state-dir second"+common)
+			startWorker(t, "--key-file third.key --settings-file shardy/worker.settings.json"+common)
+			startWorker(t, "--key-file apart.key"+common)
+			wantState := func(state string, dirs ...string) {
+				t.Helper()
+				for _, dir := range dirs {
+					awaitCode(t, "status --state-dir "+dir, 0)
+					expect(t, "status --json --state-dir "+dir, 0, `"state":"`+state)
+				}
+			}
+			wantState("connecting", "second", "third.state", "apart.state")
+			expect(t, "pause", 0, "third.state")
+			wantState("paused", "shardy/worker.state", "second", "third.state")
+			wantState("connecting", "apart.state")
+			expect(t, "resume --key-file third.key", 0, "second")
+			wantState("connecting", "shardy/worker.state", "second", "third.state")
+
+			stop := startWorker(t, "--state-dir none"+common)
+			awaitCode(t, "pause", cmdline.ExitUnavailable)
+			expect(t, "pause", cmdline.ExitUnavailable, "no state directory")
+			expect(t, "resume", 0, "")
+			stop()
+			expect(t, "pause", 0, "paused")
+		})
+	}
+}
+
+func TestOnlyLaunchdSeesABanAsSuccess(t *testing.T) {
+	for job, want := range map[string]int{"0": cmdline.ExitRefused, "network.shardy.worker": cmdline.ExitOK} {
+		t.Setenv("XPC_SERVICE_NAME", job)
+		ban := report(io.Discard, &cmdline.ExitError{Code: cmdline.ExitRefused, Err: io.EOF})
+		usage := report(io.Discard, cmdline.Usage(io.EOF))
+		if ban != want || usage == cmdline.ExitOK {
+			t.Errorf("job %s: code %d for a ban, and %d for wrong flags", job, ban, usage)
+		}
+	}
 }
 
 func TestCreatedAddressIsAPayoutSetting(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/internal/workercmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy-worker/internal/service"
 )
 
 func main() {
@@ -73,6 +74,9 @@ func report(stderr io.Writer, err error) int {
 		fmt.Fprintln(stderr, "shardy-worker:", cmdline.OneLine(redact.Text(line)))
 	}
 	if e, ok := errors.AsType[*cmdline.ExitError](err); ok {
+		if e.Code == cmdline.ExitRefused && service.IsLaunchdAgent() { // A banned worker must not be restarted.
+			return cmdline.ExitOK
+		}
 		return e.Code
 	}
 	if errors.Is(err, fs.ErrNotExist) {

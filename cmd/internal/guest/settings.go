@@ -1,7 +1,6 @@
 package guest
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -49,10 +48,13 @@ type AgentSettings struct {
 // SandboxMiB returns the memory limit of a sandbox's module, which must also suffice for the benchmark.
 func (s AgentSettings) SandboxMiB() uint64 { return max(s.Memory, 64) }
 
-// CacheBytes returns the limit of one operator's cache. The default holds the shared data of two jobs, which can each
-// be as large as a task's memory.
-func (s AgentSettings) CacheBytes() int64 {
-	return int64(cmp.Or(s.CacheSize, max(1024, 2*s.Memory))) * mebibyte
+// CacheBytes returns the limit of each of n operators' caches. The default holds the shared data of two jobs, which can
+// each be as large as a task's memory.
+func (s AgentSettings) CacheBytes(n int) int64 {
+	if s.CacheSize == 0 {
+		return int64(max(1024, 2*s.Memory)) * mebibyte
+	}
+	return int64(s.CacheSize) * mebibyte / int64(max(n, 1))
 }
 
 // Register adds a flag for each setting, and sets s to the defaults.
@@ -69,7 +71,7 @@ func (s *Settings) Register(flags *pflag.FlagSet) {
 		"data to send and receive per calendar month, in MiB; 0 means no limit")
 	flags.Uint64Var(&s.Memory, "memory", 512, "memory available to each task, in MiB")
 	flags.Uint64Var(&s.CacheSize, "cache-size", 0,
-		"disk space for each operator's cache, in MiB (default: 1024 or twice --memory, whichever is larger)")
+		"disk space for all caches together, in MiB (default: for each operator, the larger of 1024 and twice --memory)")
 	flags.StringVar(&s.DisplayName, "display-name", "",
 		"name for the operator's public leaderboard, at most 32 characters; start without it to withdraw the name")
 	flags.StringVar(&s.Payout, "payout", "",

@@ -75,12 +75,16 @@ func (o *Operator) CacheDir(root string) (string, error) {
 	if err := os.Chtimes(dir, now, now); err != nil {
 		return "", err
 	}
-	trimCaches(root)
+	caches := Caches(root)
+	for _, old := range caches[min(len(caches), MaxNamed+MaxDiscovered):] {
+		_ = os.RemoveAll(old) // Another worker may be using or removing it.
+	}
 	return dir, nil
 }
 
-// trimCaches ignores errors, because other workers may use and trim the same directory.
-func trimCaches(root string) {
+// Caches returns the operators' caches below root, the most recently used first. It ignores errors, because other
+// workers may use and trim the same directory.
+func Caches(root string) (dirs []string) {
 	entries, _ := os.ReadDir(root)
 	var caches []os.FileInfo
 	for _, e := range entries {
@@ -89,7 +93,8 @@ func trimCaches(root string) {
 		}
 	}
 	slices.SortFunc(caches, func(a, b os.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
-	for _, old := range caches[min(len(caches), MaxNamed+MaxDiscovered):] {
-		_ = os.RemoveAll(filepath.Join(root, old.Name()))
+	for _, cache := range caches {
+		dirs = append(dirs, filepath.Join(root, cache.Name()))
 	}
+	return dirs
 }

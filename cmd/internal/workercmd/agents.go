@@ -39,6 +39,7 @@ type agentSet struct {
 	hold         string                             // guarded by mu
 	endedTraffic int64                              // the bytes of the agents that have ended; guarded by mu
 	cores        int                                // guarded by mu
+	caches       int                                // the most operators that are served at once; guarded by mu
 	settings     guest.Settings                     // guarded by mu
 	wallet       *pay.Wallet                        // guarded by mu
 	serving      map[*operators.Operator]assignment // guarded by mu
@@ -46,8 +47,9 @@ type agentSet struct {
 
 // An assignment is the current agent of an operator.
 type assignment struct {
-	restart context.CancelFunc
-	payment *pay.Watcher
+	restart  context.CancelFunc
+	payment  *pay.Watcher
+	cacheDir string
 }
 
 // init must be called before all other methods.
@@ -84,12 +86,18 @@ func (s *agentSet) configure(settings guest.Settings) error {
 		payout, _ := pay.ParseAddress(settings.Payout) // The address is valid or empty.
 		s.wallet = &pay.Wallet{Key: s.wallet.Key, Genesis: s.wallet.Genesis, Policy: s.wallet.Policy, Payout: payout}
 	}
-	if settings.AgentSettings != s.settings.AgentSettings {
+	caches := len(named)
+	if d := s.operators.Discovery; d != nil {
+		caches += d.Limit
+	}
+	caches = min(caches, settings.MaxOperators())
+	if settings.AgentSettings != s.settings.AgentSettings || settings.CacheBytes(caches) != settings.CacheBytes(s.caches) {
 		for _, a := range s.serving {
 			a.restart()
 		}
 	}
 	s.settings = settings
+	s.caches = caches
 	s.group.Update(named, settings.MaxOperators())
 	return nil
 }
@@ -241,14 +249,27 @@ func (s *agentSet) confinement(ctx context.Context) (sandbox.Confinement, error)
 // restart to be called when they are out of date.
 func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (agent.Config, sandbox.Config) {
 	cfg := s.template
+	first := !o.Discovered && len(s.operators.Named) > 0 && o.Same(s.operators.Named[0])
+	// A kernel cannot be suspended, and a GPU does not isolate its users as processes do.
+	if !first {
+		cfg.Card = nil
+	}
+	if !first || s.operators.Several() {
+		cfg.Log = cfg.Log.With("operator", o.Servers[0])
+		dir, err := o.CacheDir(cfg.CacheDir)
+		if err != nil {
+			cfg.Log.Warn("working without a cache; set --cache-dir to a writable directory", "error", err)
+		}
+		cfg.CacheDir = dir
+	}
 	s.mu.Lock()
 	settings := s.settings
 	cfg.Runners = max(s.cores, 1)
 	cfg.Payment = pay.NewWatcher(s.wallet, o.Discovered)
-	s.serving[o] = assignment{restart: restart, payment: cfg.Payment}
+	s.serving[o] = assignment{restart: restart, payment: cfg.Payment, cacheDir: cfg.CacheDir}
+	cfg.DiskBytes = settings.CacheBytes(s.caches)
 	s.mu.Unlock()
 	cfg.MaxAllocation = settings.Memory * mebibyte
-	cfg.DiskBytes = settings.CacheBytes()
 	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
 	proto.Merge(cfg.Profile, s.template.Profile)
 	cfg.Server = o.Servers[0]
@@ -259,27 +280,41 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 		cfg.PrivateMirrors = s.operators.Discovery.AllowPrivate
 		cfg.PublicOnly = !s.operators.Discovery.AllowPrivate
 	}
-	first := !o.Discovered && len(s.operators.Named) > 0 && o.Same(s.operators.Named[0])
-	// A kernel cannot be suspended, and a GPU does not isolate its users as processes do.
-	if !first {
-		cfg.Card = nil
-	}
-	if !first || s.operators.Several() {
-		cfg.Log = cfg.Log.With("operator", cfg.Server)
-		dir, err := o.CacheDir(cfg.CacheDir)
-		if err != nil {
-			cfg.Log.Warn("working without a cache; set --cache-dir to a writable directory", "error", err)
-		}
-		cfg.CacheDir = dir
-	}
 	box := s.box
 	box.CacheDir = cfg.CacheDir
 	box.CacheBytes = cfg.DiskBytes
 	box.MaxModuleMemory = settings.SandboxMiB() * mebibyte
-	if settings.CacheSize > 0 && cfg.CacheDir != "" { // A lower limit frees the space at once.
-		sandbox.TrimCache(cfg.CacheDir, cfg.DiskBytes)
-	}
+	s.trimCaches()
 	return cfg, box
+}
+
+// trimCaches makes all caches together fit into cache-size, including those of earlier operators. The parts that no
+// agent uses yet go to the most recently used caches, whose agents may be about to start.
+func (s *agentSet) trimCaches() {
+	inUse := map[string]bool{}
+	s.mu.Lock()
+	for _, a := range s.serving {
+		inUse[a.cacheDir] = true
+	}
+	part := s.settings.CacheBytes(s.caches)
+	spare := s.caches - len(inUse)
+	limited := s.settings.CacheSize > 0
+	s.mu.Unlock()
+	root := s.template.CacheDir
+	if !limited || root == "" {
+		return
+	}
+	for _, dir := range append(operators.Caches(root), root) {
+		switch {
+		case inUse[dir]:
+			sandbox.TrimCache(dir, part)
+		case spare > 0:
+			spare--
+			sandbox.TrimCache(dir, part)
+		default:
+			sandbox.TrimCache(dir, 0)
+		}
+	}
 }
 
 // serve implements operators.Config.Serve.
@@ -289,8 +324,11 @@ func (s *agentSet) serve(ctx context.Context, o *operators.Operator, checkKey fu
 		err = s.serveOnce(ctx, o, checkKey)
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	delete(s.serving, o)
+	s.mu.Unlock()
+	if !o.Discovered && !slices.ContainsFunc(s.group.Named(), o.Same) { // The others have received its part.
+		s.trimCaches()
+	}
 	return err
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/guest"
@@ -33,6 +35,45 @@ func TestOnlyAgentSettingsRestartAnAgent(t *testing.T) {
 	if cfg.Profile.DisplayName != "Ann" || cfg.MaxAllocation != 100*mebibyte || box.MaxModuleMemory != 100*mebibyte ||
 		cfg.DiskBytes != 5*mebibyte || box.CacheBytes != 5*mebibyte || !payout.Equal(s.wallet.Payout) {
 		t.Errorf("got %+v and %+v", cfg, box)
+	}
+}
+
+func TestCacheSizeLimitsAllCachesTogether(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	root := t.TempDir()
+	dirs := []string{root}
+	for _, address := range []string{"https://left.example", "https://a.example"} {
+		dir, err := operatorAt(address).CacheDir(root)
+		must(err)
+		dirs = append(dirs, dir)
+	}
+	for _, dir := range dirs {
+		for i := range 4 {
+			must(os.WriteFile(filepath.Join(dir, fmt.Sprintf("%064x", i)), make([]byte, mebibyte/4), 0o600))
+		}
+	}
+	s := &agentSet{wallet: new(pay.Wallet), named: new(workerFlags).namedOperators}
+	s.init(agent.Config{Log: slog.Default(), CacheDir: root}, sandbox.Config{})
+	settings := guest.Settings{AgentSettings: guest.AgentSettings{CacheSize: 1}}
+	restarts := 0
+	for i, address := range []string{"https://a.example", "https://b.example"} {
+		n := i + 1
+		settings.Operators = append(settings.Operators, address)
+		must(s.Configure(settings))
+		cfg, _ := s.assign(operatorAt(address), func() { restarts++ })
+		if cfg.DiskBytes != int64(mebibyte/n) || restarts != i {
+			t.Errorf("%d operators: %d bytes each, after %d restarts", n, cfg.DiskBytes, restarts)
+		}
+		for j, want := range []int{0, 0, 4 / n} {
+			if files, _ := filepath.Glob(filepath.Join(dirs[j], "0*")); len(files) != want {
+				t.Errorf("%d operators: cache %d has %d files, want %d", n, j, len(files), want)
+			}
+		}
 	}
 }
 

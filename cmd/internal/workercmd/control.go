@@ -19,11 +19,14 @@ import (
 
 // controls are the commands for a running worker. Each is answered with a guest.Report.
 var controls = map[string]struct {
-	help  string
-	apply func(*guest.Governor)
+	help   string
+	apply  func(*guest.Governor)
+	shared bool // it also applies to the other workers with the same settings file
 }{
-	"pause":  {help: "Pause the worker on this machine", apply: (*guest.Governor).Pause},
-	"resume": {help: "Undo pause or finish for the worker on this machine", apply: (*guest.Governor).Resume},
+	"pause": {help: "Pause the worker on this machine", apply: (*guest.Governor).Pause, shared: true},
+	"resume": {
+		help: "Undo pause or finish for the worker on this machine", apply: (*guest.Governor).Resume, shared: true,
+	},
 	"finish": {help: "Let the worker on this machine complete its tasks and exit", apply: (*guest.Governor).Finish},
 	"status": {help: "Show what the worker on this machine is doing", apply: func(*guest.Governor) {}},
 }
@@ -41,6 +44,7 @@ type instance struct {
 	Key     ed25519.PublicKey
 	Given   []string // the operators of its command line that it has not left
 	Named   []string // also those of its settings
+	Secret  bool     // the first of Given has an invitation that is in no file
 	Exiting bool
 	Report  guest.Report
 }
@@ -61,15 +65,42 @@ func (f *workerFlags) controlHandler(
 			return nil
 		}
 		report := g.Report()
+		given := f.operators.remaining()
 		return instance{
 			Invocation: own,
 			Key:        f.payment.own,
-			Given:      operatorTexts(f.operators.remaining()),
+			Given:      operatorTexts(given),
+			Secret:     len(given) > 0 && given[0].Invitation != "" && given[0].InvitationFile == "",
 			Named:      operatorTexts(agents.group.Named()),
 			Exiting:    ctx.Err() != nil || report.Finishing,
 			Report:     report,
 		}
 	}
+}
+
+// askOthers repeats a command that the worker in stateDir has obeyed for the other workers with its settings file.
+func askOthers(cmd *cobra.Command, stateDir, settingsFile string) error {
+	first, err := describe(stateDir)
+	if err != nil && !errors.Is(err, errOlderRelease) { // An older release does not report its working directory.
+		return err
+	}
+	members, err := control.RosterOf(resolve(first.Dir, settingsFile)).Members()
+	for _, m := range members {
+		if m.StateDir == stateDir || m.StateDir == "" && cmd.Name() == "resume" { // The latter was never paused.
+			continue
+		}
+		cause := errors.New("it has no state directory; stop it, or start it with a --state-dir")
+		if m.StateDir != "" {
+			cause = control.Ask(m.StateDir, cmd.Name(), new(guest.Report))
+		}
+		if cause != nil {
+			err = errors.Join(err, fmt.Errorf("%s reached this worker, but not process %d, which has the same settings: %w",
+				cmd.Name(), m.PID, cause))
+			continue
+		}
+		cmd.PrintErrf("This also applies to the worker in %s, which has the same settings.\n", cmdline.OneLine(m.StateDir))
+	}
+	return err
 }
 
 func controlCommand(name string) *cobra.Command {
@@ -83,9 +114,12 @@ func controlCommand(name string) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var report guest.Report
-			err := control.Ask(cmp.Or(stateDir, besideKey(keyFile, stateSuffix)), name, &report)
+			dir := resolve("", cmp.Or(stateDir, besideKey(keyFile, stateSuffix)))
+			err := control.Ask(dir, name, &report)
 			if errors.Is(err, control.ErrNotRunning) {
 				err = fmt.Errorf("%w; if it has another --key-file or --state-dir, pass that flag", err)
+			} else if err == nil && controls[name].shared {
+				err = askOthers(cmd, dir, report.SettingsFile)
 			}
 			if err != nil {
 				return &cmdline.ExitError{Code: cmdline.ExitUnavailable, Err: err}

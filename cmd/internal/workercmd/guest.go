@@ -133,6 +133,17 @@ func (f *workerFlags) openState(log *slog.Logger) (stateDir, error) {
 	return stateDir{}, nil
 }
 
+// enterRoster lets the commands for other workers with the same settings find this one, until remove is called.
+func (f *workerFlags) enterRoster(state stateDir, log *slog.Logger) (remove func()) {
+	self := control.Member{PID: os.Getpid(), StateDir: resolve("", state.path)}
+	remove, err := control.RosterOf(resolve("", f.settingsFile())).Add(self)
+	if err != nil {
+		log.Warn("pausing another worker with the same settings will not pause this one", "error", err)
+		return func() {}
+	}
+	return remove
+}
+
 // govern applies the limits to the agents, and serves the control commands and the display until stop is called. It
 // replaces the command's context with one that also ends when the worker has finished.
 func (f *workerFlags) govern(

@@ -126,10 +126,11 @@ func (c *commandLine) changesFor(joining *commandLine) (map[string]any, error) {
 }
 
 // store adds operators to the settings file, and makes the other changes. An operator that is given by a single address
-// keeps the entry that it has, with its key and its invitation.
-func (c *commandLine) store(source guest.Source, added []*operators.Operator, changes map[string]any) error {
+// keeps the entry that it has, with its key and its invitation. Those of own come first, unless they have an entry.
+func (c *commandLine) store(source guest.Source, own, added []*operators.Operator, changes map[string]any) error {
 	return source.Edit(func(s guest.Settings) (map[string]any, error) {
 		stored, err := c.storedOperators(s)
+		stored = append(without(own, stored...), stored...)
 		for _, o := range added {
 			i := slices.IndexFunc(stored, o.Same)
 			if i < 0 {
@@ -143,13 +144,18 @@ func (c *commandLine) store(source guest.Source, added []*operators.Operator, ch
 	})
 }
 
-// join adds the operators and the settings of another command line to the settings file.
-func (c *commandLine) join(joining *commandLine) error {
+// join adds the operators and the settings of another command line to the settings file. It also stores the
+// worker's own operators, because a start without flags would otherwise serve only the new ones.
+func (c *commandLine) join(joining *commandLine, own []*operators.Operator) error {
+	if c.usesServer(c.cmd) && !c.cmd.Flags().Changed("server") { // With a list, chooseOperators refuses these flags.
+		return cmdline.Usagef("the existing worker has an invitation or --gpu without --server; "+
+			"start or install it with --server %s first", c.servers[0])
+	}
 	changes, err := c.changesFor(joining)
 	if err != nil {
 		return err
 	}
-	return c.store(c.settingsSource(c.cmd), without(joining.operators.given, c.operators.given...), changes)
+	return c.store(c.settingsSource(c.cmd), own, without(joining.operators.given, c.operators.given...), changes)
 }
 
 // forget removes an operator from the settings file, and reports whether it was there.

@@ -57,11 +57,13 @@ func (f *workerFlags) openStateOrJoin(cmd *cobra.Command, log *slog.Logger) (sta
 	}
 }
 
+var errOlderRelease = errors.New("the running worker is of an older release, and cannot change its operators; " +
+	"start it with this program, or use service install")
+
 func describe(stateDir string) (running instance, err error) {
 	err = control.Ask(stateDir, describeRequest, &running)
 	if errors.Is(err, io.EOF) {
-		err = errors.New("the running worker is of an older release, and cannot change its operators; " +
-			"start it with this program, or use service install")
+		err = errOlderRelease
 	}
 	return running, err
 }
@@ -120,8 +122,16 @@ func (f *workerFlags) joinRunning(cmd *cobra.Command, running instance) error {
 	if err != nil {
 		return err
 	}
-	if err := existing.join(joining); err != nil {
+	own := existing.operators.given
+	if running.Secret { // Stored without its invitation, the operator would give the worker tasks from outside the pool.
+		own = own[1:]
+	}
+	if err := existing.join(joining, own); err != nil {
 		return err
+	}
+	if running.Secret {
+		cmd.PrintErrf("%s is not stored, because its invitation is in no file. Name both again at the next start.\n",
+			running.Given[0])
 	}
 	running, err = await(cmd.Context(), f.statePath(), func(w instance) bool { return len(missing(w)) == 0 })
 	if err != nil {

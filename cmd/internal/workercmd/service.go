@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 )
 
 // MergeService prepares the settings file for "service install" with args while a service exists. If args name only
@@ -26,14 +27,33 @@ func MergeService(installed Invocation, args []string) (keepFlags bool, err erro
 	}
 	dropped := without(old.operators.given, next.operators.given...)
 	if len(next.operators.given) > 0 && len(dropped) == len(old.operators.given) {
-		return true, old.join(next)
+		return true, old.join(next, old.operators.given)
 	}
-	if len(dropped) == 0 {
+	moved, err := old.operatorsLostTo(next)
+	if err != nil {
+		return false, err
+	}
+	if len(dropped)+len(moved) == 0 {
 		return false, nil
 	}
 	source := next.settingsSource(next.cmd)
 	source.Flags.Operators = nil // The service did not use the default.
-	return false, next.store(source, dropped, map[string]any{})
+	return false, next.store(source, moved, dropped, map[string]any{})
+}
+
+// operatorsLostTo returns the operators of the settings file if next uses another file.
+func (c *commandLine) operatorsLostTo(next *commandLine) ([]*operators.Operator, error) {
+	if c.settingsFile() == next.settingsFile() {
+		return nil, nil
+	}
+	source := c.settingsSource(c.cmd)
+	source.Flags.Operators = nil
+	source.Required = false // The owner may have moved it.
+	settings, _, err := source.Load()
+	if err != nil {
+		return nil, fmt.Errorf("the installed service has invalid settings; run service uninstall first: %w", err)
+	}
+	return c.storedOperators(settings)
 }
 
 // LeaveService removes an operator from a service's settings file. If the operator is among its flags, it returns the
@@ -65,7 +85,7 @@ func LeaveService(leave *cobra.Command, installed Invocation, address string) (a
 	}
 	args = append([]string{}, arguments(c.cmd.Flags(), omit...)...)
 	// The file gets a list even if that is empty, because the worker would otherwise use the default of --server.
-	return args, true, c.store(c.settingsSource(c.cmd), without(others, operatorAt(address)), map[string]any{})
+	return args, true, c.store(c.settingsSource(c.cmd), nil, without(others, operatorAt(address)), map[string]any{})
 }
 
 // Servers returns the addresses of the operators that a worker's flags and settings name.

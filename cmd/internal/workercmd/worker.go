@@ -168,6 +168,7 @@ func (f *workerFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	defer state.close()
+	defer f.enterRoster(state, log)()
 	return f.serve(cmd, state, &agentSet{
 		operators: served,
 		wallet:    wallet,

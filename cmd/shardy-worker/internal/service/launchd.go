@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"html"
+	"os"
 	"path/filepath"
 	"strings"
 )
@@ -24,6 +25,10 @@ const agentFormat = `<?xml version="1.0" encoding="UTF-8"?>
   <key>ExitTimeOut</key><integer>30</integer>
 </dict></plist>
 `
+
+// IsLaunchdAgent reports whether launchd has started this process as the service. It then starts it again after every
+// exit code but 0.
+func IsLaunchdAgent() bool { return os.Getenv("XPC_SERVICE_NAME") == label }
 
 func launchd(u User) Service {
 	file := filepath.Join(u.Home, "Library", "LaunchAgents", label+".plist")
