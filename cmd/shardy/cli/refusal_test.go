@@ -71,6 +71,26 @@ func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
 	}
 }
 
+func TestMinimumVersionNeedsAReleaseThatEnforcesIt(t *testing.T) {
+	s := newScript(t)
+	const unset, set = `"min_worker_version": ""`, `"min_worker_version": "1.2.3"`
+	shown := func() string {
+		s.check("policy show", core.ExitOK, "")
+		return s.out
+	}
+	s.write("policy.json", []byte(strings.Replace(shown(), unset, set, 1)))
+	const change = "policy set policy.json --reason test --yes"
+	earlier, _ := s.proxyThatAnswers("ModerateName", http.NotFound)
+	s.check(change+" --address "+earlier, core.ExitRefused, "upgrade it")
+	if !strings.Contains(shown(), unset) {
+		t.Errorf("the refused policy was stored: %s", s.out)
+	}
+	s.check(change, core.ExitOK, "")
+	if !strings.Contains(shown(), set) {
+		t.Errorf("the policy was not stored: %s", s.out)
+	}
+}
+
 // TestRefusalDuringUpload checks the case that a proxy responds and closes the connection while a
 // chunk is still being sent.
 func TestRefusalDuringUpload(t *testing.T) {

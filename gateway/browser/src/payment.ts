@@ -130,6 +130,7 @@ export class Payment {
     const reason = localStorage.getItem(stored.volunteer) === "true" ? "" : objection;
     if (reason === this.stopReason) return;
     this.stopReason = reason;
+    if (reason) element<HTMLDetailsElement>("payment").open = true; // It has the settings that end the pause.
     this.busySince = performance.now();
     this.worker.onChange();
   }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/shardy-network/orchestrator/events/x/publictext"
 )
@@ -45,13 +46,18 @@ func Tag(key []byte) string {
 
 // DescribeName returns a display name for the operator. It is quoted, so that it cannot imitate a hidden one.
 func DescribeName(name string, hidden bool) string {
+	quoted := strconv.Quote(name)
+	if publictext.DisplayName.Check(name) == nil && !strings.ContainsAny(name, `"\`) {
+		// Quote escapes the joiners and the ideographic space, but the operator must see what the public sees.
+		quoted = `"` + name + `"`
+	}
 	switch {
 	case hidden:
-		return strconv.Quote(name) + " (hidden)"
+		return quoted + " (hidden)"
 	case name == "":
 		return ""
 	}
-	return strconv.Quote(name)
+	return quoted
 }
 
 // Row returns the row of any worker, also of one that is not on the leaderboard.

@@ -249,6 +249,19 @@ func TestHiddenNameKeepsItsWork(t *testing.T) {
 	s.want("2/10 another=5")
 }
 
+func TestDescribeName(t *testing.T) {
+	for name, want := range map[string]string{
+		"":             "",
+		"علی\u200cرضا": "\"علی\u200cرضا\"",
+		"a\u202eb":     `"a\u202eb"`,
+		`a" (hidden)`:  `"a\" (hidden)"`,
+	} {
+		if got := DescribeName(name, false); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestLeaderboardIsBounded(t *testing.T) {
 	s := newScene(t)
 	for i := range uint64(MaxLeaders + 5) {

@@ -31,6 +31,7 @@ func TestWorkersPayIntoOneAccount(t *testing.T) {
 	native := s.StartWorker("native", s.Addr, "--payout", payout.Address, "--genesis", genesis)
 	tab := join(s, browser)
 	awaitText(tab, "state-why", "cannot pay")
+	tab.Await(`document.getElementById("save-payment").checkVisibility()`)
 	s.AwaitAdmitted(native)
 	s.Poll("the native worker's objection", func() bool {
 		return strings.Contains(strings.Join(s.Group.LastLines(native.Name, 50), "\n"), "cannot pay")

@@ -1,19 +1,24 @@
 package tab
 
 import (
+	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
 // anonymousPage returns the page that a client without a token reaches from a path.
@@ -83,9 +88,59 @@ func TestProjectPage(t *testing.T) {
 	checkPrivate(s)
 }
 
+// startWithRelease starts an orchestrator that offers version 999.1.0 of the worker.
+func startWithRelease(t *testing.T, flags ...string) *site.Site {
+	s := site.New(t, site.QuickPolicy(), flags...)
+	const archive = "shardy-worker_999.1.0_linux_amd64.tar.gz"
+	content := []byte("worker")
+	s.WriteFile(archive, content)
+	s.WriteFile("checksums.txt", fmt.Appendf(nil, "%x  %s\n", sha256.Sum256(content), archive))
+	s.Flags = append(s.Flags, "--release-dir", s.LogDir)
+	s.Start()
+	return s
+}
+
+func TestWorkerLearnsTheOfferedRelease(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := startWithRelease(t)
+	keyFile := filepath.Join(s.LogDir, s.StartWorkers(1)[0].Name+".key")
+	var status struct{ Operators []activity.Status }
+	site.Command(t, nil, "worker", "status", "--key-file", keyFile, "--json").JSON(t, &status)
+	if len(status.Operators) != 1 || status.Operators[0].OfferedRelease != "v999.1.0" {
+		t.Errorf("the worker's status is %+v", status)
+	}
+}
+
+func TestPublicPagesFitAPhone(t *testing.T) {
+	soaktest.SkipShort(t)
+	word := strings.Repeat("W", 80)
+	s := startWithRelease(t, "--public", "--operator-name", word, "--operator-site", "https://example.org/"+word)
+	tab := join(s, browsertest.Start(t))
+	awaitState(tab, "Ready")
+	if browsertest.Say[bool](tab, `!!document.querySelector(".fold[open]")`) {
+		t.Error("a volunteer's page shows payment, keys or receipts")
+	}
+	tab.Do(chromedp.EmulateViewport(360, 740))
+	checkWidth := func(path string) {
+		width := browsertest.Say[int](tab, `{
+			for (const fold of document.querySelectorAll("details")) fold.open = true;
+			document.documentElement.scrollWidth
+		}`)
+		if width > 360 {
+			t.Errorf("%s is %d pixels wide", path, width)
+		}
+	}
+	checkWidth("/join")
+	for _, path := range []string{"/project", "/leaderboard"} {
+		tab.Do(chromedp.Navigate(s.URL() + path))
+		tab.Await(`!!document.querySelector(".public")`)
+		checkWidth(path)
+	}
+}
+
 func TestMinimumVersionStopsOldWorkersButNotTabs(t *testing.T) {
 	soaktest.SkipShort(t)
-	s := site.Open(t, site.QuickPolicy())
+	s := startWithRelease(t)
 	require := func(version string) site.Result {
 		p := site.QuickPolicy()
 		p.MinWorkerVersion = version
@@ -100,7 +155,7 @@ func TestMinimumVersionStopsOldWorkersButNotTabs(t *testing.T) {
 	require("999.0.0")
 	const reason = "requires worker version v999.0.0 or later"
 	s.AwaitRefusal(connected, reason)
-	s.AwaitRefusal(s.StartWorker("late", s.Addr), reason)
+	s.AwaitRefusal(s.StartWorker("late", s.Addr), "download v999.1.0")
 	awaitState(join(s, browsertest.Start(t)), "Ready")
 	require("")
 	s.AwaitAdmitted(s.StartWorker("again", s.Addr))

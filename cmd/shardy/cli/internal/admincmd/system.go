@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -142,6 +143,9 @@ func policySet(a *core.App) *cobra.Command {
 				question += ", and " + retentionText(p.RetentionMs)
 			}
 			if p.MinWorkerVersion != "" {
+				if err := checkModeration(ctx, api); err != nil {
+					return err
+				}
 				question += ", and stop all workers that are older than " + p.MinWorkerVersion
 			}
 			if err := a.Confirm("%s", question); err != nil {
@@ -155,6 +159,16 @@ func policySet(a *core.App) *cobra.Command {
 	}
 	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log (required)")
 	return c
+}
+
+// checkModeration fails if the orchestrator's release would store min_worker_version and ignore it. Such a release also
+// lacks ModerationService. Any other refuses this request, which names no worker, as invalid.
+func checkModeration(ctx context.Context, api *core.Client) error {
+	_, err := api.ModerateName(ctx, &operatorv1.ModerateNameRequest{})
+	if connect.CodeOf(err) == connect.CodeInvalidArgument {
+		return nil
+	}
+	return err
 }
 
 // VersionCommand returns "shardy version".

@@ -76,6 +76,9 @@ func addHint(address string, only bool, procedure string, err error) error {
 	case e.Code() == connect.CodeUnimplemented && service == op.TenantServiceName:
 		return Exitf(ExitRefused,
 			"the orchestrator at %s runs a release without settings and usage of tenants; upgrade it: %w", address, err)
+	case e.Code() == connect.CodeUnimplemented && service == op.ModerationServiceName:
+		return Exitf(ExitRefused,
+			"the orchestrator at %s cannot hide names or require a worker version; upgrade it: %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.ClusterServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s is not part of a cluster (see serve --cluster): %w", address, err)
 	}
