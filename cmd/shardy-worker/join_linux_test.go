@@ -159,6 +159,7 @@ Environment="NO_PROXY=kept"
 	expect(t, "service install --server https://a.example", 0, "for https://a.example.")
 	wantUnit("a.example", "--nice")
 	expect(t, "service install --nice 3", 0, "for https://a.example.")
+	expect(t, "service install --gpu lib.so", 2, "name it with --server")
 	writeFile(t, "other.json", "{}")
 	expect(t, "service install --settings-file other.json", 0, "for https://a.example.")
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 )
 
@@ -27,6 +28,9 @@ func MergeService(installed Invocation, args []string) (keepFlags bool, err erro
 	}
 	dropped := without(old.operators.given, next.operators.given...)
 	if len(next.operators.given) > 0 && len(dropped) == len(old.operators.given) {
+		if next.usesServer(next.cmd) && !next.cmd.Flags().Changed("server") {
+			return false, cmdline.Usagef("an invitation and --gpu apply to one operator: name it with --server")
+		}
 		return true, old.join(next, old.operators.given)
 	}
 	moved, err := old.operatorsLostTo(next)
