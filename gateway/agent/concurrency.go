@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"sync/atomic"
 	"time"
 )
 
@@ -59,17 +60,28 @@ func (tt *taskTable) noteQueue() {
 	}
 }
 
-// setWaiting records that a task begins or ends to wait for a core.
-func (tt *taskTable) setWaiting(it *heldTask, waiting bool) {
-	tt.mu.Lock()
-	defer tt.mu.Unlock()
-	if waiting {
-		it.waitingSince = time.Now()
-	} else if !it.waitingSince.IsZero() {
-		it.started = it.started.Add(time.Since(it.waitingSince))
-		it.waitingSince = time.Time{}
+// A coreWait measures a task's wait for a core. It takes no lock, because that would slow down tiny tasks.
+type coreWait struct {
+	since   time.Time // owned by the task's runner
+	waiting atomic.Bool
+	total   atomic.Int64 // in nanoseconds
+}
+
+func (w *coreWait) begin() {
+	w.since = time.Now()
+	w.waiting.Store(true)
+}
+
+func (w *coreWait) end() {
+	if w.waiting.Swap(false) {
+		w.total.Add(int64(time.Since(w.since)))
 	}
 }
 
+// runningSince returns the time at which the task would have left the queue if it had not had to wait for a core.
+func (it *heldTask) runningSince() time.Time {
+	return it.started.Add(time.Duration(it.wait.total.Load()))
+}
+
 // running reports whether the task has left the queue and does not wait for a core. The caller holds taskTable.mu.
-func (it *heldTask) running() bool { return it.stop != nil && it.waitingSince.IsZero() }
+func (it *heldTask) running() bool { return it.stop != nil && !it.wait.waiting.Load() }

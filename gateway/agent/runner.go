@@ -24,8 +24,7 @@ type Task struct {
 	MaxOutput uint64        // in bytes; 0 selects the runner's default
 	Timeout   time.Duration // 0 selects the runner's default
 
-	// onWait is called when the task begins and ends to wait for a core. It is nil for a benchmark.
-	onWait func(waiting bool)
+	wait *coreWait // nil for a benchmark
 }
 
 // Result is the outcome of running a module on an input. It is deterministic: every machine
@@ -120,14 +119,14 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 // Run implements Runner.
 func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
 	kind := fairshare.Task
-	if t.onWait == nil {
+	if t.wait == nil {
 		kind = fairshare.Urgent
-		t.onWait = func(bool) {}
+		t.wait = new(coreWait)
 	}
-	t.onWait(true)
+	t.wait.begin()
 	var r Result
 	err := p.member.Do(ctx, kind, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
-		t.onWait(false)
+		t.wait.end()
 		r, err = p.runIn(ctx, s, t)
 		return err
 	})

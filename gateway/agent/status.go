@@ -46,7 +46,7 @@ func (a *Agent) Status() activity.Status {
 	for _, it := range tt.byToken {
 		if it.running() {
 			title := phrase.Clip(it.assign.GetTitle(), maxShownName)
-			status.Running = append(status.Running, activity.Task{Title: title, Started: it.started})
+			status.Running = append(status.Running, activity.Task{Title: title, Started: it.runningSince()})
 		}
 	}
 	slices.SortFunc(status.Running, func(a, b activity.Task) int { return a.Started.Compare(b.Started) })

@@ -59,9 +59,9 @@ type Stats struct {
 type heldTask struct {
 	assign *workerv1.TaskAssign
 	input  []byte
-	// arrived and started are the times at which the task joined and left the queue. A wait for a core is added to started.
+	// arrived and started are the times at which the task joined and left the queue.
 	arrived, started time.Time
-	waitingSince     time.Time // zero unless it waits for a core; guarded by taskTable.mu
+	wait             coreWait
 
 	limitFrom time.Time            // the estimated start of its time limit; guarded by taskTable.mu
 	cancelled bool                 // removed from the table; guarded by taskTable.mu
@@ -170,7 +170,7 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: it.input,
 		FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
 		Timeout: time.Duration(m.GetExecutionTimeoutMs()) * time.Millisecond,
-		onWait:  func(waiting bool) { tt.setWaiting(it, waiting) },
+		wait:    &it.wait,
 	}
 	blobs := tt.agent.blobs
 	t.Shared = blobs.shared(m.GetShared(), m.GetMirrors())
@@ -287,7 +287,8 @@ func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, s
 	}
 	result := &workerv1.TaskResult{
 		Token: m.GetToken(), Status: r.Status, Fuel: r.Fuel, OutputSha256: statement.Output[:],
-		OutputSize: uint64(len(r.Output)), Proof: r.Proof, QueuedMs: uint32(it.started.Sub(it.arrived).Milliseconds()),
+		OutputSize: uint64(len(r.Output)), Proof: r.Proof,
+		QueuedMs:  uint32(it.runningSince().Sub(it.arrived).Milliseconds()),
 		Diagnosis: quorum.NewDiagnosis(r.Status, r.Cause, r.Stderr),
 	}
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OK {

@@ -165,7 +165,7 @@ func (s *Set) change(edit func()) {
 // shrink gives up the sandboxes and the cores beyond the plan.
 func (m *Member) shrink() {
 	keep := m.operator.Sandboxes
-	for _, c := range slices.Clone(m.calls) {
+	for _, c := range slices.Backward(m.calls) { // drop deletes from the slice.
 		switch {
 		case c.box == nil:
 		case !c.Started:
