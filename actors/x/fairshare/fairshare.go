@@ -30,6 +30,8 @@ const (
 
 	// answerTimeout is how long a core is reserved for a task that an operator has been asked for.
 	answerTimeout = 500 * time.Millisecond
+	// maxAnswerTimeout limits the longer reservation for an operator whose task has missed its turn.
+	maxAnswerTimeout = 10 * time.Second
 	// Tasks below shortTask need a queue, because a round trip for each would waste much of the time.
 	shortTask = 250 * time.Millisecond
 	// Behind tasks above longTask, it costs little to reserve a core for an operator that probably has no work.
@@ -57,8 +59,9 @@ type Call struct {
 	Runs      bool // it has a core
 	Preferred bool // it is urgent, and within its operator's budget
 
-	age time.Duration // the time for which it has had a core
-	ran time.Duration // the part of age in which the scheduler was not suspended
+	waited time.Duration // the time for which it has had no core
+	age    time.Duration // the time for which it has had a core
+	ran    time.Duration // the part of age in which the scheduler was not suspended
 }
 
 // An Operator is one party of a Scheduler. The caller sets Queued and Disconnected, and Plan sets the other fields.
@@ -80,6 +83,7 @@ type Operator struct {
 
 	used     float64       // its virtual time: core seconds divided by share
 	expected time.Duration // the remaining time for which cores may be reserved; 0 if it seems to have no further task
+	slow     bool          // a task has missed its turn, and no reservation has expired since
 	meanRun  time.Duration // of its recent tasks; 0 if unknown
 	run      time.Duration // the predicted length of its next task
 	budget   time.Duration // for urgent calls
@@ -126,18 +130,27 @@ func (s *Scheduler) Remove(o *Operator, c *Call) {
 	if c.Kind != Task {
 		return
 	}
+	s.expectMore(o)
 	if c.Started { // The mean follows longer tasks at once, because an estimate that is too low fills the queues.
 		o.meanRun = max(c.age, (o.meanRun+c.age)/2, 1)
+	} else if o.expected > 0 && o.started == 0 && c.waited >= Soon {
+		// The task may have arrived after its reservation had ended, because the link is slow or the input is large.
+		// With the same timeout, every later task would miss its turn too.
+		o.expected = min(c.waited, maxAnswerTimeout)
+		o.slow = true
 	}
-	s.expectMore(o)
 }
 
 // expectMore decides whether it is worth waiting for an operator's next task. That is so if the task has arrived, if
 // the limit may have kept it away, or if the core would be lost for long.
 func (s *Scheduler) expectMore(o *Operator) {
 	o.expected = 0
-	if o.Queued || o.Limit != Unlimited || s.hasLongRival(o) {
-		o.expected = answerTimeout
+	if !o.Queued && o.Limit == Unlimited && !s.hasLongRival(o) {
+		return
+	}
+	o.expected = answerTimeout
+	if o.slow { // Waiting in vain costs only a fraction of a task.
+		o.expected = min(answerTimeout+o.run/4, maxAnswerTimeout)
 	}
 }
 
@@ -162,6 +175,7 @@ func (o *Operator) advance(elapsed time.Duration, suspended bool) {
 	o.used += float64(o.cores+o.reserved) * charged.Seconds() / float64(o.share)
 	if o.reserved > 0 {
 		o.expected = max(o.expected-elapsed, 0)
+		o.slow = o.slow && o.expected > 0
 	}
 	o.offline += charged
 	if !o.Disconnected {
@@ -180,6 +194,8 @@ func (o *Operator) advance(elapsed time.Duration, suspended bool) {
 	for _, c := range o.calls {
 		if c.Runs {
 			c.age += elapsed
+		} else {
+			c.waited += elapsed
 		}
 		if c.Runs && !suspended {
 			c.ran += elapsed

@@ -182,3 +182,69 @@ func TestFewerCoresAbortNoCall(t *testing.T) {
 		s.Remove(o, o.calls[0])
 	}
 }
+
+// A distant operator's task, or one with a large input, arrives after the usual reservation has ended.
+func TestOperatorThatAnswersSlowlyGetsTurns(t *testing.T) {
+	const (
+		handBackAfter = 10 * time.Second
+		tasks         = 20
+	)
+	for _, length := range []time.Duration{30 * time.Second, 2 * longTask} {
+		s := &Scheduler{Cores: 1}
+		parties := []*struct {
+			*Operator
+			delay, sinceRequest time.Duration
+			finished            int
+		}{{Operator: s.Join(1), delay: Tick}, {Operator: s.Join(1), delay: 3 * time.Second}}
+		for range tasks * length / Tick {
+			s.Advance(Tick)
+			for _, p := range parties {
+				if p.sinceRequest > 0 || p.Limit > 0 {
+					p.sinceRequest += Tick
+				}
+				if p.sinceRequest == p.delay {
+					s.Add(p.Operator, new(Call))
+				}
+				if len(p.calls) == 0 {
+					continue
+				}
+				c := p.calls[0]
+				if c.age >= length {
+					p.finished++
+				}
+				if c.age >= length || !c.Started && p.sinceRequest >= p.delay+handBackAfter {
+					s.Remove(p.Operator, c)
+					p.sinceRequest = 0
+				}
+			}
+			s.Plan()
+		}
+		for _, p := range parties {
+			if p.finished < tasks/2-2 {
+				t.Errorf("an operator that answers in %s finished %d of %d tasks of %s", p.delay, p.finished, tasks, length)
+			}
+		}
+	}
+}
+
+func TestMissedTurnLeavesACoreIdleForALimitedTime(t *testing.T) {
+	s := &Scheduler{Cores: 1}
+	busy, late := s.Join(1), s.Join(MaxShare)
+	first, missed, second := new(Call), new(Call), new(Call)
+	s.Add(busy, first)
+	s.Plan()
+	s.Add(late, missed)
+	s.Plan()
+	s.Advance(3 * maxAnswerTimeout)
+	s.Remove(late, missed)
+	s.Remove(busy, first)
+	s.Add(busy, second)
+	var idle time.Duration
+	for s.Plan(); !second.Runs && idle < time.Hour; s.Plan() {
+		s.Advance(Tick)
+		idle += Tick
+	}
+	if idle != maxAnswerTimeout || late.slow {
+		t.Errorf("the core was reserved for %s, want %s; operator: %+v", idle, maxAnswerTimeout, late)
+	}
+}

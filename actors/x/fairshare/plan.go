@@ -189,7 +189,7 @@ func (s *Scheduler) setLimits() {
 	for _, o := range s.operators {
 		contested := s.hasRival(o, func(*Operator) bool { return true })
 		if contested && blocked {
-			o.expected = answerTimeout
+			o.expected = max(o.expected, answerTimeout)
 		}
 		switch {
 		case !contested || o.short() && freeSoon > 0 && !s.hasRival(o, o.mustYieldTo):
