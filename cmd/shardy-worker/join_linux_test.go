@@ -128,6 +128,32 @@ func TestSecondCommandAddsItsOperatorToTheRunningWorker(t *testing.T) {
 	awaitOperators(t, a)
 }
 
+func TestJoiningReportsAnAddressThatDoesNotWork(t *testing.T) {
+	privateHome(t)
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	a := server.URL + "/a"
+	page := server.URL + "/join"
+	startWorker(t, "--server "+a)
+	awaitOperators(t, a)
+	expect(t, "--server "+page, 0, "cannot connect to "+page+": refused with HTTP status 404")
+	expect(t, "--display-name Ann", 1, "worker.settings.json")
+}
+
+func TestLeaveAcceptsOtherSpellingsOfAnAddress(t *testing.T) {
+	privateHome(t)
+	for address, code := range map[string]int{
+		"a.example": 0, "https://A.example:443/": 0, "http://a.example": 3, "https://a.example:80": 3, "a.example/b": 3,
+	} {
+		writeFile(t, "shardy/worker.settings.json", `{"operators": ["https://a.example"]}`)
+		expect(t, "leave "+address, code, "")
+		text, err := os.ReadFile("shardy/worker.settings.json")
+		if err != nil || strings.Contains(string(text), "a.example") != (code != 0) {
+			t.Errorf("after leave %s: %s, %v", address, text, err)
+		}
+	}
+}
+
 func TestServiceKeepsItsOperatorsUntilTheyAreLeft(t *testing.T) {
 	home := privateHome(t)
 	const unit = "systemd/user/shardy-worker.service"
@@ -158,6 +184,7 @@ Environment="NO_PROXY=kept"
 	expect(t, "service install --server https://a.example --nice 7", 0, "for https://a.example.")
 	expect(t, "service install --server https://a.example", 0, "for https://a.example.")
 	wantUnit("a.example", "--nice")
+	expect(t, "service install --gpu lib.so", 2, "name it with --server") // The operator is still among the flags.
 	expect(t, "service install --nice 3", 0, "for https://a.example.")
 	expect(t, "service install --gpu lib.so", 2, "name it with --server")
 	writeFile(t, "other.json", "{}")

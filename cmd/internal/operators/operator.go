@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -34,8 +35,22 @@ type Operator struct {
 
 // Same reports whether both are the same party, because they have an address or the key in common.
 func (o *Operator) Same(other *Operator) bool {
-	inBoth := func(server string) bool { return slices.Contains(other.Servers, server) }
+	inBoth := func(server string) bool {
+		return slices.ContainsFunc(other.Servers, func(s string) bool { return canonical(s) == canonical(server) })
+	}
 	return o.Key != nil && o.Key.Equal(other.Key) || slices.ContainsFunc(o.Servers, inBoth)
+}
+
+var defaultPorts = map[string]string{"http": ":80", "https": ":443"}
+
+// canonical returns a URL with its host in lower case and without a default port.
+func canonical(server string) string {
+	u, err := url.Parse(server)
+	if err != nil {
+		return server
+	}
+	u.Host = strings.TrimSuffix(strings.ToLower(u.Host), defaultPorts[u.Scheme])
+	return u.String()
 }
 
 func (o *Operator) equal(other *Operator) bool {

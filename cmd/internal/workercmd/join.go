@@ -108,8 +108,9 @@ func (f *workerFlags) joinRunning(cmd *cobra.Command, running instance) error {
 	}
 	added := missing(running)
 	if len(added) == 0 { // This is a failure, so that a service manager tries again and takes over later.
-		return errors.New("a worker with this key is already running, and this command adds no operator to it; " +
-			"see its status, end it with finish, or give this one its own --key-file")
+		return fmt.Errorf("a worker with this key is already running, and this command adds no operator to it; "+
+			"change its settings in %s, end it with finish, or give this one its own --key-file",
+			running.Report.SettingsFile)
 	}
 	if f.invitation != "" && f.invitationFile == "" {
 		return cmdline.Usagef("the running worker needs the invitation in a file: use --invitation-file")
@@ -137,8 +138,45 @@ func (f *workerFlags) joinRunning(cmd *cobra.Command, running instance) error {
 	if err != nil {
 		return err
 	}
+	return f.reportJoined(cmd, running, added)
+}
+
+// firstAttempts returns the errors of the operators to which the worker could not connect. It reports whether the
+// worker has tried all of those that it is going to try.
+func (w instance) firstAttempts(list []*operators.Operator) (failures []string, done bool) {
+	untried := list
+	for server := range w.Report.Unserved {
+		untried = without(untried, operatorAt(server))
+	}
+	for _, status := range w.Report.Operators {
+		o := operatorAt(status.Server)
+		if !slices.ContainsFunc(list, o.Same) || !status.Connected && status.LastError == "" {
+			continue
+		}
+		untried = without(untried, o)
+		if !status.Connected {
+			failures = append(failures, status.Server+": "+status.LastError)
+		}
+	}
+	return failures, len(untried) == 0 || len(w.Report.Paused) > 0
+}
+
+// reportJoined waits for the first connection to each added operator, because the owner does not see the running
+// worker's log. A failed connection does not undo the change, since the operator may only be restarting.
+func (f *workerFlags) reportJoined(cmd *cobra.Command, running instance, added []*operators.Operator) error {
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "Added %s to the running worker and to %s.\n", namedServers(added), running.Report.SettingsFile)
+	running, err := await(cmd.Context(), f.statePath(), func(w instance) bool {
+		_, done := w.firstAttempts(added)
+		return done
+	})
+	if err != nil {
+		cmd.PrintErrln("Warning: the worker has not reported a connection yet.")
+	}
+	failures, _ := running.firstAttempts(added)
+	for _, failure := range failures {
+		cmd.PrintErrln("Warning: the worker cannot connect to", cmdline.OneLine(failure))
+	}
 	for _, reason := range running.Report.Paused {
 		fmt.Fprintf(out, "The worker is paused: %s.\n", cmdline.OneLine(reason))
 	}

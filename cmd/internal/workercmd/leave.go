@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -30,21 +31,12 @@ func leaveCommand(leaveService func(*cobra.Command, string) (bool, error)) *cobr
 			if len(addresses) > 1 {
 				return cmdline.Usagef("want one address, got %d", len(addresses))
 			}
-			address := addresses[0]
-			inService := false
-			if leaveService != nil {
-				inService, err = leaveService(cmd, address)
-				if err != nil {
-					return err
-				}
+			if !strings.Contains(args[0], "://") {
+				addresses = append(addresses, strings.Replace(addresses[0], "http://", "https://", 1))
 			}
-			found, err := f.leave(cmd, address)
+			address, err := f.leaveFirst(cmd, addresses, leaveService)
 			if err != nil {
 				return err
-			}
-			if !found && !inService {
-				err := fmt.Errorf("the worker's flags and settings do not name %s; status shows the addresses", address)
-				return &cmdline.ExitError{Code: cmdline.ExitNotFound, Err: err}
 			}
 			if asJSON {
 				return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]string{"left": address})
@@ -60,6 +52,28 @@ func leaveCommand(leaveService func(*cobra.Command, string) (bool, error)) *cobr
 		"settings file of a worker that is not running (default: next to the key file)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
+}
+
+// leaveFirst removes the first of the addresses that the service, the worker or its settings name, and returns it.
+func (f *workerFlags) leaveFirst(
+	cmd *cobra.Command, addresses []string, leaveService func(*cobra.Command, string) (bool, error),
+) (_ string, err error) {
+	for _, address := range addresses {
+		inService := false
+		if leaveService != nil {
+			inService, err = leaveService(cmd, address)
+			if err != nil {
+				return "", err
+			}
+		}
+		found, err := f.leave(cmd, address)
+		if err != nil || found || inService {
+			return address, err
+		}
+	}
+	err = fmt.Errorf("the worker's flags and settings do not name %s; status shows the addresses",
+		strings.Join(addresses, " or "))
+	return "", &cmdline.ExitError{Code: cmdline.ExitNotFound, Err: err}
 }
 
 // leave removes an operator from the settings file and from the worker, if that runs. It reports whether either had it.

@@ -30,6 +30,8 @@ import (
 
 const maxGenesisBytes = 16 * mebibyte
 
+var errImpliedServer = errors.New("an invitation and --gpu apply to one operator: name it with --server")
+
 // operatorFlags choose the operators besides that of --server.
 type operatorFlags struct {
 	named        []string
@@ -172,7 +174,7 @@ func (f *workerFlags) chooseOperators(cmd *cobra.Command) (cfg operators.Config,
 		return cfg, err
 	}
 	if f.usesServer(cmd) && !cmd.Flags().Changed("server") && len(settings.Operators) > 0 {
-		return cfg, errors.New("an invitation and --gpu apply only to the operator of --server, which is not set")
+		return cfg, errImpliedServer
 	}
 	cfg.Named, err = f.namedOperators(settings)
 	if err != nil {
@@ -198,7 +200,7 @@ func parseOperator(text string) (_ *operators.Operator, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		name, value, isOption := strings.Cut(part, "=")
 		switch {
-		case !isOption:
+		case !isOption || strings.Contains(name, "?"): // cleanServers explains what is wrong with a query.
 			o.Servers = append(o.Servers, part)
 		case seen[name]:
 			return nil, errors.New("an option is repeated; give each operator its own --operator")
@@ -242,6 +244,11 @@ func cleanServers(flag string, servers []string) ([]string, error) {
 				"%s %s: a worker cannot log in with a user name or password: remove them from the URL",
 				flag, redact.URL(server),
 			))
+		}
+		// The worker appends its paths to the address, where they would become part of the query or fragment.
+		if i := strings.IndexAny(server, "?#"); i >= 0 {
+			return nil, cmdline.Usagef("%s: an address has no query or fragment; remove %q and all that follows it",
+				flag, server[i:i+1])
 		}
 	}
 	begin := rand.IntN(len(servers))

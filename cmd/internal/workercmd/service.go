@@ -29,7 +29,7 @@ func MergeService(installed Invocation, args []string) (keepFlags bool, err erro
 	dropped := without(old.operators.given, next.operators.given...)
 	if len(next.operators.given) > 0 && len(dropped) == len(old.operators.given) {
 		if next.usesServer(next.cmd) && !next.cmd.Flags().Changed("server") {
-			return false, cmdline.Usagef("an invitation and --gpu apply to one operator: name it with --server")
+			return false, cmdline.Usage(errImpliedServer)
 		}
 		return true, old.join(next, old.operators.given)
 	}
