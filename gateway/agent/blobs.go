@@ -48,6 +48,7 @@ type blobStore struct {
 	size   uint64              // total bytes in cached; guarded by mu
 
 	unsaved    map[[32]byte]bool // blobs that could not be written to the disk cache; guarded by mu
+	saveFailed bool              // the last write to the disk cache failed; guarded by mu
 	prefetched [32]byte          // the name of the last shared data that prefetch has seen; guarded by mu
 
 	loads map[[32]byte]*moduleLoad // modules that the runner has loaded or is loading; guarded by mu
@@ -203,6 +204,7 @@ func (l *blobStore) save(name [32]byte, data []byte) bool {
 	}
 	err := l.writeToDisk(name, data)
 	l.mu.Lock()
+	l.saveFailed = err != nil
 	repeated := l.unsaved[name]
 	delete(l.unsaved, name)
 	if err != nil && len(l.unsaved) < maxKnownLoads {

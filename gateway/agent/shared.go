@@ -71,7 +71,7 @@ func (l *blobStore) shouldPrefetch(x *sandbox.Shared) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	capacity := l.cfg.CacheBytes
-	if l.cfg.CacheDir != "" && len(l.unsaved) == 0 {
+	if l.cfg.CacheDir != "" && !l.saveFailed {
 		capacity = uint64(l.cfg.DiskBytes)
 	}
 	return x.Name != l.prefetched && x.Size <= min(capacity, l.cfg.MaxAllocation)

@@ -51,30 +51,44 @@ func (g *processGroup) retryPriority() {
 	g.applyPriority()
 }
 
-// cpuUsage is the last measurement of Starved.
+// cpuUsage compares the CPU time of a group's processes with the time for which they had work.
 type cpuUsage struct {
-	at      time.Time // by the group's clock
-	used    time.Duration
-	starved bool
+	requests int           // those that wait for a reply
+	at       time.Time     // the last update of busy, by the group's clock
+	busy     time.Duration // the time with requests since the last measurement
+	used     time.Duration // the total CPU time at the last measurement
+	starved  bool
 }
 
-// Starved reports whether a Background sandbox has lately got less than half of a core while it was not suspended.
-// It compares with earlier calls, so it must be called several times a second. It is always false outside Linux.
-func (s *Sandbox) Starved() bool {
-	g := s.group
+// addRequests accounts for the time until now, and then changes the number of requests by n.
+func (g *processGroup) addRequests(n int) {
 	now := g.now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	elapsed := now.Sub(g.usage.at)
-	if g.priority.nice == 0 || !hasCPUClock || elapsed < usageWindow {
-		return g.usage.starved
+	if g.usage.requests > 0 {
+		g.usage.busy += now.Sub(g.usage.at)
+	}
+	g.usage.at = now
+	g.usage.requests += n
+}
+
+// Starved reports whether a Background sandbox has lately got less than half of a core while it had work and was not
+// suspended. It measures from one call to a later one. It is always false outside Linux.
+func (s *Sandbox) Starved() bool {
+	g := s.group
+	g.addRequests(0)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	u := &g.usage
+	if g.priority.nice == 0 || !hasCPUClock || u.busy < usageWindow {
+		return u.starved
 	}
 	var used time.Duration
 	for _, p := range g.processes {
 		used += processCPUTime(p.Pid)
 	}
-	// After a gap between the calls, the sandbox may have been idle. A lower total means that a process has ended.
-	valid := elapsed < 4*usageWindow && used >= g.usage.used
-	g.usage = cpuUsage{at: now, used: used, starved: valid && used-g.usage.used < elapsed/2}
-	return g.usage.starved
+	u.starved = used >= u.used && used-u.used < u.busy/2 // A lower total means that a process has ended.
+	u.used = used
+	u.busy = 0
+	return u.starved
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestOnlyABackgroundChildHasItsOwnLowSession(t *testing.T) {
@@ -36,4 +38,28 @@ func TestOnlyABackgroundChildHasItsOwnLowSession(t *testing.T) {
 	await(ordinary, "autogroup", string(own))
 	s.SetUrgent(true)
 	await(s, "autogroup", " nice 0\n")
+}
+
+func TestOnlyASandboxWithWorkCanBeStarved(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s := open(t, Config{Background: true})
+		starvedAfterASecond := func() bool {
+			time.Sleep(time.Second)
+			return s.Starved()
+		}
+		for range 2 {
+			if starvedAfterASecond() {
+				t.Fatal("an idle sandbox is starved")
+			}
+		}
+		s.group.addRequests(1)
+		s.Suspend(true)
+		if starvedAfterASecond() {
+			t.Fatal("a suspended sandbox is starved")
+		}
+		s.Suspend(false)
+		if !starvedAfterASecond() {
+			t.Fatal("a sandbox with work and no CPU time is not starved")
+		}
+	})
 }

@@ -420,6 +420,8 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 // error other than a refusal (see isRefusal). The caller holds s.token.
 func (s *Sandbox) exchange(ctx context.Context, kind byte, parts ...[]byte) ([]byte, error) {
 	defer s.startMeter()()
+	s.group.addRequests(1)
+	defer s.group.addRequests(-1)
 	reply, err := s.child.roundTrip(ctx, kind, parts...)
 	if err != nil && !isRefusal(err) {
 		s.stopChild()
