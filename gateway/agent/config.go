@@ -117,7 +117,7 @@ type Config struct {
 	Payment *pay.Watcher
 
 	// FollowRecord makes the agent fetch its record from the operator now and then, so that Status has the numbers of
-	// agreed and contradicted results. The operator could repeat such a request at the worker's other operators.
+	// agreed and contradicted results.
 	FollowRecord bool
 
 	// OnReceipt, if set, is called with every receipt that the orchestrator signs. It runs on the

@@ -87,9 +87,7 @@ func (a *Agent) SetPace(pace activity.Pace) {
 
 // awaitDeparture waits for the end of the session, and ends it after stopTimeout.
 func (tt *taskTable) awaitDeparture() {
-	tt.mu.Lock()
-	s := tt.session
-	tt.mu.Unlock()
+	s := tt.currentSession()
 	if s == nil {
 		return
 	}

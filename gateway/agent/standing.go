@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"strings"
 	"sync"
@@ -107,16 +108,17 @@ func (a *Agent) followRecord(ctx context.Context) {
 			n = -1 // More verdicts are about to follow.
 		case <-time.After(backoff.Jitter(backoff.Delay(minRecordInterval, maxRecordInterval, n))):
 		}
-		if a.Status().Connected {
-			a.fetchRecord(ctx)
+		// Without the operator's key in the request, the operator could repeat it at the worker's other operators.
+		if s := a.tasks.currentSession(); s != nil && len(s.serverKey) == ed25519.PublicKeySize {
+			a.fetchRecord(ctx, s.serverKey)
 		}
 	}
 }
 
-func (a *Agent) fetchRecord(ctx context.Context) {
+func (a *Agent) fetchRecord(ctx context.Context, operator ed25519.PublicKey) {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.HandshakeTimeout)
 	defer cancel()
-	r, err := ownrecord.FetchVia(ctx, a.blobs.routes, a.gateways.current().base, a.key)
+	r, err := ownrecord.FetchVia(ctx, a.blobs.routes, a.gateways.current().base, operator, a.key)
 	if err != nil {
 		a.cfg.Log.Debug("cannot fetch the worker's record", "error", err)
 	} else if a.health.setRecord(r) {

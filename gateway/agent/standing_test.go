@@ -33,11 +33,12 @@ func agentFor(t *testing.T, handler http.Handler, cfg Config) *Agent {
 }
 
 func TestStatusShowsAQuarantineAndItsVerdicts(t *testing.T) {
-	a := agentFor(t, ownrecord.Handler(func(context.Context, []byte) (ownrecord.Record, error) {
+	operator, _, _ := ed25519.GenerateKey(nil)
+	a := agentFor(t, ownrecord.Handler(operator, func(context.Context, []byte) (ownrecord.Record, error) {
 		return ownrecord.Record{Contradicted: 26}, nil
 	}), Config{})
 	a.noteDrain(&workerv1.Drain{Reason: admission.DescribeQuarantine(nil)})
-	a.fetchRecord(t.Context())
+	a.fetchRecord(t.Context(), operator)
 	if s := a.Status(); s.Standing != activity.Quarantined || s.Contradicted != 26 {
 		t.Errorf("status: %+v", s)
 	}

@@ -449,6 +449,13 @@ func (tt *taskTable) drain(s *session) (paused bool) {
 	return tt.pause.paused()
 }
 
+// currentSession returns nil while the agent is not connected.
+func (tt *taskTable) currentSession() *session {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	return tt.session
+}
+
 func (tt *taskTable) drainLocked(s *session) {
 	if !tt.draining {
 		tt.draining = true

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
+	"net/url"
 	"path"
 	"strings"
 	"sync"
@@ -142,8 +143,9 @@ func New(cfg Config) (*Page, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	p.mux.HandleFunc("GET "+Path, p.servePage)
+	p.mux.HandleFunc("GET "+Path+"/{$}", redirectToPage)
 	if cfg.Record != nil {
-		p.mux.Handle("GET "+RecordPath, ownrecord.Handler(p.findRecord))
+		p.mux.Handle("GET "+RecordPath, ownrecord.Handler(nil, p.findRecord))
 	}
 	if cfg.Release != nil {
 		p.mux.Handle("GET "+workeroffer.Path, cfg.Release)
@@ -182,6 +184,12 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Permissions-Policy", "camera=(), microphone=(), geolocation=()")
 	h.Set("Cache-Control", "no-store")
 	p.mux.ServeHTTP(w, r)
+}
+
+// redirectToPage answers the page's address with a trailing slash, as people often type it.
+func redirectToPage(w http.ResponseWriter, r *http.Request) {
+	page := url.URL{Path: Path, RawQuery: r.URL.RawQuery}
+	http.Redirect(w, r, page.String(), http.StatusMovedPermanently)
 }
 
 func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {

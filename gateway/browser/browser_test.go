@@ -178,3 +178,10 @@ func TestWithoutTLS(t *testing.T) {
 		t.Error("the Start button is enabled")
 	}
 }
+
+func TestTrailingSlashLeadsToThePage(t *testing.T) {
+	res, _ := get(t, serve(t, nil).URL+Path+"/?a=b")
+	if got := res.Request.URL.RequestURI(); res.StatusCode != http.StatusOK || got != Path+"?a=b" {
+		t.Errorf("got status %d at %s", res.StatusCode, got)
+	}
+}

@@ -85,20 +85,20 @@ func (l *lines) add(label, text string) {
 // Lines returns the report as text for a terminal.
 func (r Report) Lines(now time.Time) []string {
 	var l lines
-	state := r.State
+	states := []string{r.State}
 	if len(r.Paused) > 0 {
-		state += ": " + strings.Join(r.Paused, "; ")
+		states[0] += ": " + strings.Join(r.Paused, "; ")
 	}
 	for _, o := range r.Operators {
 		if o.Standing != "" {
-			state += fmt.Sprintf("; %s by %s", o.Standing, o.Server)
+			states = append(states, fmt.Sprintf("%s by %s", o.Standing, o.Server))
 		}
 	}
 	data := humanize.IBytes(uint64(r.MonthBytes))
 	if r.Settings.MonthlyData > 0 {
 		data += " of " + humanize.IBytes(r.Settings.MonthlyData*mebibyte)
 	}
-	l.add("State", state)
+	l.add("State", strings.Join(states, "; "))
 	l.add("Using", fmt.Sprintf("%s at %d%%, %s this month", phrase.Count(r.Cores, "core"), r.Settings.CPUShare, data))
 	l.add("Settings", r.SettingsFile)
 	l.add("Not applied", strings.TrimPrefix(r.SettingsError, r.SettingsFile+": "))

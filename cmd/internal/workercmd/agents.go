@@ -164,9 +164,11 @@ func (s *agentSet) SetPace(pace activity.Pace) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pace = pace
+	var all sync.WaitGroup // An agent may wait for its operator.
 	for _, a := range s.agents {
-		a.SetPace(pace)
+		all.Go(func() { a.SetPace(pace) })
 	}
+	all.Wait()
 }
 
 // SetCPUShare implements guest.Worker.
@@ -275,7 +277,7 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]
 	cfg.Invitation = o.Invitation
-	cfg.FollowRecord = !o.Discovered
+	cfg.FollowRecord = true
 	if o.Discovered {
 		cfg.PrivateMirrors = s.operators.Discovery.AllowPrivate
 		cfg.PublicOnly = !s.operators.Discovery.AllowPrivate

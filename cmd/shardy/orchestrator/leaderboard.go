@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"net/http"
@@ -87,7 +88,8 @@ func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {
 		forward := o.cluster.forwardPages()
 		return forward, forward
 	}
-	return o.api.Local(o.fleet), ownrecord.Handler(func(ctx context.Context, key []byte) (ownrecord.Record, error) {
+	self := o.storage.key.Public().(ed25519.PublicKey)
+	return o.api.Local(o.fleet), ownrecord.Handler(self, func(ctx context.Context, key []byte) (ownrecord.Record, error) {
 		record, err := o.views.recordOf(ctx, key)
 		if err != nil {
 			return record, err

@@ -18,13 +18,15 @@ const clockSlack = 24 * time.Hour
 const maxLookups = 16
 
 type handler struct {
-	find    func(ctx context.Context, key []byte) (Record, error)
-	lookups chan struct{} // semaphore that limits concurrent lookups
+	operator ed25519.PublicKey
+	find     func(ctx context.Context, key []byte) (Record, error)
+	lookups  chan struct{} // semaphore that limits concurrent lookups
 }
 
 // Handler serves GET Path?key=HEX&at=SECONDS&signature=HEX. find returns ErrUnknown if there is no such worker.
-func Handler(find func(ctx context.Context, key []byte) (Record, error)) http.Handler {
-	return &handler{find: find, lookups: make(chan struct{}, maxLookups)}
+// If operator is not nil, the handler also accepts the requests that are signed for that key alone.
+func Handler(operator ed25519.PublicKey, find func(ctx context.Context, key []byte) (Record, error)) http.Handler {
+	return &handler{operator: operator, find: find, lookups: make(chan struct{}, maxLookups)}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +50,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many concurrent requests; try again later", http.StatusServiceUnavailable)
 		return
 	}
-	if time.Since(time.Unix(at, 0)).Abs() > clockSlack || !ed25519.Verify(key, SignedText(at), signature) {
+	signed := ed25519.Verify(key, signedFor(h.operator, at), signature) || ed25519.Verify(key, SignedText(at), signature)
+	if time.Since(time.Unix(at, 0)).Abs() > clockSlack || !signed {
 		http.Error(w, "the signature is invalid, or its time is more than 24 hours from the server's",
 			http.StatusForbidden)
 		return

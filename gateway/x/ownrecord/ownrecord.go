@@ -52,17 +52,25 @@ func SignedText(at int64) []byte {
 	return binary.BigEndian.AppendUint64([]byte("shardy/record/v1\x00"), uint64(at))
 }
 
+// signedFor returns the text of a request that only the operator with the given key accepts, or any if the key is nil.
+func signedFor(operator ed25519.PublicKey, at int64) []byte {
+	return append(SignedText(at), operator...)
+}
+
 const maxResponseBytes = 16 << 10
 
 // Fetch asks the orchestrator with the given base URL for a worker's record. Its texts are safe to print.
 func Fetch(ctx context.Context, server string, key ed25519.PrivateKey) (Record, error) {
-	return FetchVia(ctx, http.DefaultTransport, server, key)
+	return FetchVia(ctx, http.DefaultTransport, server, nil, key)
 }
 
-// FetchVia is like Fetch with the given transport.
-func FetchVia(ctx context.Context, via http.RoundTripper, server string, key ed25519.PrivateKey) (Record, error) {
+// FetchVia is like Fetch with the given transport. If operator is not nil, no other operator accepts the request, and
+// neither does an orchestrator of an older release.
+func FetchVia(
+	ctx context.Context, via http.RoundTripper, server string, operator ed25519.PublicKey, key ed25519.PrivateKey,
+) (Record, error) {
 	at := time.Now().Unix()
-	query := fmt.Sprintf("?key=%x&at=%d&signature=%x", key.Public(), at, ed25519.Sign(key, SignedText(at)))
+	query := fmt.Sprintf("?key=%x&at=%d&signature=%x", key.Public(), at, ed25519.Sign(key, signedFor(operator, at)))
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(server, "/")+Path+query, nil)
 	if err != nil {
 		return Record{}, errors.Unwrap(err) // The outer error would repeat the signature.

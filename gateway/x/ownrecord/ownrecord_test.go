@@ -14,9 +14,10 @@ import (
 
 func TestFetch(t *testing.T) {
 	public, key, _ := ed25519.GenerateKey(nil)
-	_, stranger, _ := ed25519.GenerateKey(nil)
+	operator, _, _ := ed25519.GenerateKey(nil)
+	otherOperator, stranger, _ := ed25519.GenerateKey(nil)
 	want := Record{Agreed: 7, State: "connected"}
-	server := httptest.NewServer(Handler(func(_ context.Context, key []byte) (Record, error) {
+	server := httptest.NewServer(Handler(operator, func(_ context.Context, key []byte) (Record, error) {
 		if !bytes.Equal(key, public) {
 			return Record{}, ErrUnknown
 		}
@@ -25,6 +26,13 @@ func TestFetch(t *testing.T) {
 	defer server.Close()
 	if got, err := Fetch(t.Context(), server.URL, key); got != want || err != nil {
 		t.Errorf("got %+v, %v", got, err)
+	}
+	via := server.Client().Transport
+	if got, err := FetchVia(t.Context(), via, server.URL, operator, key); got != want || err != nil {
+		t.Errorf("a request for this operator got %+v, %v", got, err)
+	}
+	if _, err := FetchVia(t.Context(), via, server.URL, otherOperator, key); err == nil {
+		t.Error("a request for another operator was answered")
 	}
 	if _, err := Fetch(t.Context(), server.URL, stranger); !errors.Is(err, ErrUnknown) {
 		t.Errorf("an unknown worker got %v", err)

@@ -36,7 +36,8 @@ var (
 	checksumLine = regexp.MustCompile(`^([0-9a-f]{64}) [ *](.+)$`)
 	// archiveName admits only names that need no quoting in a shell or URL.
 	archiveName = regexp.MustCompile(
-		`^shardy-worker_([0-9A-Za-z.-]+)_(linux|darwin|windows)_(amd64|arm64)\.(tar\.gz|zip)$`)
+		`^shardy-worker_([0-9A-Za-z.-]+)_(linux|darwin|windows)_(amd64|arm64)\.(tar\.gz|zip)$`,
+	)
 )
 
 type archive struct {
