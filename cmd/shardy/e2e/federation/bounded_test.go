@@ -26,20 +26,29 @@ func TestBoundedRunIsPaidWhenAccepted(t *testing.T) {
 	o := f.operators[0]
 	liar := o.StartWorker("liar", o.Addr, "--dishonest", "lie")
 	o.AwaitAdmitted(liar)
-	tasks := site.SmallTasks(site.Rand(t), 40)
-	id, want := o.submitBounded(tasks)
+	tasks := site.SmallTasks(site.Rand(t), 80)
+	early, late := tasks[:40], tasks[40:]
+	id, want := o.submitBounded(early)
 	o.AwaitEvent("the liar is caught", 0, []string{"WorkersDistrusted"}, func(*site.Event) bool { return true })
 	honest := o.StartWorker("honest", o.Addr)
-	o.AwaitAdmitted(honest) // Otherwise the referee may recompute every chunk before this worker can earn anything.
-	o.Poll("the payments are held", func() bool { return o.ledgerStatus().GetSettlement().GetHeld() >= uint64(len(tasks)) })
+	o.AwaitAdmitted(honest)
+	// The referee may already have recomputed every early chunk, so this worker needs others to earn anything.
+	more := &operatorv1.AddChunksRequest{Id: id, First: uint32(len(early)), More: true}
+	for _, task := range late {
+		more.Inputs = append(more.Inputs, &operatorv1.ChunkInput{Data: task.Chunk()})
+		want = append(want, task.Answer()...)
+	}
+	inputs := operatorv1connect.NewPipelineInputServiceClient(http.DefaultClient, o.URL())
+	_, err := inputs.AddChunks(t.Context(), more)
+	f.must(err)
+	o.Poll("the payments are held", func() bool { return o.ledgerStatus().GetSettlement().GetHeld() >= uint64(len(late)) })
 	f.kill(o)
 	f.launch(o)
 	if paid := o.summarizeChain(o.height()).paid; len(paid) > 0 {
 		t.Errorf("%d jobs were paid before the run was accepted", len(paid))
 	}
 
-	inputs := operatorv1connect.NewPipelineInputServiceClient(http.DefaultClient, o.URL())
-	_, err := inputs.AddChunks(t.Context(), &operatorv1.AddChunksRequest{Id: id, First: uint32(len(tasks))})
+	_, err = inputs.AddChunks(t.Context(), &operatorv1.AddChunksRequest{Id: id, First: uint32(len(tasks))})
 	f.must(err)
 	o.AwaitPipeline(id)
 	if !bytes.Equal(o.PipelineOutput(id), want) {

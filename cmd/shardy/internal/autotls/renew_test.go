@@ -18,10 +18,11 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/crypto/acme"
+
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestRetriesRespectLimitsOfAuthority(t *testing.T) {
@@ -90,7 +91,7 @@ func TestWrongClockDoesNotExhaustWeeklyLimit(t *testing.T) {
 }
 
 func TestCertificateIsStoredWhenDiskRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
 		s := newServer(dir)
 		must(t, s.install(newBundle(t, time.Now())))
