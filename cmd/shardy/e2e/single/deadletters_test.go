@@ -145,14 +145,16 @@ func repairPipelineChunk(s *site.Site, module []byte, workers []*site.Worker) *s
 	})
 	s.Must(err)
 	var deadStream string
-	s.AwaitEvent("the chunk is dead-lettered", 0, []string{"JobDeadLettered", "JobSubmitted"}, func(e *site.Event) bool {
+	s.AwaitEvent("the replicas agree on the failure", 0, []string{"RefereeRequested", "JobSubmitted"}, func(e *site.Event) bool {
 		if f, ok := e.Fact.(*eventv1.JobSubmitted); ok && f.Spec.Pipeline == res.Id && f.Spec.Chunk == 0 {
 			deadStream = e.Stream
 		}
-		_, dead := e.Fact.(*eventv1.JobDeadLettered)
-		return dead && e.Stream == deadStream
+		_, agreed := e.Fact.(*eventv1.RefereeRequested)
+		return agreed && e.Stream == deadStream
 	})
-	signalAll(workers, process.Suspend) // Keep the long chunk open while the other one is edited.
+	// Keep the long chunk open. The referee may compute it for the sample before it confirms the failure.
+	signalAll(workers, process.Suspend)
+	awaitDeadLetters(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, strings.TrimPrefix(deadStream, "job-"))
 	var edited struct{ ID string }
 	s.RunJSON(0, "dlq", "edit", strings.TrimPrefix(deadStream, "job-"), "--input", s.WriteFile("whole", repaired.Chunk()), "--reason", "mended").JSON(s.T, &edited)
 	signalAll(workers, process.Resume)
