@@ -50,3 +50,30 @@ const char *__shardy_fit_format(const char *format, const char *layout) {
   if (copy) strcpy(to, copied);
   return copy ?: format;
 }
+
+// Here the layout describes the integers that the arguments point to: i for 32 bits, l for 64, and - if that is unknown.
+const char *__shardy_fit_scan(const char *format, const char *layout) {
+  char *copy = new_copy(2 * strlen(format) + 1), *to = copy;
+  const char *copied = format, *verb;
+  for (const char *start = strchr(format, '%'); start; start = strchr(verb + 1, '%')) {
+    const char *length = start + 1 + strspn(start + 1, "0123456789$*'m");
+    verb = length + strspn(length, "hljztLq");
+    if (*verb == '[') {
+      verb += verb[1] == '^';
+      verb = verb[1] ? strchr(verb + 2, ']') : NULL;
+    }
+    if (!verb || !*verb) break;
+    if (*verb == '%' || start[1] == '*') continue;
+    if (memchr(start, '$', length - start)) layout = "";
+    char kind = *layout ? *layout++ : '-';
+    if (length == verb || *length == 'h' || !strchr("diouxXn", *verb)) continue;
+    if (kind == '-' && *length == 'l' && length + 1 == verb)
+      __shardy_fail(format, "scanf cannot tell whether this format fills a long, which has 32 bits, or an int64_t; "
+                            "use %zd or SCNd64");
+    if (kind == '-') continue;
+    to = stpcpy(mempcpy(to, copied, length - copied), kind == 'i' ? "l" : "ll");
+    copied = verb;
+  }
+  strcpy(to, copied);
+  return copy;
+}

@@ -54,6 +54,9 @@ func TestFailuresNameTheirCause(t *testing.T) {
 		{"scan.c", `#include <stdio.h>
 			#define READ(v) scanf("%ld", &v)
 			int main() { long long v; READ(v); }`, "does not fit its integer"},
+		{"target.c", `#include <stdio.h>
+			void parse(char *format, void *to) { sscanf("1", format, to); }
+			int main() { long long v; parse("%ld", &v); }`, "use %zd or SCNd64"},
 		{"undeclared.c", `int main(int n, char **v) { return qsort(1.5, n); }`, "a call of qsort will trap"},
 		{"barrier.c", `#include <omp.h>
 			int v[2];

@@ -32,6 +32,8 @@ func (e *listingEditor) correctCall(line string) string {
 		if format := e.correctFormat(literal, values, m[2]); format != literal {
 			args[last] = "ptr " + e.addString(format)
 		}
+	} else if isScanf(m[2]) {
+		args[last] = e.fitScan(args[last], values)
 	} else if layout := argumentLayout(values); strings.ContainsAny(layout, "ilL") {
 		e.declare("ptr @__shardy_fit_format(ptr, ptr)")
 		args[last] = "ptr " + e.compute("call ptr @__shardy_fit_format(%s, ptr %s)", args[last], e.addString(layout))
@@ -90,7 +92,7 @@ func splitArguments(list string) (args []string) {
 // modifiers that only glibc knows. It stops at a conversion that the C library lacks, whose argument is unknown.
 // A 64-bit argument for an int is replaced with its lower half, which x86-64 would print.
 func (e *listingEditor) correctFormat(format string, args []string, function string) string {
-	scans := strings.Contains(function, "scanf")
+	scans := strings.Contains(function, "scan")
 	next := 0
 	return directive.ReplaceAllStringFunc(format, func(old string) string {
 		m := directive.FindStringSubmatch(old)
@@ -111,6 +113,8 @@ func (e *listingEditor) correctFormat(format string, args []string, function str
 		case strings.Contains("aAeEfFgG", verb) && is64Bits(length):
 			length = "L"
 		case !strings.Contains("diouxX", verb):
+		case scans && !isScanf(function) && length == "l" && kind == "ptr": // The function may call vscanf.
+			length = map[byte]string{'i': "z", 'l': "ll", '-': "l"}[e.targetLetter(args[next-1])]
 		case kind == "i32" && is64Bits(length):
 			length = "l"
 		case kind == "i64" && (length == "" || length[0] == 'h'):

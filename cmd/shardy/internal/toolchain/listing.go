@@ -22,9 +22,13 @@ var (
 
 // adaptListing makes code behave as it does on x86-64, in ways for which clang has no option.
 func adaptListing(listing string) string {
-	e := listingEditor{strings: map[string]string{}, declared: map[string]bool{}}
+	e := listingEditor{strings: map[string]string{}, definitions: map[string]string{}, declared: map[string]bool{}}
 	setErrno := usesErrno(listing)
+	scans := strings.Contains(listing, "scan")
 	for line := range strings.Lines(listing) {
+		if scans {
+			e.noteDefinition(line)
+		}
 		switch {
 		case strings.HasPrefix(line, "@") && strings.Contains(line, ` c"`):
 			if m := stringLine.FindStringSubmatch(line); m != nil {
@@ -32,6 +36,8 @@ func adaptListing(listing string) string {
 			}
 		case strings.HasPrefix(line, "  ") && strings.Contains(line, ", ...) ") && !strings.Contains(line, " musttail "):
 			line = e.correctCall(line)
+		case strings.HasPrefix(line, "  ") && strings.Contains(line, "scanf("):
+			line = e.checkListScan(line)
 		case strings.Contains(line, " = fpto"):
 			line = e.adaptCast(line)
 		case setErrno && (strings.Contains(line, " = call ") || strings.Contains(line, " = frem ")):
@@ -43,11 +49,12 @@ func adaptListing(listing string) string {
 }
 
 type listingEditor struct {
-	strings  map[string]string // the constant strings by their names, with the listing's escapes
-	out      strings.Builder   // the lines before the current one
-	added    strings.Builder   // further definitions and declarations
-	declared map[string]bool
-	names    int
+	strings     map[string]string // the constant strings by their names, with the listing's escapes
+	definitions map[string]string // by name; see noteDefinition
+	out         strings.Builder   // the lines before the current one
+	added       strings.Builder   // further definitions and declarations
+	declared    map[string]bool
+	names       int
 }
 
 func (e *listingEditor) newName() string {
