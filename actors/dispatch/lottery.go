@@ -36,8 +36,11 @@ type queuedReservation struct{ *reservation }
 func (r queuedReservation) setIndex(i int)                  { r.queueAt = i }
 func (r queuedReservation) before(o queuedReservation) bool { return r.dueUs < o.dueUs }
 
-// isFull reports whether so many slots wait for the group that the lottery may pass it over.
-func (c *workerGroup) isFull() bool { return int64(len(c.reserved)) >= max(minReservations, c.credits) }
+// isFull reports whether so many slots wait for the group that the lottery may pass it over. A member may
+// have borrowed only one eligible worker, and must ask for another instead of queueing its slots there.
+func (c *workerGroup) isFull() bool {
+	return int64(len(c.reserved)) >= c.credits && (c.bucket.cap.borrowed || len(c.reserved) >= minReservations)
+}
 
 // An entryRule says which busy groups take part in a draw.
 type entryRule uint8
@@ -120,6 +123,11 @@ func (rs *randomSource) draw(q *queue, b *exclusions, s census, rule entryRule) 
 func (m *Matcher) placeByLottery(
 	j *job, q *queue, b *exclusions, s census, rule entryRule, head uint64,
 ) (Placement, bool) {
+	if s.free == 0 && s.cluster > s.networks && !j.foreign {
+		// A reserved slot is not announced to the other members, whose workers may be idle. The draw therefore waits
+		// until a worker is free or has been borrowed. It will still include the busy ones.
+		return Placement{}, false
+	}
 	c, passed := m.random.draw(q, b, s, rule)
 	if c == nil {
 		return Placement{}, false

@@ -150,6 +150,9 @@ func (m *Matcher) Idle(key []byte) uint32 {
 	return w.freeCredits()
 }
 
+// HeldBack reports whether a worker gets no tasks because it has been late.
+func (m *Matcher) HeldBack(key []byte) bool { return m.watch.workers[string(key)].heldBack() }
+
 // Drop removes a job completely. Unlike Forget, it also releases the slots that workers hold.
 func (m *Matcher) Drop(id string) {
 	m.Forget(id)

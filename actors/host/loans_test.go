@@ -105,7 +105,7 @@ func TestLoansKeepWorkersBusy(t *testing.T) {
 	t.Parallel()
 	for _, workers := range [][]int{{8, 8, 8}, {20, 4, 0}} {
 		bubbletest.Run(t, func(t *testing.T) {
-			const credits, task, rounds = 24, 610 * time.Millisecond, 100 // The last jobs take up to four rounds, by chance.
+			const credits, task, rounds = 24, 610 * time.Millisecond, 25
 			u := newTestCluster(t, 3)
 			var next, verified atomic.Int64
 			submit := func() {

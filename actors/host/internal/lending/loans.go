@@ -126,11 +126,11 @@ func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []by
 	}
 }
 
-// Tick returns overdue loans, ends those that were not renewed, frees the credits of orphaned tasks
+// Tick returns idle loans, ends those that were not renewed, frees the credits of orphaned tasks
 // that have finished, and announces the waiting slots to the other members.
 func (l *Loans) Tick(now time.Time) {
 	wants := slices.DeleteFunc(l.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return IsForeign(w.Job) })
-	l.returnOverdue(now, len(wants) > 0)
+	l.returnIdle(now)
 	l.expire(now)
 	l.orphans.release()
 	l.updateClasses()
@@ -177,9 +177,9 @@ func (l *Loans) announce(now time.Time, wants []dispatch.Want) {
 	}
 }
 
-// returnOverdue marks the loans of workers that were borrowed for maxLoanAge, and returns the idle
-// ones among them. If no slot needs a worker, it returns all idle loans, which another member may be waiting for.
-func (l *Loans) returnOverdue(now time.Time, needed bool) {
+// returnIdle returns the loans that no slot uses, because another member may be waiting for them. It also marks the
+// loans of workers that were borrowed for maxLoanAge as overdue.
+func (l *Loans) returnIdle(now time.Time) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
 		if now.Sub(b.since) >= maxLoanAge {
@@ -187,7 +187,7 @@ func (l *Loans) returnOverdue(now time.Time, needed bool) {
 			b.overdue = len(b.loans)
 		}
 		n := int(l.matcher.Idle([]byte(key)))
-		if needed {
+		if l.matcher.HeldBack([]byte(key)) { // Its rest ends early only if the matcher has time to see that it is needed.
 			n = min(n, b.overdue)
 		}
 		if n == 0 {
