@@ -64,6 +64,18 @@ var attacks = map[string]func(*simulation){
 			}
 		}
 	},
+	"withdrawing credits": func(s *simulation) {
+		s.every(taskUs/4, func() {
+			s.setColludersCredits(0)
+			s.setColludersCredits(512)
+		})
+	},
+	"offering credits briefly": func(s *simulation) {
+		s.every(taskUs/2, func() {
+			s.setColludersCredits(512)
+			s.after(taskUs/50, func() { s.setColludersCredits(0) })
+		})
+	},
 	"free at the same moment": func(s *simulation) {
 		const periodUs = 3 * taskUs
 		s.onTask = func(s *simulation, w *machine, r replica) {

@@ -119,10 +119,12 @@ func (c *workerGroup) grantTurn() {
 }
 
 // resume gives a group the token, but no savings, that its network has earned while it offered no credits. A worker
-// with several operators offers a core only briefly, which is too short to earn one.
+// with several operators offers a core only briefly, which is too short to earn one. An absent network is not drawn
+// for later slots, and could spend all tokens on first ones, so it earns them at half the rate.
 func (c *workerGroup) resume(former *workerGroup) {
 	if former.bucket == c.bucket && !c.bucket.cap.borrowed {
-		c.due = min(c.due, max(former.due, c.bucket.clock))
+		due := former.due + (c.bucket.clock-former.pausedAt)/2
+		c.due = min(c.due, max(due, c.bucket.clock))
 		c.refresh()
 	}
 }

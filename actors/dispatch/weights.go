@@ -248,6 +248,7 @@ func (f *fleet) findMedianCores() float64 {
 // beginPause keeps counting a network that has just lost its last available worker.
 func (f *fleet) beginPause(last *workerGroup, c capacity, nowUs int64) {
 	if id := last.id; f.networks[id] == nil {
+		last.pausedAt = last.bucket.clock
 		f.pausedGroups[id] = last
 		f.pauseOf[id] = f.pauses.PushBack(pause{id: id, cap: c, untilUs: nowUs + pauseGraceUs})
 		f.pausedByCap[c]++

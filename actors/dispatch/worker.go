@@ -156,6 +156,7 @@ type workerGroup struct {
 	claimedCores, credits int64   // sums over members
 	tally                 tally   // its part of bucket.tally
 	due                   float64 // the value of bucket.clock from which it has a token
+	pausedAt              float64 // the value of bucket.clock when its network withdrew the last credit
 	turn                  turnState
 	turnAt                int // index in the list that turn names
 	reserved              heap[*reservation]
