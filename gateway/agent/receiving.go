@@ -76,6 +76,10 @@ func (s *session) readInput(m *workerv1.TaskAssign, body io.Reader) ([]byte, err
 		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED,
 			"the task omits %d bytes of its input, which this worker does not have", offset)
 	}
+	if pool := s.agent.pool; pool != nil {
+		pool.member.SetReceiving(true)
+		defer pool.member.SetReceiving(false)
+	}
 	n, _, err := s.conn.Read(body, data[offset:size])
 	data = data[:int(offset)+n]
 	switch {

@@ -64,9 +64,10 @@ type Call struct {
 	ran    time.Duration // the part of age in which the scheduler was not suspended
 }
 
-// An Operator is one party of a Scheduler. The caller sets Queued and Disconnected, and Plan sets the other fields.
+// An Operator is one party of a Scheduler. The caller sets the first three fields, and Plan the others.
 type Operator struct {
-	Queued bool // it has tasks that are not calls yet
+	Queued    bool // it has tasks that are not calls yet
+	Receiving bool // the input of one of its tasks is arriving
 	// Disconnected means that the operator may never collect the results. It soon gets only cores that no other wants.
 	Disconnected bool
 
@@ -81,15 +82,16 @@ type Operator struct {
 	reserved int     // the cores that wait for its next tasks
 	promised int     // the value of reserved in the last plan
 
-	used     float64       // its virtual time: core seconds divided by share
-	expected time.Duration // the remaining time for which cores may be reserved; 0 if it seems to have no further task
-	slow     bool          // a task has missed its turn, and no reservation has expired since
-	meanRun  time.Duration // of its recent tasks; 0 if unknown
-	run      time.Duration // the predicted length of its next task
-	budget   time.Duration // for urgent calls
-	offline  time.Duration // the time since it was last connected
-	limited  time.Duration // the time since Limit was last Unlimited
-	content  time.Duration // the time since it last used all of its sandboxes
+	used        float64       // its virtual time: core seconds divided by share
+	expected    time.Duration // the remaining time for which cores may be reserved; 0 if it seems to have no further task
+	slow        bool          // a task has missed its turn, and no reservation has expired since
+	reservedFor time.Duration // the time since it last had no reserved core
+	meanRun     time.Duration // of its recent tasks; 0 if unknown
+	run         time.Duration // the predicted length of its next task
+	budget      time.Duration // for urgent calls
+	offline     time.Duration // the time since it was last connected
+	limited     time.Duration // the time since Limit was last Unlimited
+	content     time.Duration // the time since it last used all of its sandboxes
 }
 
 // A Scheduler has one sandbox for each core, and one more for each operator after the first. For each change, call
@@ -134,7 +136,7 @@ func (s *Scheduler) Remove(o *Operator, c *Call) {
 	if c.Started { // The mean follows longer tasks at once, because an estimate that is too low fills the queues.
 		o.meanRun = max(c.age, (o.meanRun+c.age)/2, 1)
 	} else if o.expected > 0 && o.started == 0 && c.waited >= Soon {
-		// The task may have arrived after its reservation had ended, because the link is slow or the input is large.
+		// The task may have arrived after its reservation had ended, because the operator is distant or busy.
 		// With the same timeout, every later task would miss its turn too.
 		o.expected = min(c.waited, maxAnswerTimeout)
 		o.slow = true
@@ -173,7 +175,13 @@ func (s *Scheduler) Advance(elapsed time.Duration) {
 func (o *Operator) advance(elapsed time.Duration, suspended bool) {
 	charged := min(elapsed, Soon) // After a longer gap, nobody competed or the machine was asleep.
 	o.used += float64(o.cores+o.reserved) * charged.Seconds() / float64(o.share)
-	if o.reserved > 0 {
+	// The reservation of a core does not expire while the task's input arrives. That time counts towards the
+	// operator's share, and is limited as a task's is.
+	o.reservedFor += elapsed
+	if o.reserved == 0 {
+		o.reservedFor = 0
+	}
+	if o.reserved > 0 && (!o.Receiving || o.reservedFor > MaxTurn) {
 		o.expected = max(o.expected-elapsed, 0)
 		o.slow = o.slow && o.expected > 0
 	}

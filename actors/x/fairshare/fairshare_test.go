@@ -185,6 +185,12 @@ func TestFewerCoresAbortNoCall(t *testing.T) {
 
 // A distant operator's task, or one with a large input, arrives after the usual reservation has ended.
 func TestOperatorThatAnswersSlowlyGetsTurns(t *testing.T) {
+	checkSlowOperator(t, 3*time.Second, 0)
+	checkSlowOperator(t, Tick, 15*time.Second)
+	checkSlowOperator(t, 3*time.Second, 12*time.Second)
+}
+
+func checkSlowOperator(t *testing.T, latency, transfer time.Duration) {
 	const (
 		handBackAfter = 10 * time.Second
 		tasks         = 20
@@ -195,13 +201,14 @@ func TestOperatorThatAnswersSlowlyGetsTurns(t *testing.T) {
 			*Operator
 			delay, sinceRequest time.Duration
 			finished            int
-		}{{Operator: s.Join(1), delay: Tick}, {Operator: s.Join(1), delay: 3 * time.Second}}
-		for range tasks * length / Tick {
+		}{{Operator: s.Join(1), delay: Tick}, {Operator: s.Join(1), delay: latency + transfer}}
+		for range tasks * (length + transfer) / Tick {
 			s.Advance(Tick)
 			for _, p := range parties {
 				if p.sinceRequest > 0 || p.Limit > 0 {
 					p.sinceRequest += Tick
 				}
+				p.Receiving = p.sinceRequest >= latency && p.sinceRequest < p.delay
 				if p.sinceRequest == p.delay {
 					s.Add(p.Operator, new(Call))
 				}

@@ -42,6 +42,7 @@ type Member struct {
 	open     sync.WaitGroup // counts the sandboxes that have not been closed
 
 	queued       atomic.Bool   // see SetQueued
+	receiving    atomic.Bool   // see SetReceiving
 	limit        atomic.Int64  // see Limit
 	limitChanged chan struct{} // has capacity 1
 }
@@ -118,6 +119,9 @@ func (m *Member) SetConnected(connected bool) {
 // SetQueued says whether further tasks are about to be passed to Do, so that the operator keeps its turn between two.
 func (m *Member) SetQueued(queued bool) { m.queued.Store(queued) }
 
+// SetReceiving says whether a task's input is arriving, so that the operator keeps its turn on a slow link.
+func (m *Member) SetReceiving(receiving bool) { m.receiving.Store(receiving) }
+
 // Limit returns the number of tasks that the operator should be asked for, including those that it has.
 func (m *Member) Limit() int { return int(m.limit.Load()) }
 
@@ -147,6 +151,7 @@ func (s *Set) change(edit func()) {
 	s.planned = now
 	for _, m := range s.members {
 		m.operator.Queued = m.queued.Load()
+		m.operator.Receiving = m.receiving.Load()
 	}
 	edit()
 	expires := s.scheduler.Plan()
