@@ -46,7 +46,7 @@ run_job() {
   archive=$(curl -fsS "$url/join" | grep -o '/join/download/[^"&]*linux[^"&]*gz' | sed -n 1p)
   curl -fsS "$url$archive" | tar -xz shardy-worker
   for name in a b; do
-    HOME=/tmp/$name ./shardy-worker --server "$url" --sandboxes 1 --nice 0 &
+    HOME=/tmp/$name ./shardy-worker --server "$url" --sandboxes 1 &
     workers+=($!)
   done
   prints '664,579 primes' shardy --address "$url" example run primes

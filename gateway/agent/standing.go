@@ -42,7 +42,7 @@ func (h *health) setStanding(standing activity.Standing, reason string) {
 
 // setError replaces the last error. A nil error clears it.
 func (h *health) setError(err error) {
-	if isBan(err) {
+	if IsBan(err) {
 		h.setStanding(activity.Banned, err.Error())
 	}
 	h.mu.Lock()
@@ -75,7 +75,8 @@ func (h *health) describe(s *activity.Status) {
 	s.LastErrorAt = h.lastErrorAt
 }
 
-func isBan(err error) bool {
+// IsBan reports whether an error of [Agent.Run] means that the operator has banned the worker.
+func IsBan(err error) bool {
 	if rejected, ok := errors.AsType[*RejectedError](err); ok {
 		return rejected.Reason == eventv1.RejectionReason_REJECTION_REASON_BANNED
 	}

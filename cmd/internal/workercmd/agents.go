@@ -14,12 +14,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/wire"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 // An agentSet runs one agent for each of the worker's operators, all in one set of sandboxes.
@@ -134,11 +132,7 @@ func onlyBans(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !onlyBans(err) })
 	}
-	if rejected, ok := errors.AsType[*agent.RejectedError](err); ok {
-		return rejected.Reason == eventv1.RejectionReason_REJECTION_REASON_BANNED
-	}
-	code, _ := wire.CodeOf(err)
-	return code == workerv1.ErrorCode_ERROR_CODE_BANNED
+	return agent.IsBan(err)
 }
 
 // list returns the running agents, oldest first.
