@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -213,6 +214,16 @@ type CancelJobs struct {
 	Reason   string
 }
 
+// AdvanceChain submits the next segment of a job, or records it if it has ended. The host sends RecordSegments or
+// DropSegments to the job.
+type AdvanceChain struct{ Chain segment.Chain }
+
+// CancelSegment cancels a segment of a job, after any AdvanceChain that may submit it.
+type CancelSegment struct{ Job, Segment string }
+
+// NotifyChain makes a job look at its current segment, whose facts are durable.
+type NotifyChain struct{ Job string }
+
 // SettleChunk reports a job's outcome to its pipeline. The host coalesces these effects into
 // SettleJobs commands.
 type SettleChunk struct {
@@ -227,6 +238,7 @@ type DeliverCorrection struct {
 	Job     string
 	Round   uint32
 	Reports []SettleChunk
+	Chain   *Tell // set instead of Reports for a segment
 }
 
 // CountWork adds to a worker's reliability record. The host coalesces these effects into RecordWork
@@ -267,6 +279,9 @@ func (RecomputeChunks) effect()   {}
 func (CancelJobs) effect()        {}
 func (SettleChunk) effect()       {}
 func (DeliverCorrection) effect() {}
+func (AdvanceChain) effect()      {}
+func (CancelSegment) effect()     {}
+func (NotifyChain) effect()       {}
 func (CountWork) effect()         {}
 
 // SlotID returns the ID of the assignment entity for a slot of a job.

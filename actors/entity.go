@@ -33,7 +33,8 @@ import (
 // A slot does not count a worker's ordinary departure as a failed attempt, and may accept a late result.
 //
 // Version 7 lets the referee check the fuel that a result claims before the result is accepted. A sample covers
-// failed chunks, whose jobs record what it refutes, and a completed pipeline can be checked again.
+// failed chunks, whose jobs record what it refutes, and a completed pipeline can be checked again. A job can run in
+// segments.
 const Rules = 7
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

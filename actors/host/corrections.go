@@ -5,8 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -49,11 +52,14 @@ func (c *correctionSender) deliver(x actors.DeliverCorrection) {
 	c.mu.Lock()
 	_, repeated := c.inFlight[key]
 	if !repeated {
-		c.inFlight[key] = &correctionDelivery{unanswered: len(x.Reports)}
+		c.inFlight[key] = &correctionDelivery{unanswered: max(len(x.Reports), 1)}
 	}
 	c.mu.Unlock()
 	if repeated {
 		return
+	}
+	if x.Chain != nil {
+		c.host.Tell(x.Chain.To, proto.CloneOf(x.Chain.Command), func(_ any, err error) { c.answered(key, err) })
 	}
 	for _, r := range x.Reports {
 		report := &eventv1.SettleJobs{Stage: r.Stage, Jobs: []*eventv1.SettledJob{r.Job}}

@@ -7,6 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/actors/x/declare"
 	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // runInternalEffects starts the effects that stay within the entities and the dispatcher, and
@@ -106,6 +107,12 @@ func (h *Host) runExternalEffects(effects []actors.Effect, task *taskContext) {
 			h.checks.Request(x)
 		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage, actors.RecomputeChunks, actors.CancelJobs:
 			h.chunks.add(x)
+		case actors.AdvanceChain:
+			h.chains.Advance(x)
+		case actors.CancelSegment:
+			h.chains.Cancel(x)
+		case actors.NotifyChain:
+			h.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}, nil)
 		}
 	}
 }
@@ -126,10 +133,10 @@ func (h *Host) deliver(x actors.Deliver, task *taskContext) {
 	h.cfg.Courier.Deliver(x.Task, x.Restored)
 }
 
-// cancels reports whether an effect cancels a child of its entity: a job of a pipeline, or a slot of a job.
+// cancels reports whether an effect cancels a child of its entity: a job of a pipeline, or a slot or segment of a job.
 func cancels(effect actors.Effect) bool {
 	switch x := effect.(type) {
-	case actors.CancelChunks, actors.CancelJobs:
+	case actors.CancelChunks, actors.CancelJobs, actors.CancelSegment:
 		return true
 	case actors.Tell:
 		return catalog.Role(x.Command) == declare.Cancels

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/actors/host/internal/chains"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/x/catalog"
@@ -43,6 +44,7 @@ type Host struct {
 	workCounts  *workCountBatcher
 	checks      *checks.Checks
 	chunks      *chunkRunner
+	chains      *chains.Runner
 	windows     *windowSizer
 	scans       recoveryScans
 
@@ -87,6 +89,9 @@ func New(cfg Config) (*Host, error) {
 	h.workCounts = newWorkCountBatcher(h, cfg.CountEvery)
 	h.checks = newChecks(h)
 	h.chunks = newChunkRunner(h)
+	h.chains = chains.New(chains.Config{
+		Log: h.cfg.Log, Blobs: h.cfg.Blobs, Logger: h.cfg.Logger, Clustered: h.cfg.Cluster != nil, Distrusted: h.cfg.Distrusted,
+	}, checksHost{h})
 	h.windows = newWindowSizer(h)
 	h.pool = crew.New(idleGoroutines)
 	h.commits, h.scheduler = newCommitter(h)
@@ -126,6 +131,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.runStragglerTimer)
 	h.wg.Go(h.runBacklogEviction)
 	h.wg.Go(h.windows.run)
+	h.wg.Go(func() { h.chains.Run(h.ctx) })
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
 	if h.clustered() { // A member resumes the work of a shard only when Place assigns the shard to it.

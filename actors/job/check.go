@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -76,7 +77,7 @@ func CheckTemplate(spec *eventv1.JobSpec) error {
 		return invalidField("spec", "is required")
 	}
 	for _, check := range [...]func(*eventv1.JobSpec) error{
-		checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof,
+		checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof, checkChain,
 	} {
 		if err := check(spec); err != nil {
 			return err
@@ -270,6 +271,26 @@ func checkProof(s *eventv1.JobSpec) error {
 		}
 	default:
 		return invalidField("proof.system", "unknown value %d", s.Proof.System)
+	}
+	return nil
+}
+
+func checkChain(s *eventv1.JobSpec) error {
+	switch {
+	case s.Segment != nil && (segment.Chained(s) || s.Replaces != "" || events.CheckEntityID(s.Segment.Job) != nil):
+		return invalidField("segment", "must name a job, and cannot be combined with segment_fuel or replaces")
+	case s.Continues != "" && (s.Recomputation == 0 || events.CheckEntityID(s.Continues) != nil):
+		return invalidField("continues", "is allowed only in a recomputation, and must name a job")
+	case !segment.Chained(s):
+	case kindOf(s) != eventv1.JobKind_JOB_KIND_STANDARD || s.Proof.GetSystem() != 0:
+		return invalidField("segment_fuel", "is allowed only in a standard job without a proof")
+	case s.MaxStateBytes > segment.MaxStateBytes:
+		return invalidField("max_state_bytes", "must be at most %d, got %d", segment.MaxStateBytes, s.MaxStateBytes)
+	case max(s.FuelLimit, s.SegmentFuel) > policy.MaxFuel/2: // A segment needs more than the program uses.
+		return invalidField("segment_fuel", "and fuel_limit must be at most %d", policy.MaxFuel/2)
+	case s.FuelLimit/s.SegmentFuel > segment.MaxSegments:
+		return invalidField("segment_fuel", "divides the fuel limit into more than %d segments; use longer ones (--segment)",
+			segment.MaxSegments)
 	}
 	return nil
 }

@@ -7,15 +7,25 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Decide returns the facts, effects and reply for a command under the current rules.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if facts, ok, err := s.decideChain(cmd); ok {
+		return actors.Decision{Facts: facts}, err
+	}
 	d, err := decideV6(s, cmd)
-	if c := cmd.GetReviewJob(); err == nil && c.GetSample() != "" && s.Phase == DeadLettered {
+	failed := s.Phase == DeadLettered || s.Phase == Discarded && s.Spec.Segment != nil
+	if c := cmd.GetReviewJob(); err == nil && c.GetSample() != "" && failed {
 		return s.reviewFailure(c)
+	}
+	for _, fact := range d.Facts {
+		if f, ok := fact.(*eventv1.TaskVerified); ok {
+			f.Segmented = s.chain != nil
+		}
 	}
 	return d, err
 }
@@ -94,7 +104,7 @@ func (s State) submit(c *eventv1.SubmitJob, atUs int64) (actors.Decision, error)
 	if err := Check(c.Spec, c.Policy); err != nil {
 		return actors.Decision{}, err
 	}
-	spec := withOutputLimit(c.Spec, c.Policy)
+	spec := recordedSpec(c.Spec, c.Policy)
 	if c.Spec.Replaces == s.ID {
 		return actors.Decision{}, malformed("replaces: a job cannot replace itself")
 	}
@@ -102,12 +112,20 @@ func (s State) submit(c *eventv1.SubmitJob, atUs int64) (actors.Decision, error)
 		return actors.Decision{}, malformed("first_slot %d: want at most %d", c.FirstSlot, policy.MaxReplicas)
 	}
 	facts := []events.Fact{&eventv1.JobSubmitted{
-		Spec: spec, Policy: c.Policy, Slots: firstWave(c.Policy), FirstSlot: c.FirstSlot, AtUs: atUs,
+		Spec: spec, Policy: c.Policy, Slots: firstSlots(spec, c.Policy), FirstSlot: c.FirstSlot, AtUs: atUs,
 	}}
 	if spec.Pool != "" {
 		facts = append(facts, &eventv1.JobRestricted{Pool: spec.Pool})
 	}
 	return actors.Decision{Facts: facts, Reply: SubmitReply{ID: s.ID}}, nil
+}
+
+// firstSlots is like firstWave, but returns 0 for a job that runs in segments.
+func firstSlots(spec *eventv1.JobSpec, p *eventv1.JobPolicy) uint32 {
+	if segment.Chained(spec) {
+		return 0
+	}
+	return firstWave(p)
 }
 
 // firstWave returns the number of slots in the first wave of a round.
@@ -124,7 +142,7 @@ func (s State) resubmit(c *eventv1.SubmitJob) (actors.Decision, error) {
 	// A pipeline submits its open recomputations again when it is loaded, and may have barred further workers by
 	// then. The specs then differ, but need no comparison, because the ID of a recomputation determines its work.
 	recomputes := s.Spec.Recomputation > 0 && s.Spec.Replaces == "" && c.Spec.GetRecomputation() == s.Spec.Recomputation
-	if !recomputes && !proto.Equal(withOutputLimit(c.Spec, s.Policy), s.Spec) {
+	if !recomputes && !proto.Equal(recordedSpec(c.Spec, s.Policy), s.Spec) {
 		return actors.Decision{}, ErrRequestConflict
 	}
 	d := actors.Decision{Reply: SubmitReply{ID: s.ID, Existing: true}}
@@ -227,20 +245,27 @@ func (s State) requeue(c *eventv1.RequeueJob, atUs int64) (actors.Decision, erro
 	if err := s.checkDeadLetter(c.Round); err != nil {
 		return actors.Decision{}, err
 	}
+	if of := s.Spec.Segment; of != nil {
+		return actors.Decision{}, malformed("a segment cannot be requeued: requeue job %s if that fails", of.Job)
+	}
 	if s.Round >= MaxRounds {
 		return actors.Decision{}, ErrTooManyRounds
 	}
 	if err := checkReason(c.By, c.Reason); err != nil {
 		return actors.Decision{}, err
 	}
-	return actors.Decision{Facts: []events.Fact{&eventv1.JobRequeued{
+	var facts []events.Fact
+	if s.chain != nil {
+		facts = append(facts, s.chain.Drop(s.requeuedSegments()))
+	}
+	return actors.Decision{Facts: append(facts, &eventv1.JobRequeued{
 		Round:     s.Round + 1,
 		FirstSlot: s.round().nextSlot(),
-		Slots:     firstWave(s.Policy),
+		Slots:     firstSlots(s.Spec, s.Policy),
 		By:        c.By,
 		Reason:    c.Reason,
 		AtUs:      atUs,
-	}}}, nil
+	})}, nil
 }
 
 // discard permanently discards the dead letter. Discarding it again with the same replacement is a
@@ -275,11 +300,13 @@ func (s *State) checkDeadLetter(round uint32) error {
 	return nil
 }
 
-// reopenDecision handles ReopenJob. Loading the job has already repeated its effects, so only two
-// cases remain. A check that the referee had no CPU budget for is requested again. Otherwise a
+// reopenDecision handles ReopenJob. Loading the job has already repeated its effects, so only three
+// cases remain. A chain looks at its current segment. A check that the referee had no CPU budget for is requested again. Otherwise a
 // decided job reports its outcome to its pipeline again, because the pipeline may have missed it.
 func (s *State) reopenDecision() actors.Decision {
 	switch {
+	case s.advances():
+		return actors.Decision{Effects: []actors.Effect{actors.AdvanceChain{Chain: *s.chain}}}
 	case s.Refereeing && s.purpose() != forDispute:
 		return actors.Decision{Effects: []actors.Effect{s.askReferee()}}
 	case s.Phase > Open:

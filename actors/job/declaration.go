@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -47,6 +48,18 @@ var declaration = &declare.Entity{
 		declare.Fact[*eventv1.VerdictReused]{Rules: 4},
 		declare.Fact[*eventv1.CorrectionDelivered]{Rules: 5},
 		declare.Fact[*eventv1.JobRestricted]{Rules: 4},
+		declare.Fact[*eventv1.SegmentsRecorded]{
+			Rules: 7,
+			Secrets: func(f *eventv1.SegmentsRecorded) declare.Secrets {
+				return declare.Secrets{Diagnosis: f.Diagnosis}
+			},
+			Content: func(_ string, f *eventv1.SegmentsRecorded) declare.Content { return declare.Content{Blobs: f.Held} },
+		},
+		declare.Fact[*eventv1.SegmentsDropped]{Rules: 7},
+		declare.Fact[*eventv1.SegmentsConfirmed]{
+			Rules:   7,
+			Content: func(_ string, f *eventv1.SegmentsConfirmed) declare.Content { return declare.Content{Blobs: f.Held} },
+		},
 		// Pipelines write this fact too.
 		declare.Fact[*eventv1.ContentDeleted]{Rules: 4},
 	},
@@ -98,6 +111,19 @@ var declaration = &declare.Entity{
 				return declare.Secrets{Spec: &c.Spec}
 			},
 		},
+		declare.Command[*eventv1.RecordSegments]{
+			Rules:   7,
+			Earlier: declare.Send,
+			Secrets: func(c *eventv1.RecordSegments) declare.Secrets {
+				return declare.Secrets{Diagnosis: c.Diagnosis}
+			},
+		},
+		declare.Command[*eventv1.DropSegments]{Rules: 7, Earlier: declare.Send},
+		declare.Command[*eventv1.ConfirmSegments]{
+			Rules:            7,
+			Earlier:          declare.Send,
+			RepeatsNoEffects: declare.Always[*eventv1.ConfirmSegments],
+		},
 		// Pipelines take this command too.
 		declare.Command[*eventv1.DeleteContent]{
 			Rules:            4,
@@ -135,6 +161,9 @@ func secretsOfReview(c *eventv1.ReviewJob) declare.Secrets {
 }
 
 func contentOfSubmission(_ string, f *eventv1.JobSubmitted) declare.Content {
+	if f.Spec.GetSegment() != nil { // The job of its chain refers to the rest.
+		return declare.Content{Blobs: []*eventv1.BlobRef{f.Spec.Input}}
+	}
 	if hasPipelineContent(f.Spec) {
 		return declare.Content{}
 	}
@@ -144,7 +173,7 @@ func contentOfSubmission(_ string, f *eventv1.JobSubmitted) declare.Content {
 // hasPipelineContent reports whether the facts of a pipeline already refer to the job's module and input. That is the
 // case for a chunk, unless an operator has edited it.
 func hasPipelineContent(spec *eventv1.JobSpec) bool {
-	return spec.GetPipeline() != "" && spec.Replaces == ""
+	return spec.GetPipeline() != "" && spec.Replaces == "" && spec.Segment == nil
 }
 
 func downgradeRecordReferee(c *eventv1.RecordReferee, rules uint32) error {
@@ -157,6 +186,9 @@ func downgradeRecordReferee(c *eventv1.RecordReferee, rules uint32) error {
 // downgradeSubmitJob refuses a client's title, because an older member would issue ringers without it. The other jobs
 // with a title derive from work that was accepted when all members knew titles.
 func downgradeSubmitJob(c *eventv1.SubmitJob, rules uint32) error {
+	if rules < 7 && segment.Chained(c.Spec) && !hasPipelineContent(c.Spec) {
+		return fmt.Errorf("a job in segments: %w", declare.ErrUpgrading)
+	}
 	if rules >= 6 || c.Spec.GetTitle() == "" {
 		return nil
 	}

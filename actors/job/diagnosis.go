@@ -15,6 +15,9 @@ func (s State) Diagnosis() *eventv1.Diagnosis {
 	if s.referee.diagnosis != nil {
 		return s.referee.diagnosis
 	}
+	if s.chain != nil {
+		return s.chain.Diagnosis
+	}
 	results, _ := s.round().results(nil)
 	return quorum.AgreedDiagnosis(results, s.DeadLetter.Agreeing)
 }

@@ -112,6 +112,9 @@ func (ru *ruling) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool
 	if ru.purpose == forDispute || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		return false, false
 	}
+	if ru.chain != nil { // An open chain asks only about a failure.
+		return !succeeds(c), succeeds(c)
+	}
 	v := ru.round.tally(ru.policy)
 	confirms = len(v.Votes) > 0 && v.Votes[0].Checksum == quorum.Checksum(c.Status, c.Fuel, c.Output)
 	return confirms, !confirms

@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -56,6 +57,11 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		if f.AwaitsDelivery {
 			s.addCorrection()
 		}
+	case *eventv1.SegmentsRecorded, *eventv1.SegmentsDropped, *eventv1.SegmentsConfirmed:
+		if s.chain == nil {
+			return s, fmt.Errorf("job %s: %s without segment_fuel: %w", s.ID, events.TypeOf(f), ErrInvalid)
+		}
+		s.chain = new(s.chain.Apply(f))
 	case *eventv1.CorrectionDelivered:
 		s.undelivered = nil
 	case *eventv1.VerdictReused:
@@ -107,7 +113,8 @@ func isJobFact(fact events.Fact) bool {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
 		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened, *eventv1.VerdictReused,
-		*eventv1.ContentDeleted, *eventv1.JobRestricted, *eventv1.CorrectionDelivered:
+		*eventv1.ContentDeleted, *eventv1.JobRestricted, *eventv1.CorrectionDelivered, *eventv1.SegmentsRecorded,
+		*eventv1.SegmentsDropped, *eventv1.SegmentsConfirmed:
 		return true
 	}
 	return false
@@ -121,6 +128,9 @@ func (s State) submitted(f *eventv1.JobSubmitted) (State, error) {
 	s.Spec = f.Spec
 	s.Policy = f.Policy
 	s.SubmittedUs = f.AtUs
+	if segment.Chained(f.Spec) {
+		s.chain = &segment.Chain{Job: s.ID, Spec: f.Spec, Policy: f.Policy}
+	}
 	return s.openRound(1, f.FirstSlot, f.Slots)
 }
 

@@ -10,6 +10,8 @@
 // A verified job can supply its verdict to an equal chunk of any pipeline of its tenant. It records
 // each such chunk, in order to report a correction to it; see reuse.go.
 //
+// A long job has a chain of other jobs instead of slots; see chain.go.
+//
 // A job does not assign work; its slots and the dispatcher do. It also does not inspect outputs,
 // but compares the checksums that the worker gateway computed. After a requeue, the results of
 // earlier rounds no longer count.
@@ -24,6 +26,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -133,6 +136,8 @@ type State struct {
 
 	Reuses []*eventv1.VerdictReused // the chunks of pipelines that have taken the round's verdict
 	misled int                      // the number of Reuses that took a verdict which has been corrected since
+
+	chain *segment.Chain // nil unless the job runs in segments; copied on write
 
 	// undelivered holds the corrections that the pipelines have not confirmed, or is nil. It outlasts a requeue.
 	undelivered *actors.DeliverCorrection

@@ -35,9 +35,11 @@ func (b ballot) afterLostWave() events.Fact {
 	}
 }
 
+const smallerChunks = "use smaller chunks (--chunk-size)"
+
 // whyWaveLost returns the detail of the dead letter for a lost wave. The wording is recorded and must not change.
 func (rd round) whyWaveLost() string {
-	const remedy = "use smaller chunks (--chunk-size), or connect workers that stay longer"
+	const remedy = smallerChunks + ", or connect workers that stay longer"
 	switch {
 	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
 		return "the job's input, module or shared data is damaged or missing in the blob store; " +

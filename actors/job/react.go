@@ -28,7 +28,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	for _, fact := range facts {
 		switch f := fact.(type) {
 		case *eventv1.JobSubmitted:
-			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
+			effects = s.reopenChunk(s.beginRound(effects, f.FirstSlot, f.Slots))
 		case *eventv1.WaveOpened:
 			effects = append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil))
 		case *eventv1.SpareOpened:
@@ -41,7 +41,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			}
 			effects = s.round().askLater(effects, f.Slot)
 		case *eventv1.JobRequeued:
-			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
+			effects = s.reopenChunk(s.beginRound(effects, f.FirstSlot, f.Slots))
 		case *eventv1.RefereeRequested:
 			// A request for a pipeline's sample is recorded together with its finding, so there is nothing to ask.
 			if f.Sample == "" {
@@ -53,6 +53,10 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			effects = append(slices.Grow(effects, 2+len(s.Slots)), actors.Forget{Job: s.ID})
 			effects = s.countWork(effects, f.Agreeing, f.Contradicted, f.Basis)
 			effects = s.settleChunk(effects)
+		case *eventv1.SegmentsRecorded:
+			effects = s.advance(effects)
+		case *eventv1.SegmentsDropped:
+			effects = s.advance(append(effects, actors.CancelSegment{Job: s.ID, Segment: f.Unneeded}))
 		case *eventv1.VerdictReused:
 			effects = append(effects, s.settleReuse(f, false))
 		case *eventv1.JobDeadLettered:
@@ -61,7 +65,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			effects = s.settleChunk(effects)
 		case *eventv1.JobCancelled:
 			effects = append(effects, actors.Forget{Job: s.ID})
-			effects = s.round().cancelSlots(effects, f.Reason)
+			effects = s.cancelWork(effects, f.Reason)
 			effects = s.settleChunk(effects)
 		}
 	}
@@ -84,7 +88,7 @@ func (s *State) reopen() []actors.Effect {
 		}
 		return effects
 	case Cancelled:
-		return s.settleChunk(s.round().cancelSlots([]actors.Effect{actors.Forget{Job: s.ID}}, s.Reason))
+		return s.settleChunk(s.cancelWork([]actors.Effect{actors.Forget{Job: s.ID}}, s.Reason))
 	default:
 		return s.settleChunk([]actors.Effect{actors.Forget{Job: s.ID}})
 	}
@@ -100,7 +104,32 @@ func (s *State) reopen() []actors.Effect {
 	if s.Refereeing {
 		effects = append(effects, s.askReferee())
 	}
-	return s.reopenChunk(effects)
+	if of := s.Spec.Segment; of != nil { // Its chain may have been cancelled just before a crash.
+		effects = append(effects, actors.NotifyChain{Job: of.Job})
+	}
+	return s.reopenChunk(s.advance(effects))
+}
+
+func (s *State) beginRound(effects []actors.Effect, first, slots uint32) []actors.Effect {
+	if s.chain != nil {
+		return s.advance(effects)
+	}
+	return append(effects, s.seek(slotRange(first, slots), nil))
+}
+
+func (s *State) advance(effects []actors.Effect) []actors.Effect {
+	if !s.advances() {
+		return effects
+	}
+	return append(effects, actors.AdvanceChain{Chain: *s.chain})
+}
+
+// cancelWork appends the effects that cancel the open slots, or the current segment.
+func (s *State) cancelWork(effects []actors.Effect, reason string) []actors.Effect {
+	if s.chain != nil {
+		return append(effects, actors.CancelSegment{Job: s.ID, Segment: s.chain.NextJob()})
+	}
+	return s.round().cancelSlots(effects, reason)
 }
 
 func (s *State) seek(slots []uint32, excluded [][]byte) actors.Seek {

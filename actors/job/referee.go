@@ -1,8 +1,11 @@
 package job
 
 import (
+	"cmp"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -16,6 +19,7 @@ type ruling struct {
 	open      bool                  // the job has no outcome yet
 	refutable bool                  // the referee was allowed to compute only a part; see State.Candidates
 	verdict   *eventv1.TaskVerified // the verdict under review; nil if the job is open
+	chain     *segment.Chain
 }
 
 // recordReferee handles the result of the referee's own run of the chunk.
@@ -36,6 +40,7 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 		open:      s.Phase == Open,
 		refutable: len(s.Candidates()) > 0,
 		verdict:   s.Verdict,
+		chain:     s.chain,
 	}
 	return ru.decide(c)
 }
@@ -73,7 +78,9 @@ func (ru *ruling) decide(c *eventv1.RecordReferee) (actors.Decision, error) {
 		Diagnosis: c.Diagnosis,
 	}}
 	switch {
-	case ru.purpose == forFailure && !refutes:
+	case ru.chain != nil && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+		facts = append(facts, ru.chainVerdict(cmp.Or(ru.chain.Outcome(), c)))
+	case ru.chain == nil && ru.purpose == forFailure && !refutes:
 		facts = append(facts, ru.votedFailure(new(ru.round.tally(ru.policy))))
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts = append(facts, ru.refereeVerdict(c))
@@ -94,19 +101,23 @@ func (ru *ruling) undecidedByReferee(why string) events.Fact {
 
 // refereeVerdict returns the fact that makes the referee's own result the job's outcome.
 func (ru *ruling) refereeVerdict(c *eventv1.RecordReferee) events.Fact {
-	w := quorum.Vote{
+	w := voteOf(c)
+	var contradicted []uint32
+	w.Slots, contradicted = ru.round.partitionSlots(w.Checksum)
+	if succeeds(c) {
+		fact := verified(&w, contradicted, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, ru.atUs)
+		fact.Backing = ru.referee.request.GetBacking()
+		return fact
+	}
+	return ru.agreedFailure(&w, "the referee computed", contradicted)
+}
+
+func voteOf(c *eventv1.RecordReferee) quorum.Vote {
+	return quorum.Vote{
 		Checksum: quorum.Checksum(c.Status, c.Fuel, c.Output),
 		Status:   c.Status,
 		Misfit:   c.Misfit,
 		Fuel:     c.Fuel,
 		Output:   c.Output,
 	}
-	var contradicted []uint32
-	w.Slots, contradicted = ru.round.partitionSlots(w.Checksum)
-	if c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Misfit == 0 {
-		fact := verified(&w, contradicted, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, ru.atUs)
-		fact.Backing = ru.referee.request.GetBacking()
-		return fact
-	}
-	return ru.agreedFailure(&w, "the referee computed", contradicted)
 }

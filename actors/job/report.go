@@ -16,6 +16,9 @@ import (
 // corrected outcome also goes to the pipelines that have reused the wrong verdict.
 func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	effects = s.deliverCorrection(effects)
+	if of := s.Spec.Segment; of != nil {
+		return append(effects, actors.NotifyChain{Job: of.Job})
+	}
 	if s.undelivered != nil && s.undelivered.Round == s.Round {
 		return effects // A correction from this round already contains the reports of its outcome.
 	}
@@ -80,9 +83,9 @@ func (s *State) settledJob() *eventv1.SettledJob {
 	return c
 }
 
-// requireDelivery marks a correction among the facts of a new decision if it concerns a pipeline.
+// requireDelivery marks a correction among the facts of a new decision if it concerns a pipeline or a chain.
 func (s *State) requireDelivery(facts []events.Fact) {
-	if s.Spec.GetPipeline() == "" && len(s.Reuses) == 0 {
+	if s.Spec.GetPipeline() == "" && len(s.Reuses) == 0 && s.Spec.GetSegment() == nil {
 		return
 	}
 	for _, fact := range facts {
@@ -97,6 +100,10 @@ func (s *State) requireDelivery(facts []events.Fact) {
 
 // addCorrection adds the current outcome to the undelivered corrections.
 func (s *State) addCorrection() {
+	if s.Spec.Segment != nil {
+		s.undelivered = &actors.DeliverCorrection{Job: s.ID, Round: s.Round, Chain: s.dropFromChain()}
+		return
+	}
 	var earlier []actors.SettleChunk
 	if s.undelivered != nil {
 		earlier = slices.Clip(s.undelivered.Reports)

@@ -103,7 +103,7 @@ func (s *State) askReferee() actors.Referee {
 		ask.Check = &actors.Check{Policy: s.Policy, Price: r.Price, Backing: r.Backing, Draw: r.Draw}
 	case forFailure:
 		ask.Failure = true
-		ask.Brief = s.Spec.Sampling == eventv1.Sampling_SAMPLING_TIMED
+		ask.Brief = s.Spec.Sampling != eventv1.Sampling_SAMPLING_BOUNDED
 	case forFuel:
 		if votes := s.Tally().Votes; len(votes) > 0 {
 			ask.ClaimedFuel = votes[0].Fuel

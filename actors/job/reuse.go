@@ -69,7 +69,7 @@ func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) stri
 	switch {
 	case s.Phase != Verified || s.Refereeing:
 		return "the job is not verified, or the referee is checking it"
-	case kindOf(s.Spec) != standard || kindOf(spec) != standard:
+	case kindOf(s.Spec) != standard || kindOf(spec) != standard || s.Spec.Segment != nil:
 		return "only standard jobs share verdicts"
 	case s.Spec.Pool != spec.Pool:
 		return "the pool differs"
@@ -150,6 +150,9 @@ func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Set
 func (s *State) StandsWithout(distrusted func(worker []byte) bool) bool {
 	if s.Phase != Verified {
 		return false
+	}
+	if s.chain != nil {
+		return s.Checked() || !slices.ContainsFunc(s.chain.Voters(), distrusted)
 	}
 	if s.Checked() || !slices.ContainsFunc(s.round().workers(s.Verdict.Agreeing), distrusted) {
 		return true

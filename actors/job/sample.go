@@ -81,6 +81,6 @@ func (s *State) addVoters(report *eventv1.SettledJob) {
 		outvoted = s.DeadLetter.Contradicted
 	}
 	report.Checked = s.Checked()
-	report.Voters = chunkstate.EncodeVoters(s.round().workers(agreeing))
+	report.Voters = chunkstate.EncodeVoters(append(s.round().workers(agreeing), s.Chain().Voters()...))
 	report.Dissenters = chunkstate.EncodeVoters(s.round().workers(outvoted))
 }

@@ -69,6 +69,8 @@ func checkStage(s *eventv1.StageSpec, pool string, anyBlob *eventv1.BlobRef) err
 		return malformed("template: pool must be that of the pipeline")
 	case t.Replaces != "":
 		return malformed("template: replaces must be unset; it is only for edited jobs")
+	case t.Segment != nil:
+		return malformed("template: segment must be unset; use segment_fuel")
 	case t.RequestId != "":
 		return malformed("template: request_id must be unset; set it on the pipeline instead")
 	case t.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST:

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -68,6 +69,9 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.ResumePipeline]{
 			Rules: 4,
 			Downgrade: func(c *eventv1.ResumePipeline, rules uint32) error {
+				if rules < 7 && segment.Chained(c.Template) {
+					return fmt.Errorf("a pipeline in segments: %w", declare.ErrUpgrading)
+				}
 				if rules < 7 && len(c.Distrusted) > 0 {
 					return fmt.Errorf("a recheck: %w", declare.ErrUpgrading)
 				}
@@ -123,6 +127,10 @@ func downgradeSubmitPipeline(c *eventv1.SubmitPipeline, rules uint32) error {
 	hasTitle := func(s *eventv1.StageSpec) bool { return s.GetTemplate().GetTitle() != "" }
 	if rules < 6 && slices.ContainsFunc(spec.Stages, hasTitle) {
 		return fmt.Errorf("a pipeline with a title: %w", declare.ErrUpgrading)
+	}
+	isChained := func(s *eventv1.StageSpec) bool { return segment.Chained(s.GetTemplate()) }
+	if rules < 7 && slices.ContainsFunc(spec.Stages, isChained) {
+		return fmt.Errorf("a pipeline in segments: %w", declare.ErrUpgrading)
 	}
 	if rules < 7 && spec.Sample != nil {
 		spec.Sample.CoversOmissions = false

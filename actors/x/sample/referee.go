@@ -1,6 +1,7 @@
 package sample
 
 import (
+	"context"
 	"time"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -9,6 +10,7 @@ import (
 // A Request asks the referee to compute a chunk for a sample.
 type Request struct {
 	Spec     *eventv1.JobSpec
+	Input    []byte           // for a segment, the content of Spec.Input, which need not be stored
 	Accepted *eventv1.BlobRef // the accepted output, which is already stored
 	// Early is set if the chunk has no outcome yet. The output is then not stored; see Answer.Store.
 	Early bool
@@ -36,6 +38,7 @@ type Answer struct {
 	Ruling      *eventv1.RecordReferee // nil if the request must be repeated
 	Wait        time.Duration          // without a ruling, the time until the budget allows that
 	Store       func() error           // stores the output of an early request
+	Output      []byte                 // set if the request has Input
 	Interrupted bool                   // the value for the next request
 	Long        bool                   // the value for the next request
 	Used        time.Duration          // the CPU time of this run
@@ -44,3 +47,29 @@ type Answer struct {
 
 // Stored is the value of Answer.Store for an output that is stored already.
 func Stored() error { return nil }
+
+// Blobs is the content store.
+type Blobs interface {
+	Get(ctx context.Context, sum [32]byte) ([]byte, error)
+	Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error)
+}
+
+// ThroughStore answers with a function that reads its input from the store, and writes its output there. The answer
+// has no ruling if the function returns none, or the store fails.
+func (q Request) ThroughStore(ctx context.Context, blobs Blobs, run func() *eventv1.RecordReferee) Answer {
+	if q.Input == nil {
+		return Answer{Ruling: run(), Store: Stored}
+	}
+	if _, err := blobs.Put(ctx, q.Input); err != nil {
+		return Answer{}
+	}
+	a := Answer{Ruling: run(), Store: Stored}
+	if ref := a.Ruling.GetOutput(); ref.GetSize() > 0 {
+		output, err := blobs.Get(ctx, [32]byte(ref.Sha256))
+		if err != nil {
+			return Answer{}
+		}
+		a.Output = output
+	}
+	return a
+}

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -48,5 +49,8 @@ func RecomputationSpec(x actors.RecomputeChunks, r actors.Recomputation, origina
 	spec.RequestId = ""
 	spec.Replaces = ""
 	spec.ReplacedRound = 0
+	if segment.Chained(spec) {
+		spec.Continues = r.Original
+	}
 	return spec
 }

@@ -24,6 +24,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -68,15 +70,10 @@ type Config struct {
 	Agreed       func(ctx context.Context, worker []byte, most int) ([]string, error)
 	Caught       func(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error)
 	Paid         bool
-	Blobs        Blobs
+	Blobs        sample.Blobs
 
 	// Confirmed receives the failures that the referee has confirmed. It must not block.
 	Confirmed func(actors.CountWork)
-}
-
-// Blobs is the part of host.Blobs that the checks use.
-type Blobs interface {
-	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
 // blobSizer is implemented by Blobs that can tell the size of a blob without reading it, as the
@@ -95,6 +92,7 @@ type Checks struct {
 	Failures   *Failures
 
 	lookBack *lookBack
+	chains   *chainRequests
 }
 
 // New returns the checks of a host. They queue their work until Run is called.
@@ -105,6 +103,7 @@ func New(cfg Config, host Host) *Checks {
 	c.Samples = newSamples(&cfg, host, c.Referees)
 	c.FuelClaims = newFuelClaims(host, c.Referees)
 	c.Ringers = newRingers(&cfg, host, c.Referees)
+	c.chains = newChainRequests(c.Referees)
 	return c
 }
 
@@ -112,6 +111,10 @@ func New(cfg Config, host Host) *Checks {
 func (c *Checks) Request(x actors.Referee) {
 	if x.ClaimedFuel > 0 && c.Referees.cfg.Referee != nil {
 		c.FuelClaims.request(x)
+		return
+	}
+	if segment.Chained(x.Spec) {
+		c.chains.request(x)
 		return
 	}
 	c.Referees.Request(x)
@@ -122,7 +125,7 @@ func (c *Checks) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, run := range []func(context.Context){
 		c.Samples.run, c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run,
-		c.lookBack.run, c.FuelClaims.run,
+		c.lookBack.run, c.FuelClaims.run, c.chains.run,
 	} {
 		wg.Go(func() { run(ctx) })
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -62,10 +63,10 @@ func newFuelClaims(host Host, referees *Referees) *FuelClaims {
 	return f
 }
 
-// boundedJob returns the state of an entity if it is a job of a pipeline with a bound.
+// boundedJob returns the state of an entity if it is a job of a pipeline with a bound, and its fuel is paid for.
 func boundedJob(entity actors.Entity) (*job.State, bool) {
 	s, ok := entity.Look().(*job.State)
-	return s, ok && s.Spec.GetSampling() == eventv1.Sampling_SAMPLING_BOUNDED
+	return s, ok && s.Spec.GetSampling() == eventv1.Sampling_SAMPLING_BOUNDED && !segment.Chained(s.Spec)
 }
 
 // Prepare sets the threshold in a job's command, which is about to be decided under the given rules.

@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -239,11 +240,16 @@ func (r *Referees) runLong(ctx context.Context, x request) {
 
 // untilCancelled returns a context that ends soon after a job is cancelled. The caller MUST call stop.
 func (r *Referees) untilCancelled(ctx context.Context, job string) (_ context.Context, stop func()) {
+	return until(ctx, func(ctx context.Context) bool { return r.cancelled(ctx, job) })
+}
+
+// until returns a context that ends soon after a condition holds. The caller MUST call stop.
+func until(ctx context.Context, holds func(context.Context) bool) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var polling sync.WaitGroup
 	polling.Go(func() {
 		defer cancel()
-		for ctxtime.Sleep(ctx, cancelPoll) == nil && !r.cancelled(ctx, job) {
+		for ctxtime.Sleep(ctx, cancelPoll) == nil && !holds(ctx) {
 		}
 	})
 	return ctx, func() {
@@ -298,7 +304,7 @@ func (r *Referees) refute(ctx context.Context, x request) bool {
 // thousands of chunks would occupy the referee for days if it never did. It therefore holds once the
 // referee has itself seen a chunk of the pipeline fail.
 func (r *Referees) isBrief(x *actors.Referee) bool {
-	return x.Brief && r.failing.Contains(x.Spec.GetPipeline())
+	return x.Brief && r.failing.Contains(runOf(x.Spec))
 }
 
 func notInTime() *eventv1.RecordReferee {
@@ -336,7 +342,7 @@ func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.Recor
 		}
 		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
-	check := x.Check != nil || x.Again || x.Failure && r.failing.Contains(x.Spec.GetPipeline())
+	check := x.Check != nil || x.Again || x.Failure && r.failing.Contains(runOf(x.Spec))
 	if runner, ok := r.cfg.Referee.(LongRunner); ok {
 		return runner.RunShort(ctx, x.Spec, check)
 	}
@@ -373,10 +379,7 @@ func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
 
 // recordRun records the result of a run. If a deletion of the same bytes has erased its output, the run is repeated.
 func (r *Referees) recordRun(x request, verdict *eventv1.RecordReferee) {
-	fails := verdict.Status != eventv1.ResultStatus_RESULT_STATUS_OK || verdict.Misfit != 0
-	if x.Failure && fails && verdict.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
-		r.failing.Add(x.Spec.GetPipeline(), struct{}{})
-	}
+	r.noteFailure(x.Referee, verdict)
 	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{
 		Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict},
 	}, func(_ any, err error) {
@@ -384,4 +387,18 @@ func (r *Referees) recordRun(x request, verdict *eventv1.RecordReferee) {
 			r.enqueue(r.short, x)
 		}
 	})
+}
+
+// noteFailure remembers that the referee has seen a module fail. The failure of a segment does not count, because its
+// state may be forged.
+func (r *Referees) noteFailure(x actors.Referee, verdict *eventv1.RecordReferee) {
+	fails := verdict.Status != eventv1.ResultStatus_RESULT_STATUS_OK || verdict.Misfit != 0
+	if x.Failure && fails && verdict.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED && x.Spec.GetSegment() == nil {
+		r.failing.Add(runOf(x.Spec), struct{}{})
+	}
+}
+
+// runOf names a job's pipeline or, without one, the tenant's jobs with the same module.
+func runOf(spec *eventv1.JobSpec) string {
+	return cmp.Or(spec.GetPipeline(), string(spec.GetModule())+spec.GetTenant())
 }

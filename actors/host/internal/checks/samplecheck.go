@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -79,6 +80,10 @@ func (c *runningCheck) early() sample.Early {
 
 func (s *sampler) ask(ctx context.Context, c *runningCheck) {
 	c.ran = true
+	if spec := c.request.Spec; segment.Chained(spec) && segment.Fits(spec) {
+		c.answer, c.caught = s.samples.referees.runChain(s.samples.ctx, ctx, c.Jobs[0], c.request)
+		return
+	}
 	c.answer = s.samples.referees.runSample(s.samples.ctx, ctx, c.request)
 }
 

@@ -83,9 +83,9 @@ func (r *Referees) answer(ctx, wanted context.Context, q sample.Request) sample.
 	if runner, ok := r.cfg.Referee.(SampleRunner); ok {
 		return runner.RunSample(ctx, wanted, q)
 	}
-	ruling := r.cfg.Referee.Run(wanted, q.Spec, true)
-	if ruling.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
+	a := q.ThroughStore(wanted, r.cfg.Blobs, func() *eventv1.RecordReferee { return r.cfg.Referee.Run(wanted, q.Spec, true) })
+	if a.Ruling == nil || a.Ruling.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
 		return sample.Answer{Wait: maxSamplerPause}
 	}
-	return sample.Answer{Ruling: ruling, Store: sample.Stored}
+	return a
 }

@@ -243,7 +243,7 @@ func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *
 	if err := r.loadModule(ctx, box, spec); err != nil {
 		return sandbox.Result{}, err
 	}
-	res, err := r.compute(ctx, box, spec, timeout)
+	res, err := r.compute(ctx, box, spec, nil, timeout)
 	if err != nil {
 		return sandbox.Result{}, err
 	}
@@ -265,9 +265,13 @@ func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *ev
 	return r.cache.load(name, func() error { return box.Load(ctx, name, module) })
 }
 
-// compute runs a chunk whose module is loaded.
-func (r *Referee) compute(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
-	input, err := r.blobs.Get(ctx, [32]byte(spec.Input.Sha256))
+// compute runs a chunk whose module is loaded. It reads the input if that is nil.
+func (r *Referee) compute(
+	ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, input []byte, timeout time.Duration,
+) (_ sandbox.Result, err error) {
+	if input == nil {
+		input, err = r.blobs.Get(ctx, [32]byte(spec.Input.Sha256))
+	}
 	if err != nil {
 		return sandbox.Result{}, fmt.Errorf("input: %w", err)
 	}

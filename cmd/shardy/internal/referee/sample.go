@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // checkOverhead is charged for the orchestrator's own work on a check, which exceeds that of a tiny chunk.
@@ -30,8 +31,9 @@ func (r *Referee) Machines() int {
 func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer {
 	if r.jobs.hasTrustedWorker(q.Spec) {
 		r.announce(ctx, q)
-		if ruling := r.jobs.runOnTrustedWorker(wanted, q.Spec); ruling != nil {
-			return sample.Answer{Ruling: ruling, Store: sample.Stored}
+		run := func() *eventv1.RecordReferee { return r.jobs.runOnTrustedWorker(wanted, q.Spec) }
+		if a := q.ThroughStore(wanted, r.blobs, run); a.Ruling != nil {
+			return a
 		}
 	}
 	box, limit := r.longBox, r.longRun()
@@ -82,7 +84,7 @@ func (r *Referee) runSample(
 	if err == nil {
 		running, stop := withGrace(ctx, wanted, grace(loadTime))
 		defer stop()
-		res, err = r.compute(running, box, q.Spec, limit)
+		res, err = r.compute(running, box, q.Spec, q.Input, limit)
 	}
 	a.Used = box.TimeUsed() - before + checkOverhead
 	a.Delayed = max(time.Since(began)-a.Used, 0)
@@ -91,6 +93,7 @@ func (r *Referee) runSample(
 		return a, err
 	}
 	a.Ruling = newRuling(q.Spec, res, err)
+	a.Output = res.Output
 	a.Store = func() error { // It may be called long after this run.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 		defer cancel()

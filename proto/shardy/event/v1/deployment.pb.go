@@ -87,6 +87,7 @@ type ModuleAdmitted struct {
 	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`                                     // Size of the rewritten module in bytes.
 	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"` // The rewritten module makes the bits of NaNs the same on every machine.
 	Source        *BlobRef               `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`                                  // For a WASI program, the submitted bytes with their settings. Earlier releases did not store them.
+	Resumable     bool                   `protobuf:"varint,10,opt,name=resumable,proto3" json:"resumable,omitempty"`                          // The module can run in segments.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +185,13 @@ func (x *ModuleAdmitted) GetSource() *BlobRef {
 	return nil
 }
 
+func (x *ModuleAdmitted) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
 type ModuleRefused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"` // SHA-256 of the module as submitted.
@@ -265,6 +273,7 @@ type AdmitModule struct {
 	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"`
 	Source        *BlobRef               `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
 	Again         bool                   `protobuf:"varint,10,opt,name=again,proto3" json:"again,omitempty"` // The content of the earlier admission was deleted, so this one replaces it.
+	Resumable     bool                   `protobuf:"varint,11,opt,name=resumable,proto3" json:"resumable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +374,13 @@ func (x *AdmitModule) GetSource() *BlobRef {
 func (x *AdmitModule) GetAgain() bool {
 	if x != nil {
 		return x.Again
+	}
+	return false
+}
+
+func (x *AdmitModule) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
 	}
 	return false
 }
@@ -986,7 +1002,7 @@ var File_shardy_event_v1_deployment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\n" +
-	" shardy/event/v1/deployment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xbf\x02\n" +
+	" shardy/event/v1/deployment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xdd\x02\n" +
 	"\x0eModuleAdmitted\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
@@ -997,12 +1013,14 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"canaryFuel\x12\x12\n" +
 	"\x04size\x18\a \x01(\x04R\x04size\x12#\n" +
 	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\x120\n" +
-	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\"s\n" +
+	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\x12\x1c\n" +
+	"\tresumable\x18\n" +
+	" \x01(\bR\tresumable\"s\n" +
 	"\rModuleRefused\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1a\n" +
-	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xd2\x02\n" +
+	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xf0\x02\n" +
 	"\vAdmitModule\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
@@ -1015,7 +1033,8 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\x120\n" +
 	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\x12\x14\n" +
 	"\x05again\x18\n" +
-	" \x01(\bR\x05again\"r\n" +
+	" \x01(\bR\x05again\x12\x1c\n" +
+	"\tresumable\x18\v \x01(\bR\tresumable\"r\n" +
 	"\fRefuseModule\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +

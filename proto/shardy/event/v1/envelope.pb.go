@@ -41,6 +41,9 @@ type Command struct {
 	//	*Command_OpenSpare
 	//	*Command_ReuseVerdict
 	//	*Command_ConfirmCorrection
+	//	*Command_RecordSegments
+	//	*Command_DropSegments
+	//	*Command_ConfirmSegments
 	//	*Command_DispatchSlot
 	//	*Command_AckTask
 	//	*Command_ReturnResult
@@ -273,6 +276,33 @@ func (x *Command) GetConfirmCorrection() *ConfirmCorrection {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ConfirmCorrection); ok {
 			return x.ConfirmCorrection
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordSegments() *RecordSegments {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordSegments); ok {
+			return x.RecordSegments
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDropSegments() *DropSegments {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DropSegments); ok {
+			return x.DropSegments
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetConfirmSegments() *ConfirmSegments {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ConfirmSegments); ok {
+			return x.ConfirmSegments
 		}
 	}
 	return nil
@@ -973,6 +1003,18 @@ type Command_ConfirmCorrection struct {
 	ConfirmCorrection *ConfirmCorrection `protobuf:"bytes,22,opt,name=confirm_correction,json=confirmCorrection,proto3,oneof"`
 }
 
+type Command_RecordSegments struct {
+	RecordSegments *RecordSegments `protobuf:"bytes,23,opt,name=record_segments,json=recordSegments,proto3,oneof"`
+}
+
+type Command_DropSegments struct {
+	DropSegments *DropSegments `protobuf:"bytes,24,opt,name=drop_segments,json=dropSegments,proto3,oneof"`
+}
+
+type Command_ConfirmSegments struct {
+	ConfirmSegments *ConfirmSegments `protobuf:"bytes,25,opt,name=confirm_segments,json=confirmSegments,proto3,oneof"`
+}
+
 type Command_DispatchSlot struct {
 	DispatchSlot *DispatchSlot `protobuf:"bytes,30,opt,name=dispatch_slot,json=dispatchSlot,proto3,oneof"`
 }
@@ -1283,6 +1325,12 @@ func (*Command_ReuseVerdict) isCommand_Kind() {}
 
 func (*Command_ConfirmCorrection) isCommand_Kind() {}
 
+func (*Command_RecordSegments) isCommand_Kind() {}
+
+func (*Command_DropSegments) isCommand_Kind() {}
+
+func (*Command_ConfirmSegments) isCommand_Kind() {}
+
 func (*Command_DispatchSlot) isCommand_Kind() {}
 
 func (*Command_AckTask) isCommand_Kind() {}
@@ -1534,7 +1582,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xc7.\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa80\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1558,7 +1606,10 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
 	"open_spare\x18\x14 \x01(\v2\x1a.shardy.event.v1.OpenSpareH\x00R\topenSpare\x12D\n" +
 	"\rreuse_verdict\x18\x15 \x01(\v2\x1d.shardy.event.v1.ReuseVerdictH\x00R\freuseVerdict\x12S\n" +
-	"\x12confirm_correction\x18\x16 \x01(\v2\".shardy.event.v1.ConfirmCorrectionH\x00R\x11confirmCorrection\x12D\n" +
+	"\x12confirm_correction\x18\x16 \x01(\v2\".shardy.event.v1.ConfirmCorrectionH\x00R\x11confirmCorrection\x12J\n" +
+	"\x0frecord_segments\x18\x17 \x01(\v2\x1f.shardy.event.v1.RecordSegmentsH\x00R\x0erecordSegments\x12D\n" +
+	"\rdrop_segments\x18\x18 \x01(\v2\x1d.shardy.event.v1.DropSegmentsH\x00R\fdropSegments\x12M\n" +
+	"\x10confirm_segments\x18\x19 \x01(\v2 .shardy.event.v1.ConfirmSegmentsH\x00R\x0fconfirmSegments\x12D\n" +
 	"\rdispatch_slot\x18\x1e \x01(\v2\x1d.shardy.event.v1.DispatchSlotH\x00R\fdispatchSlot\x125\n" +
 	"\back_task\x18\x1f \x01(\v2\x18.shardy.event.v1.AckTaskH\x00R\aackTask\x12D\n" +
 	"\rreturn_result\x18  \x01(\v2\x1d.shardy.event.v1.ReturnResultH\x00R\freturnResult\x12;\n" +
@@ -1684,77 +1735,80 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*OpenSpare)(nil),          // 12: shardy.event.v1.OpenSpare
 	(*ReuseVerdict)(nil),       // 13: shardy.event.v1.ReuseVerdict
 	(*ConfirmCorrection)(nil),  // 14: shardy.event.v1.ConfirmCorrection
-	(*DispatchSlot)(nil),       // 15: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),            // 16: shardy.event.v1.AckTask
-	(*ReturnResult)(nil),       // 17: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),          // 18: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),    // 19: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),          // 20: shardy.event.v1.StripSlot
-	(*CancelSlot)(nil),         // 21: shardy.event.v1.CancelSlot
-	(*OpenSlot)(nil),           // 22: shardy.event.v1.OpenSlot
-	(*AbandonSlot)(nil),        // 23: shardy.event.v1.AbandonSlot
-	(*TakeBackSlot)(nil),       // 24: shardy.event.v1.TakeBackSlot
-	(*ExtendDeadline)(nil),     // 25: shardy.event.v1.ExtendDeadline
-	(*ConnectWorker)(nil),      // 26: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 27: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 28: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 29: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 30: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 31: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 32: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 33: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 34: shardy.event.v1.ReinstateWorker
-	(*CheckStanding)(nil),      // 35: shardy.event.v1.CheckStanding
-	(*ModerateName)(nil),       // 36: shardy.event.v1.ModerateName
-	(*SubmitPipeline)(nil),     // 37: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 38: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 39: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 40: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 41: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 42: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 43: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 44: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 45: shardy.event.v1.ChangeWindow
-	(*ResumePipeline)(nil),     // 46: shardy.event.v1.ResumePipeline
-	(*DrawSample)(nil),         // 47: shardy.event.v1.DrawSample
-	(*RecordChecks)(nil),       // 48: shardy.event.v1.RecordChecks
-	(*DistrustWorkers)(nil),    // 49: shardy.event.v1.DistrustWorkers
-	(*RecomputeChunks)(nil),    // 50: shardy.event.v1.RecomputeChunks
-	(*CloseSample)(nil),        // 51: shardy.event.v1.CloseSample
-	(*RequestDeletion)(nil),    // 52: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 53: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 54: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 55: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 56: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 57: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 58: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 59: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 60: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 61: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 62: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 63: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 64: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 65: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 66: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 67: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 68: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 69: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 70: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 71: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 72: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 73: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 74: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 75: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 76: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 77: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 78: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 79: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 80: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 81: shardy.event.v1.RestoreDeployment
-	(*CreateToken)(nil),        // 82: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 83: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 84: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 85: shardy.event.v1.AddRuntime
+	(*RecordSegments)(nil),     // 15: shardy.event.v1.RecordSegments
+	(*DropSegments)(nil),       // 16: shardy.event.v1.DropSegments
+	(*ConfirmSegments)(nil),    // 17: shardy.event.v1.ConfirmSegments
+	(*DispatchSlot)(nil),       // 18: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),            // 19: shardy.event.v1.AckTask
+	(*ReturnResult)(nil),       // 20: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),          // 21: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),    // 22: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),          // 23: shardy.event.v1.StripSlot
+	(*CancelSlot)(nil),         // 24: shardy.event.v1.CancelSlot
+	(*OpenSlot)(nil),           // 25: shardy.event.v1.OpenSlot
+	(*AbandonSlot)(nil),        // 26: shardy.event.v1.AbandonSlot
+	(*TakeBackSlot)(nil),       // 27: shardy.event.v1.TakeBackSlot
+	(*ExtendDeadline)(nil),     // 28: shardy.event.v1.ExtendDeadline
+	(*ConnectWorker)(nil),      // 29: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 30: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 31: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 32: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 33: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 34: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 35: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 36: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 37: shardy.event.v1.ReinstateWorker
+	(*CheckStanding)(nil),      // 38: shardy.event.v1.CheckStanding
+	(*ModerateName)(nil),       // 39: shardy.event.v1.ModerateName
+	(*SubmitPipeline)(nil),     // 40: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 41: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 42: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 43: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 44: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 45: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 46: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 47: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 48: shardy.event.v1.ChangeWindow
+	(*ResumePipeline)(nil),     // 49: shardy.event.v1.ResumePipeline
+	(*DrawSample)(nil),         // 50: shardy.event.v1.DrawSample
+	(*RecordChecks)(nil),       // 51: shardy.event.v1.RecordChecks
+	(*DistrustWorkers)(nil),    // 52: shardy.event.v1.DistrustWorkers
+	(*RecomputeChunks)(nil),    // 53: shardy.event.v1.RecomputeChunks
+	(*CloseSample)(nil),        // 54: shardy.event.v1.CloseSample
+	(*RequestDeletion)(nil),    // 55: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 56: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 57: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 58: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 59: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 60: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 61: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 62: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 63: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 64: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 65: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 66: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 67: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 68: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 69: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 70: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 71: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 72: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 73: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 74: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 75: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 76: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 77: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 78: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 79: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 80: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 81: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 82: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 83: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 84: shardy.event.v1.RestoreDeployment
+	(*CreateToken)(nil),        // 85: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 86: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 87: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 88: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1770,83 +1824,86 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	12, // 10: shardy.event.v1.Command.open_spare:type_name -> shardy.event.v1.OpenSpare
 	13, // 11: shardy.event.v1.Command.reuse_verdict:type_name -> shardy.event.v1.ReuseVerdict
 	14, // 12: shardy.event.v1.Command.confirm_correction:type_name -> shardy.event.v1.ConfirmCorrection
-	15, // 13: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
-	16, // 14: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
-	17, // 15: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
-	18, // 16: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
-	19, // 17: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
-	20, // 18: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
-	21, // 19: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
-	22, // 20: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
-	23, // 21: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
-	24, // 22: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
-	25, // 23: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
-	26, // 24: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	27, // 25: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	28, // 26: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	29, // 27: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	30, // 28: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	31, // 29: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	32, // 30: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	33, // 31: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	34, // 32: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	35, // 33: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
-	36, // 34: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
-	37, // 35: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	38, // 36: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	39, // 37: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	40, // 38: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	41, // 39: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	42, // 40: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	43, // 41: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	44, // 42: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	45, // 43: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	46, // 44: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	47, // 45: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
-	48, // 46: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
-	49, // 47: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
-	50, // 48: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
-	51, // 49: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
-	52, // 50: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	53, // 51: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	54, // 52: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	55, // 53: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	56, // 54: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	57, // 55: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	58, // 56: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	59, // 57: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	60, // 58: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	61, // 59: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	62, // 60: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	63, // 61: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	64, // 62: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	65, // 63: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	66, // 64: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	67, // 65: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	68, // 66: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	69, // 67: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	70, // 68: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	71, // 69: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	72, // 70: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	73, // 71: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	74, // 72: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	75, // 73: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	76, // 74: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	77, // 75: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	78, // 76: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	79, // 77: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	80, // 78: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	81, // 79: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	82, // 80: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	83, // 81: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	84, // 82: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	85, // 83: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 84: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	85, // [85:85] is the sub-list for method output_type
-	85, // [85:85] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	15, // 13: shardy.event.v1.Command.record_segments:type_name -> shardy.event.v1.RecordSegments
+	16, // 14: shardy.event.v1.Command.drop_segments:type_name -> shardy.event.v1.DropSegments
+	17, // 15: shardy.event.v1.Command.confirm_segments:type_name -> shardy.event.v1.ConfirmSegments
+	18, // 16: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
+	19, // 17: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
+	20, // 18: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
+	21, // 19: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
+	22, // 20: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
+	23, // 21: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
+	24, // 22: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
+	25, // 23: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
+	26, // 24: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
+	27, // 25: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
+	28, // 26: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
+	29, // 27: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	30, // 28: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	31, // 29: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	32, // 30: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	33, // 31: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	34, // 32: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	35, // 33: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	36, // 34: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	37, // 35: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	38, // 36: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
+	39, // 37: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
+	40, // 38: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	41, // 39: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	42, // 40: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	43, // 41: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	44, // 42: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	45, // 43: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	46, // 44: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	47, // 45: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	48, // 46: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	49, // 47: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
+	50, // 48: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
+	51, // 49: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
+	52, // 50: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
+	53, // 51: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
+	54, // 52: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
+	55, // 53: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	56, // 54: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	57, // 55: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	58, // 56: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	59, // 57: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	60, // 58: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	61, // 59: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	62, // 60: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	63, // 61: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	64, // 62: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	65, // 63: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	66, // 64: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	67, // 65: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	68, // 66: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	69, // 67: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	70, // 68: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	71, // 69: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	72, // 70: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	73, // 71: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	74, // 72: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	75, // 73: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	76, // 74: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	77, // 75: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	78, // 76: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	79, // 77: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	80, // 78: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	81, // 79: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	82, // 80: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	83, // 81: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	84, // 82: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	85, // 83: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	86, // 84: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	87, // 85: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	88, // 86: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 87: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	88, // [88:88] is the sub-list for method output_type
+	88, // [88:88] is the sub-list for method input_type
+	88, // [88:88] is the sub-list for extension type_name
+	88, // [88:88] is the sub-list for extension extendee
+	0,  // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1867,6 +1924,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_reload_proto_init()
 	file_shardy_event_v1_runtime_proto_init()
 	file_shardy_event_v1_sample_proto_init()
+	file_shardy_event_v1_segment_proto_init()
 	file_shardy_event_v1_tenant_proto_init()
 	file_shardy_event_v1_token_proto_init()
 	file_shardy_event_v1_worker_proto_init()
@@ -1884,6 +1942,9 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_OpenSpare)(nil),
 		(*Command_ReuseVerdict)(nil),
 		(*Command_ConfirmCorrection)(nil),
+		(*Command_RecordSegments)(nil),
+		(*Command_DropSegments)(nil),
+		(*Command_ConfirmSegments)(nil),
 		(*Command_DispatchSlot)(nil),
 		(*Command_AckTask)(nil),
 		(*Command_ReturnResult)(nil),

@@ -594,6 +594,7 @@ const (
 	VerdictBasis_VERDICT_BASIS_SINGLE       VerdictBasis = 3 // The job has one replica, so nothing was compared.
 	VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER VerdictBasis = 4 // A ringer matched its known answer.
 	VerdictBasis_VERDICT_BASIS_KNOWN_WORKER VerdictBasis = 5 // A single replica decided, because its worker had passed ten checks in a row.
+	VerdictBasis_VERDICT_BASIS_SEGMENTS     VerdictBasis = 6 // The verdicts of the job's segments.
 )
 
 // Enum value maps for VerdictBasis.
@@ -605,6 +606,7 @@ var (
 		3: "VERDICT_BASIS_SINGLE",
 		4: "VERDICT_BASIS_KNOWN_ANSWER",
 		5: "VERDICT_BASIS_KNOWN_WORKER",
+		6: "VERDICT_BASIS_SEGMENTS",
 	}
 	VerdictBasis_value = map[string]int32{
 		"VERDICT_BASIS_UNSPECIFIED":  0,
@@ -613,6 +615,7 @@ var (
 		"VERDICT_BASIS_SINGLE":       3,
 		"VERDICT_BASIS_KNOWN_ANSWER": 4,
 		"VERDICT_BASIS_KNOWN_WORKER": 5,
+		"VERDICT_BASIS_SEGMENTS":     6,
 	}
 )
 
@@ -1071,7 +1074,13 @@ type JobSpec struct {
 	Recomputation uint32 `protobuf:"varint,24,opt,name=recomputation,proto3" json:"recomputation,omitempty"`
 	// A public title of at most 80 characters, which workers show to their owners. It does not affect
 	// the result or its reuse.
-	Title         string `protobuf:"bytes,25,opt,name=title,proto3" json:"title,omitempty"`
+	Title string `protobuf:"bytes,25,opt,name=title,proto3" json:"title,omitempty"`
+	// If this is not 0, the job has no slots of its own. It runs as a chain of segments, which are jobs that use about
+	// this much fuel each. The module must be resumable. fuel_limit applies to the whole chain.
+	SegmentFuel   uint64     `protobuf:"varint,26,opt,name=segment_fuel,json=segmentFuel,proto3" json:"segment_fuel,omitempty"`
+	MaxStateBytes uint32     `protobuf:"varint,27,opt,name=max_state_bytes,json=maxStateBytes,proto3" json:"max_state_bytes,omitempty"` // With segment_fuel, the largest input of a segment. The orchestrator sets this.
+	Segment       *SegmentOf `protobuf:"bytes,28,opt,name=segment,proto3" json:"segment,omitempty"`                                     // Set if the job is a segment. The orchestrator sets this.
+	Continues     string     `protobuf:"bytes,29,opt,name=continues,proto3" json:"continues,omitempty"`                                 // For a recomputation, the job whose segments it may take over. The orchestrator sets this.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1288,6 +1297,95 @@ func (x *JobSpec) GetTitle() string {
 	return ""
 }
 
+func (x *JobSpec) GetSegmentFuel() uint64 {
+	if x != nil {
+		return x.SegmentFuel
+	}
+	return 0
+}
+
+func (x *JobSpec) GetMaxStateBytes() uint32 {
+	if x != nil {
+		return x.MaxStateBytes
+	}
+	return 0
+}
+
+func (x *JobSpec) GetSegment() *SegmentOf {
+	if x != nil {
+		return x.Segment
+	}
+	return nil
+}
+
+func (x *JobSpec) GetContinues() string {
+	if x != nil {
+		return x.Continues
+	}
+	return ""
+}
+
+// SegmentOf places a job in the chain of another.
+type SegmentOf struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`         // The job of the whole chunk.
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // The number of segments before this one.
+	Workers       []*Party               `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"` // The workers that should continue the chunk. The other slots are drawn.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SegmentOf) Reset() {
+	*x = SegmentOf{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SegmentOf) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SegmentOf) ProtoMessage() {}
+
+func (x *SegmentOf) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SegmentOf.ProtoReflect.Descriptor instead.
+func (*SegmentOf) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SegmentOf) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *SegmentOf) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *SegmentOf) GetWorkers() []*Party {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
 // policy change cannot alter a replay.
 type JobPolicy struct {
@@ -1323,7 +1421,7 @@ type JobPolicy struct {
 
 func (x *JobPolicy) Reset() {
 	*x = JobPolicy{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1433,7 @@ func (x *JobPolicy) String() string {
 func (*JobPolicy) ProtoMessage() {}
 
 func (x *JobPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1446,7 @@ func (x *JobPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPolicy.ProtoReflect.Descriptor instead.
 func (*JobPolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JobPolicy) GetRedundancy() uint32 {
@@ -1486,7 +1584,7 @@ type Draw struct {
 
 func (x *Draw) Reset() {
 	*x = Draw{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1596,7 @@ func (x *Draw) String() string {
 func (*Draw) ProtoMessage() {}
 
 func (x *Draw) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1609,7 @@ func (x *Draw) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draw.ProtoReflect.Descriptor instead.
 func (*Draw) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Draw) GetNumber() uint64 {
@@ -1569,7 +1667,7 @@ type JobSubmitted struct {
 
 func (x *JobSubmitted) Reset() {
 	*x = JobSubmitted{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1679,7 @@ func (x *JobSubmitted) String() string {
 func (*JobSubmitted) ProtoMessage() {}
 
 func (x *JobSubmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1692,7 @@ func (x *JobSubmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmitted.ProtoReflect.Descriptor instead.
 func (*JobSubmitted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobSubmitted) GetSpec() *JobSpec {
@@ -1650,7 +1748,7 @@ type ReplicaReturned struct {
 
 func (x *ReplicaReturned) Reset() {
 	*x = ReplicaReturned{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1760,7 @@ func (x *ReplicaReturned) String() string {
 func (*ReplicaReturned) ProtoMessage() {}
 
 func (x *ReplicaReturned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1773,7 @@ func (x *ReplicaReturned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReturned.ProtoReflect.Descriptor instead.
 func (*ReplicaReturned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplicaReturned) GetSlot() uint32 {
@@ -1758,7 +1856,7 @@ type ReplicaFailed struct {
 
 func (x *ReplicaFailed) Reset() {
 	*x = ReplicaFailed{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1868,7 @@ func (x *ReplicaFailed) String() string {
 func (*ReplicaFailed) ProtoMessage() {}
 
 func (x *ReplicaFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1881,7 @@ func (x *ReplicaFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaFailed.ProtoReflect.Descriptor instead.
 func (*ReplicaFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaFailed) GetSlot() uint32 {
@@ -1814,7 +1912,7 @@ type Vote struct {
 
 func (x *Vote) Reset() {
 	*x = Vote{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1924,7 @@ func (x *Vote) String() string {
 func (*Vote) ProtoMessage() {}
 
 func (x *Vote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1937,7 @@ func (x *Vote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vote.ProtoReflect.Descriptor instead.
 func (*Vote) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Vote) GetChecksum() []byte {
@@ -1888,7 +1986,7 @@ type ConsensusMismatch struct {
 
 func (x *ConsensusMismatch) Reset() {
 	*x = ConsensusMismatch{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +1998,7 @@ func (x *ConsensusMismatch) String() string {
 func (*ConsensusMismatch) ProtoMessage() {}
 
 func (x *ConsensusMismatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +2011,7 @@ func (x *ConsensusMismatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsensusMismatch.ProtoReflect.Descriptor instead.
 func (*ConsensusMismatch) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConsensusMismatch) GetWave() uint32 {
@@ -1943,7 +2041,7 @@ type WaveOpened struct {
 
 func (x *WaveOpened) Reset() {
 	*x = WaveOpened{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2053,7 @@ func (x *WaveOpened) String() string {
 func (*WaveOpened) ProtoMessage() {}
 
 func (x *WaveOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2066,7 @@ func (x *WaveOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaveOpened.ProtoReflect.Descriptor instead.
 func (*WaveOpened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WaveOpened) GetWave() uint32 {
@@ -2011,7 +2109,7 @@ type SpareOpened struct {
 
 func (x *SpareOpened) Reset() {
 	*x = SpareOpened{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2121,7 @@ func (x *SpareOpened) String() string {
 func (*SpareOpened) ProtoMessage() {}
 
 func (x *SpareOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2134,7 @@ func (x *SpareOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpareOpened.ProtoReflect.Descriptor instead.
 func (*SpareOpened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SpareOpened) GetSlot() uint32 {
@@ -2073,7 +2171,7 @@ type Lateness struct {
 
 func (x *Lateness) Reset() {
 	*x = Lateness{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2183,7 @@ func (x *Lateness) String() string {
 func (*Lateness) ProtoMessage() {}
 
 func (x *Lateness) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2196,7 @@ func (x *Lateness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lateness.ProtoReflect.Descriptor instead.
 func (*Lateness) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Lateness) GetWorker() []byte {
@@ -2155,7 +2253,7 @@ type RefereeRequested struct {
 
 func (x *RefereeRequested) Reset() {
 	*x = RefereeRequested{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2265,7 @@ func (x *RefereeRequested) String() string {
 func (*RefereeRequested) ProtoMessage() {}
 
 func (x *RefereeRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2278,7 @@ func (x *RefereeRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefereeRequested.ProtoReflect.Descriptor instead.
 func (*RefereeRequested) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RefereeRequested) GetWhy() string {
@@ -2291,7 +2389,7 @@ type RefereeDecided struct {
 
 func (x *RefereeDecided) Reset() {
 	*x = RefereeDecided{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2401,7 @@ func (x *RefereeDecided) String() string {
 func (*RefereeDecided) ProtoMessage() {}
 
 func (x *RefereeDecided) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2414,7 @@ func (x *RefereeDecided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefereeDecided.ProtoReflect.Descriptor instead.
 func (*RefereeDecided) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RefereeDecided) GetOutcome() RefereeOutcome {
@@ -2425,13 +2523,14 @@ type TaskVerified struct {
 	Backing           Backing `protobuf:"varint,9,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"`
 	Corrects          bool    `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"`                                   // This verdict replaces an earlier, wrong verdict of the same round.
 	AwaitsDelivery    bool    `protobuf:"varint,11,opt,name=awaits_delivery,json=awaitsDelivery,proto3" json:"awaits_delivery,omitempty"` // The correction concerns pipelines, and CorrectionDelivered will follow.
+	Segmented         bool    `protobuf:"varint,12,opt,name=segmented,proto3" json:"segmented,omitempty"`                                 // The job ran in segments, whose own verdicts account for its fuel.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TaskVerified) Reset() {
 	*x = TaskVerified{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2443,7 +2542,7 @@ func (x *TaskVerified) String() string {
 func (*TaskVerified) ProtoMessage() {}
 
 func (x *TaskVerified) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2456,7 +2555,7 @@ func (x *TaskVerified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskVerified.ProtoReflect.Descriptor instead.
 func (*TaskVerified) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TaskVerified) GetChecksum() []byte {
@@ -2536,6 +2635,13 @@ func (x *TaskVerified) GetAwaitsDelivery() bool {
 	return false
 }
 
+func (x *TaskVerified) GetSegmented() bool {
+	if x != nil {
+		return x.Segmented
+	}
+	return false
+}
+
 // JobDeadLettered records that a round of a job ended without a verified result.
 type JobDeadLettered struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -2554,7 +2660,7 @@ type JobDeadLettered struct {
 
 func (x *JobDeadLettered) Reset() {
 	*x = JobDeadLettered{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2672,7 @@ func (x *JobDeadLettered) String() string {
 func (*JobDeadLettered) ProtoMessage() {}
 
 func (x *JobDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2685,7 @@ func (x *JobDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobDeadLettered.ProtoReflect.Descriptor instead.
 func (*JobDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JobDeadLettered) GetReason() DeadLetterReason {
@@ -2661,7 +2767,7 @@ type JobRequeued struct {
 
 func (x *JobRequeued) Reset() {
 	*x = JobRequeued{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2673,7 +2779,7 @@ func (x *JobRequeued) String() string {
 func (*JobRequeued) ProtoMessage() {}
 
 func (x *JobRequeued) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2686,7 +2792,7 @@ func (x *JobRequeued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequeued.ProtoReflect.Descriptor instead.
 func (*JobRequeued) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobRequeued) GetRound() uint32 {
@@ -2743,7 +2849,7 @@ type JobDiscarded struct {
 
 func (x *JobDiscarded) Reset() {
 	*x = JobDiscarded{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +2861,7 @@ func (x *JobDiscarded) String() string {
 func (*JobDiscarded) ProtoMessage() {}
 
 func (x *JobDiscarded) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +2874,7 @@ func (x *JobDiscarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobDiscarded.ProtoReflect.Descriptor instead.
 func (*JobDiscarded) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobDiscarded) GetBy() string {
@@ -2810,7 +2916,7 @@ type JobCancelled struct {
 
 func (x *JobCancelled) Reset() {
 	*x = JobCancelled{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2928,7 @@ func (x *JobCancelled) String() string {
 func (*JobCancelled) ProtoMessage() {}
 
 func (x *JobCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2941,7 @@ func (x *JobCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCancelled.ProtoReflect.Descriptor instead.
 func (*JobCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JobCancelled) GetBy() string {
@@ -2874,7 +2980,7 @@ type VerdictReused struct {
 
 func (x *VerdictReused) Reset() {
 	*x = VerdictReused{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2886,7 +2992,7 @@ func (x *VerdictReused) String() string {
 func (*VerdictReused) ProtoMessage() {}
 
 func (x *VerdictReused) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2899,7 +3005,7 @@ func (x *VerdictReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerdictReused.ProtoReflect.Descriptor instead.
 func (*VerdictReused) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VerdictReused) GetPipeline() string {
@@ -2947,7 +3053,7 @@ type CorrectionDelivered struct {
 
 func (x *CorrectionDelivered) Reset() {
 	*x = CorrectionDelivered{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3065,7 @@ func (x *CorrectionDelivered) String() string {
 func (*CorrectionDelivered) ProtoMessage() {}
 
 func (x *CorrectionDelivered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3078,7 @@ func (x *CorrectionDelivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectionDelivered.ProtoReflect.Descriptor instead.
 func (*CorrectionDelivered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 type SubmitJob struct {
@@ -2986,7 +3092,7 @@ type SubmitJob struct {
 
 func (x *SubmitJob) Reset() {
 	*x = SubmitJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3104,7 @@ func (x *SubmitJob) String() string {
 func (*SubmitJob) ProtoMessage() {}
 
 func (x *SubmitJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3117,7 @@ func (x *SubmitJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJob.ProtoReflect.Descriptor instead.
 func (*SubmitJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SubmitJob) GetSpec() *JobSpec {
@@ -3057,7 +3163,7 @@ type RecordReplica struct {
 
 func (x *RecordReplica) Reset() {
 	*x = RecordReplica{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,7 +3175,7 @@ func (x *RecordReplica) String() string {
 func (*RecordReplica) ProtoMessage() {}
 
 func (x *RecordReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3188,7 @@ func (x *RecordReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReplica.ProtoReflect.Descriptor instead.
 func (*RecordReplica) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecordReplica) GetSlot() uint32 {
@@ -3181,7 +3287,7 @@ type RecordFailure struct {
 
 func (x *RecordFailure) Reset() {
 	*x = RecordFailure{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3299,7 @@ func (x *RecordFailure) String() string {
 func (*RecordFailure) ProtoMessage() {}
 
 func (x *RecordFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3312,7 @@ func (x *RecordFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordFailure.ProtoReflect.Descriptor instead.
 func (*RecordFailure) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RecordFailure) GetSlot() uint32 {
@@ -3257,7 +3363,7 @@ type RecordReferee struct {
 
 func (x *RecordReferee) Reset() {
 	*x = RecordReferee{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3269,7 +3375,7 @@ func (x *RecordReferee) String() string {
 func (*RecordReferee) ProtoMessage() {}
 
 func (x *RecordReferee) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3282,7 +3388,7 @@ func (x *RecordReferee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReferee.ProtoReflect.Descriptor instead.
 func (*RecordReferee) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RecordReferee) GetOutcome() RefereeOutcome {
@@ -3365,7 +3471,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3483,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3496,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CancelJob) GetBy() string {
@@ -3418,7 +3524,7 @@ type RequeueJob struct {
 
 func (x *RequeueJob) Reset() {
 	*x = RequeueJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3536,7 @@ func (x *RequeueJob) String() string {
 func (*RequeueJob) ProtoMessage() {}
 
 func (x *RequeueJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3549,7 @@ func (x *RequeueJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueJob.ProtoReflect.Descriptor instead.
 func (*RequeueJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RequeueJob) GetBy() string {
@@ -3479,7 +3585,7 @@ type DiscardJob struct {
 
 func (x *DiscardJob) Reset() {
 	*x = DiscardJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +3597,7 @@ func (x *DiscardJob) String() string {
 func (*DiscardJob) ProtoMessage() {}
 
 func (x *DiscardJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +3610,7 @@ func (x *DiscardJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardJob.ProtoReflect.Descriptor instead.
 func (*DiscardJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DiscardJob) GetBy() string {
@@ -3546,7 +3652,7 @@ type ReseekSlot struct {
 
 func (x *ReseekSlot) Reset() {
 	*x = ReseekSlot{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3664,7 @@ func (x *ReseekSlot) String() string {
 func (*ReseekSlot) ProtoMessage() {}
 
 func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3677,7 @@ func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReseekSlot.ProtoReflect.Descriptor instead.
 func (*ReseekSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReseekSlot) GetSlot() uint32 {
@@ -3599,7 +3705,7 @@ type OpenSpare struct {
 
 func (x *OpenSpare) Reset() {
 	*x = OpenSpare{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3717,7 @@ func (x *OpenSpare) String() string {
 func (*OpenSpare) ProtoMessage() {}
 
 func (x *OpenSpare) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3730,7 @@ func (x *OpenSpare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSpare.ProtoReflect.Descriptor instead.
 func (*OpenSpare) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *OpenSpare) GetLateSlot() uint32 {
@@ -3651,7 +3757,7 @@ type ReopenJob struct {
 
 func (x *ReopenJob) Reset() {
 	*x = ReopenJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3769,7 @@ func (x *ReopenJob) String() string {
 func (*ReopenJob) ProtoMessage() {}
 
 func (x *ReopenJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3782,7 @@ func (x *ReopenJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenJob.ProtoReflect.Descriptor instead.
 func (*ReopenJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 // ReviewJob asks the referee to recheck a verdict, either because an agreeing worker was caught
@@ -3698,7 +3804,7 @@ type ReviewJob struct {
 
 func (x *ReviewJob) Reset() {
 	*x = ReviewJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3816,7 @@ func (x *ReviewJob) String() string {
 func (*ReviewJob) ProtoMessage() {}
 
 func (x *ReviewJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3829,7 @@ func (x *ReviewJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewJob.ProtoReflect.Descriptor instead.
 func (*ReviewJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReviewJob) GetLie() string {
@@ -3772,7 +3878,7 @@ type ReuseVerdict struct {
 
 func (x *ReuseVerdict) Reset() {
 	*x = ReuseVerdict{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[37]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3890,7 @@ func (x *ReuseVerdict) String() string {
 func (*ReuseVerdict) ProtoMessage() {}
 
 func (x *ReuseVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[37]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3903,7 @@ func (x *ReuseVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReuseVerdict.ProtoReflect.Descriptor instead.
 func (*ReuseVerdict) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReuseVerdict) GetSpec() *JobSpec {
@@ -3824,7 +3930,7 @@ type ConfirmCorrection struct {
 
 func (x *ConfirmCorrection) Reset() {
 	*x = ConfirmCorrection{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[38]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3836,7 +3942,7 @@ func (x *ConfirmCorrection) String() string {
 func (*ConfirmCorrection) ProtoMessage() {}
 
 func (x *ConfirmCorrection) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[38]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3849,7 +3955,7 @@ func (x *ConfirmCorrection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmCorrection.ProtoReflect.Descriptor instead.
 func (*ConfirmCorrection) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ConfirmCorrection) GetRound() uint32 {
@@ -3884,7 +3990,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\tR\x06stderr\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x9c\a\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xbb\b\n" +
 	"\aJobSpec\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05input\x12\x1d\n" +
@@ -3916,7 +4022,15 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x04pool\x18\x1e \x01(\tR\x04pool\x125\n" +
 	"\bsampling\x18\x17 \x01(\x0e2\x19.shardy.event.v1.SamplingR\bsampling\x12$\n" +
 	"\rrecomputation\x18\x18 \x01(\rR\rrecomputation\x12\x14\n" +
-	"\x05title\x18\x19 \x01(\tR\x05title\"\xa3\x05\n" +
+	"\x05title\x18\x19 \x01(\tR\x05title\x12!\n" +
+	"\fsegment_fuel\x18\x1a \x01(\x04R\vsegmentFuel\x12&\n" +
+	"\x0fmax_state_bytes\x18\x1b \x01(\rR\rmaxStateBytes\x124\n" +
+	"\asegment\x18\x1c \x01(\v2\x1a.shardy.event.v1.SegmentOfR\asegment\x12\x1c\n" +
+	"\tcontinues\x18\x1d \x01(\tR\tcontinues\"e\n" +
+	"\tSegmentOf\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x120\n" +
+	"\aworkers\x18\x03 \x03(\v2\x16.shardy.event.v1.PartyR\aworkers\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -4023,7 +4137,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	" \x03(\rR\frefutedSlots\x12\x1a\n" +
 	"\bevidence\x18\v \x03(\tR\bevidence\x128\n" +
 	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12\x16\n" +
-	"\x06caught\x18\r \x03(\fR\x06caught\"\xa3\x03\n" +
+	"\x06caught\x18\r \x03(\fR\x06caught\"\xc1\x03\n" +
 	"\fTaskVerified\x12\x1a\n" +
 	"\bchecksum\x18\x01 \x01(\fR\bchecksum\x120\n" +
 	"\x06output\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x12\n" +
@@ -4036,7 +4150,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\abacking\x18\t \x01(\x0e2\x18.shardy.event.v1.BackingR\abacking\x12\x1a\n" +
 	"\bcorrects\x18\n" +
 	" \x01(\bR\bcorrects\x12'\n" +
-	"\x0fawaits_delivery\x18\v \x01(\bR\x0eawaitsDelivery\"\xec\x02\n" +
+	"\x0fawaits_delivery\x18\v \x01(\bR\x0eawaitsDelivery\x12\x1c\n" +
+	"\tsegmented\x18\f \x01(\bR\tsegmented\"\xec\x02\n" +
 	"\x0fJobDeadLettered\x129\n" +
 	"\x06reason\x18\x01 \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +
@@ -4204,14 +4319,15 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x16REFEREE_OUTCOME_FAILED\x10\x03\x12\x1a\n" +
 	"\x16REFEREE_OUTCOME_SPARED\x10\x04\x12\x1b\n" +
 	"\x17REFEREE_OUTCOME_REFUTED\x10\x05\x12\x1e\n" +
-	"\x1aREFEREE_OUTCOME_PART_RIGHT\x10\x06*\xbc\x01\n" +
+	"\x1aREFEREE_OUTCOME_PART_RIGHT\x10\x06*\xd8\x01\n" +
 	"\fVerdictBasis\x12\x1d\n" +
 	"\x19VERDICT_BASIS_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14VERDICT_BASIS_QUORUM\x10\x01\x12\x19\n" +
 	"\x15VERDICT_BASIS_REFEREE\x10\x02\x12\x18\n" +
 	"\x14VERDICT_BASIS_SINGLE\x10\x03\x12\x1e\n" +
 	"\x1aVERDICT_BASIS_KNOWN_ANSWER\x10\x04\x12\x1e\n" +
-	"\x1aVERDICT_BASIS_KNOWN_WORKER\x10\x05*\xcc\x01\n" +
+	"\x1aVERDICT_BASIS_KNOWN_WORKER\x10\x05\x12\x1a\n" +
+	"\x16VERDICT_BASIS_SEGMENTS\x10\x06*\xcc\x01\n" +
 	"\x10DeadLetterReason\x12\"\n" +
 	"\x1eDEAD_LETTER_REASON_UNSPECIFIED\x10\x00\x12)\n" +
 	"%DEAD_LETTER_REASON_DELIVERY_EXHAUSTED\x10\x01\x12 \n" +
@@ -4232,7 +4348,7 @@ func file_shardy_event_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_shardy_event_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                // 0: shardy.event.v1.JobKind
 	(ResultStatus)(0),           // 1: shardy.event.v1.ResultStatus
@@ -4253,38 +4369,39 @@ var file_shardy_event_v1_job_proto_goTypes = []any{
 	(*Diagnosis)(nil),           // 16: shardy.event.v1.Diagnosis
 	(*Party)(nil),               // 17: shardy.event.v1.Party
 	(*JobSpec)(nil),             // 18: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),           // 19: shardy.event.v1.JobPolicy
-	(*Draw)(nil),                // 20: shardy.event.v1.Draw
-	(*JobSubmitted)(nil),        // 21: shardy.event.v1.JobSubmitted
-	(*ReplicaReturned)(nil),     // 22: shardy.event.v1.ReplicaReturned
-	(*ReplicaFailed)(nil),       // 23: shardy.event.v1.ReplicaFailed
-	(*Vote)(nil),                // 24: shardy.event.v1.Vote
-	(*ConsensusMismatch)(nil),   // 25: shardy.event.v1.ConsensusMismatch
-	(*WaveOpened)(nil),          // 26: shardy.event.v1.WaveOpened
-	(*SpareOpened)(nil),         // 27: shardy.event.v1.SpareOpened
-	(*Lateness)(nil),            // 28: shardy.event.v1.Lateness
-	(*RefereeRequested)(nil),    // 29: shardy.event.v1.RefereeRequested
-	(*RefereeDecided)(nil),      // 30: shardy.event.v1.RefereeDecided
-	(*TaskVerified)(nil),        // 31: shardy.event.v1.TaskVerified
-	(*JobDeadLettered)(nil),     // 32: shardy.event.v1.JobDeadLettered
-	(*JobRequeued)(nil),         // 33: shardy.event.v1.JobRequeued
-	(*JobDiscarded)(nil),        // 34: shardy.event.v1.JobDiscarded
-	(*JobCancelled)(nil),        // 35: shardy.event.v1.JobCancelled
-	(*VerdictReused)(nil),       // 36: shardy.event.v1.VerdictReused
-	(*CorrectionDelivered)(nil), // 37: shardy.event.v1.CorrectionDelivered
-	(*SubmitJob)(nil),           // 38: shardy.event.v1.SubmitJob
-	(*RecordReplica)(nil),       // 39: shardy.event.v1.RecordReplica
-	(*RecordFailure)(nil),       // 40: shardy.event.v1.RecordFailure
-	(*RecordReferee)(nil),       // 41: shardy.event.v1.RecordReferee
-	(*CancelJob)(nil),           // 42: shardy.event.v1.CancelJob
-	(*RequeueJob)(nil),          // 43: shardy.event.v1.RequeueJob
-	(*DiscardJob)(nil),          // 44: shardy.event.v1.DiscardJob
-	(*ReseekSlot)(nil),          // 45: shardy.event.v1.ReseekSlot
-	(*OpenSpare)(nil),           // 46: shardy.event.v1.OpenSpare
-	(*ReopenJob)(nil),           // 47: shardy.event.v1.ReopenJob
-	(*ReviewJob)(nil),           // 48: shardy.event.v1.ReviewJob
-	(*ReuseVerdict)(nil),        // 49: shardy.event.v1.ReuseVerdict
-	(*ConfirmCorrection)(nil),   // 50: shardy.event.v1.ConfirmCorrection
+	(*SegmentOf)(nil),           // 19: shardy.event.v1.SegmentOf
+	(*JobPolicy)(nil),           // 20: shardy.event.v1.JobPolicy
+	(*Draw)(nil),                // 21: shardy.event.v1.Draw
+	(*JobSubmitted)(nil),        // 22: shardy.event.v1.JobSubmitted
+	(*ReplicaReturned)(nil),     // 23: shardy.event.v1.ReplicaReturned
+	(*ReplicaFailed)(nil),       // 24: shardy.event.v1.ReplicaFailed
+	(*Vote)(nil),                // 25: shardy.event.v1.Vote
+	(*ConsensusMismatch)(nil),   // 26: shardy.event.v1.ConsensusMismatch
+	(*WaveOpened)(nil),          // 27: shardy.event.v1.WaveOpened
+	(*SpareOpened)(nil),         // 28: shardy.event.v1.SpareOpened
+	(*Lateness)(nil),            // 29: shardy.event.v1.Lateness
+	(*RefereeRequested)(nil),    // 30: shardy.event.v1.RefereeRequested
+	(*RefereeDecided)(nil),      // 31: shardy.event.v1.RefereeDecided
+	(*TaskVerified)(nil),        // 32: shardy.event.v1.TaskVerified
+	(*JobDeadLettered)(nil),     // 33: shardy.event.v1.JobDeadLettered
+	(*JobRequeued)(nil),         // 34: shardy.event.v1.JobRequeued
+	(*JobDiscarded)(nil),        // 35: shardy.event.v1.JobDiscarded
+	(*JobCancelled)(nil),        // 36: shardy.event.v1.JobCancelled
+	(*VerdictReused)(nil),       // 37: shardy.event.v1.VerdictReused
+	(*CorrectionDelivered)(nil), // 38: shardy.event.v1.CorrectionDelivered
+	(*SubmitJob)(nil),           // 39: shardy.event.v1.SubmitJob
+	(*RecordReplica)(nil),       // 40: shardy.event.v1.RecordReplica
+	(*RecordFailure)(nil),       // 41: shardy.event.v1.RecordFailure
+	(*RecordReferee)(nil),       // 42: shardy.event.v1.RecordReferee
+	(*CancelJob)(nil),           // 43: shardy.event.v1.CancelJob
+	(*RequeueJob)(nil),          // 44: shardy.event.v1.RequeueJob
+	(*DiscardJob)(nil),          // 45: shardy.event.v1.DiscardJob
+	(*ReseekSlot)(nil),          // 46: shardy.event.v1.ReseekSlot
+	(*OpenSpare)(nil),           // 47: shardy.event.v1.OpenSpare
+	(*ReopenJob)(nil),           // 48: shardy.event.v1.ReopenJob
+	(*ReviewJob)(nil),           // 49: shardy.event.v1.ReviewJob
+	(*ReuseVerdict)(nil),        // 50: shardy.event.v1.ReuseVerdict
+	(*ConfirmCorrection)(nil),   // 51: shardy.event.v1.ConfirmCorrection
 }
 var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.OutputSpec.dtype:type_name -> shardy.event.v1.ElementType
@@ -4298,55 +4415,57 @@ var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	17, // 8: shardy.event.v1.JobSpec.barred:type_name -> shardy.event.v1.Party
 	12, // 9: shardy.event.v1.JobSpec.shared:type_name -> shardy.event.v1.BlobRef
 	5,  // 10: shardy.event.v1.JobSpec.sampling:type_name -> shardy.event.v1.Sampling
-	6,  // 11: shardy.event.v1.JobPolicy.referee:type_name -> shardy.event.v1.RefereeMode
-	7,  // 12: shardy.event.v1.Draw.backing:type_name -> shardy.event.v1.Backing
-	18, // 13: shardy.event.v1.JobSubmitted.spec:type_name -> shardy.event.v1.JobSpec
-	19, // 14: shardy.event.v1.JobSubmitted.policy:type_name -> shardy.event.v1.JobPolicy
-	1,  // 15: shardy.event.v1.ReplicaReturned.status:type_name -> shardy.event.v1.ResultStatus
-	12, // 16: shardy.event.v1.ReplicaReturned.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 17: shardy.event.v1.ReplicaReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	16, // 18: shardy.event.v1.ReplicaReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	8,  // 19: shardy.event.v1.ReplicaFailed.reason:type_name -> shardy.event.v1.SlotFailure
-	1,  // 20: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 21: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
-	24, // 22: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
-	28, // 23: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
-	7,  // 24: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
-	20, // 25: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
-	9,  // 26: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 27: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
-	12, // 28: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 29: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
-	16, // 30: shardy.event.v1.RefereeDecided.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	12, // 31: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
-	10, // 32: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
-	7,  // 33: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
-	11, // 34: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
-	1,  // 35: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 36: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
-	18, // 37: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
-	19, // 38: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
-	1,  // 39: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
-	12, // 40: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 41: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
-	20, // 42: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
-	16, // 43: shardy.event.v1.RecordReplica.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	8,  // 44: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
-	20, // 45: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
-	9,  // 46: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 47: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
-	12, // 48: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 49: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
-	16, // 50: shardy.event.v1.RecordReferee.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	28, // 51: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
-	41, // 52: shardy.event.v1.ReviewJob.ruling:type_name -> shardy.event.v1.RecordReferee
-	18, // 53: shardy.event.v1.ReuseVerdict.spec:type_name -> shardy.event.v1.JobSpec
-	19, // 54: shardy.event.v1.ReuseVerdict.policy:type_name -> shardy.event.v1.JobPolicy
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	19, // 11: shardy.event.v1.JobSpec.segment:type_name -> shardy.event.v1.SegmentOf
+	17, // 12: shardy.event.v1.SegmentOf.workers:type_name -> shardy.event.v1.Party
+	6,  // 13: shardy.event.v1.JobPolicy.referee:type_name -> shardy.event.v1.RefereeMode
+	7,  // 14: shardy.event.v1.Draw.backing:type_name -> shardy.event.v1.Backing
+	18, // 15: shardy.event.v1.JobSubmitted.spec:type_name -> shardy.event.v1.JobSpec
+	20, // 16: shardy.event.v1.JobSubmitted.policy:type_name -> shardy.event.v1.JobPolicy
+	1,  // 17: shardy.event.v1.ReplicaReturned.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 18: shardy.event.v1.ReplicaReturned.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 19: shardy.event.v1.ReplicaReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 20: shardy.event.v1.ReplicaReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	8,  // 21: shardy.event.v1.ReplicaFailed.reason:type_name -> shardy.event.v1.SlotFailure
+	1,  // 22: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 23: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
+	25, // 24: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
+	29, // 25: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
+	7,  // 26: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
+	21, // 27: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
+	9,  // 28: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 29: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 30: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 31: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 32: shardy.event.v1.RefereeDecided.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	12, // 33: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
+	10, // 34: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
+	7,  // 35: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
+	11, // 36: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
+	1,  // 37: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 38: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
+	18, // 39: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
+	20, // 40: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
+	1,  // 41: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 42: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 43: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
+	21, // 44: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
+	16, // 45: shardy.event.v1.RecordReplica.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	8,  // 46: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
+	21, // 47: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
+	9,  // 48: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 49: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 50: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 51: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 52: shardy.event.v1.RecordReferee.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	29, // 53: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
+	42, // 54: shardy.event.v1.ReviewJob.ruling:type_name -> shardy.event.v1.RecordReferee
+	18, // 55: shardy.event.v1.ReuseVerdict.spec:type_name -> shardy.event.v1.JobSpec
+	20, // 56: shardy.event.v1.ReuseVerdict.policy:type_name -> shardy.event.v1.JobPolicy
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_job_proto_init() }
@@ -4360,7 +4479,7 @@ func file_shardy_event_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_job_proto_rawDesc), len(file_shardy_event_v1_job_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

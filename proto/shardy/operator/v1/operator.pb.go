@@ -488,7 +488,8 @@ type Job struct {
 	EndedBy     string                 `protobuf:"bytes,14,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`             // The caller that cancelled or discarded the job.
 	EndedReason string                 `protobuf:"bytes,15,opt,name=ended_reason,json=endedReason,proto3" json:"ended_reason,omitempty"` // The reason for cancelling or discarding the job.
 	// Why the module of a dead letter failed: the diagnosis of the referee or, without one, of most of the agreeing workers.
-	Diagnosis     *v1.Diagnosis `protobuf:"bytes,16,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	Diagnosis     *v1.Diagnosis  `protobuf:"bytes,16,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	Progress      *ChunkProgress `protobuf:"bytes,17,opt,name=progress,proto3" json:"progress,omitempty"` // Set if the job runs in segments.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -642,6 +643,106 @@ func (x *Job) GetDiagnosis() *v1.Diagnosis {
 	return nil
 }
 
+func (x *Job) GetProgress() *ChunkProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// ChunkProgress says how much a job that runs in segments has computed.
+type ChunkProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Chunk         uint32                 `protobuf:"varint,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Segments      uint32                 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"` // The number of segments that have a verdict.
+	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`         // The fuel that the program has used in them.
+	FuelLimit     uint64                 `protobuf:"varint,5,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
+	StateBytes    uint64                 `protobuf:"varint,6,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"` // The size of the latest state.
+	Warning       string                 `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`                          // Set if that state was too large, with the remedy.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChunkProgress) Reset() {
+	*x = ChunkProgress{}
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChunkProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChunkProgress) ProtoMessage() {}
+
+func (x *ChunkProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChunkProgress.ProtoReflect.Descriptor instead.
+func (*ChunkProgress) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ChunkProgress) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *ChunkProgress) GetChunk() uint32 {
+	if x != nil {
+		return x.Chunk
+	}
+	return 0
+}
+
+func (x *ChunkProgress) GetSegments() uint32 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *ChunkProgress) GetFuel() uint64 {
+	if x != nil {
+		return x.Fuel
+	}
+	return 0
+}
+
+func (x *ChunkProgress) GetFuelLimit() uint64 {
+	if x != nil {
+		return x.FuelLimit
+	}
+	return 0
+}
+
+func (x *ChunkProgress) GetStateBytes() uint64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
+}
+
+func (x *ChunkProgress) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 type Slot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -655,7 +756,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[6]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +768,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[6]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +781,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{6}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Slot) GetSlot() uint32 {
@@ -727,7 +828,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[7]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +840,7 @@ func (x *GetJobRequest) String() string {
 func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[7]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +853,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{7}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetJobRequest) GetId() string {
@@ -771,7 +872,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[8]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +884,7 @@ func (x *GetJobResponse) String() string {
 func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[8]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +897,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{8}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -828,7 +929,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[9]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +941,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[9]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +954,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{9}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListJobsRequest) GetState() JobState {
@@ -963,7 +1064,7 @@ type JobRow struct {
 
 func (x *JobRow) Reset() {
 	*x = JobRow{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[10]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1076,7 @@ func (x *JobRow) String() string {
 func (*JobRow) ProtoMessage() {}
 
 func (x *JobRow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[10]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1089,7 @@ func (x *JobRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRow.ProtoReflect.Descriptor instead.
 func (*JobRow) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{10}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobRow) GetId() string {
@@ -1107,7 +1208,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[11]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1220,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[11]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1233,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{11}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListJobsResponse) GetJobs() []*JobRow {
@@ -1168,7 +1269,7 @@ type JobCount struct {
 
 func (x *JobCount) Reset() {
 	*x = JobCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[12]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1281,7 @@ func (x *JobCount) String() string {
 func (*JobCount) ProtoMessage() {}
 
 func (x *JobCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[12]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1294,7 @@ func (x *JobCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCount.ProtoReflect.Descriptor instead.
 func (*JobCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{12}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JobCount) GetState() JobState {
@@ -1221,7 +1322,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[13]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1334,7 @@ func (x *WatchJobsRequest) String() string {
 func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[13]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1347,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{13}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchJobsRequest) GetIds() []string {
@@ -1275,7 +1376,7 @@ type JobUpdate struct {
 
 func (x *JobUpdate) Reset() {
 	*x = JobUpdate{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[14]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1388,7 @@ func (x *JobUpdate) String() string {
 func (*JobUpdate) ProtoMessage() {}
 
 func (x *JobUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[14]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1401,7 @@ func (x *JobUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobUpdate.ProtoReflect.Descriptor instead.
 func (*JobUpdate) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{14}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JobUpdate) GetId() string {
@@ -1343,7 +1444,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[15]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1456,7 @@ func (x *WatchJobsResponse) String() string {
 func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[15]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1469,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{15}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchJobsResponse) GetUpdates() []*JobUpdate {
@@ -1395,7 +1496,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[16]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1508,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[16]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1521,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{16}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CancelJobRequest) GetId() string {
@@ -1445,7 +1546,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[17]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1558,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[17]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1571,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{17}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{18}
 }
 
 type ExplainJobRequest struct {
@@ -1482,7 +1583,7 @@ type ExplainJobRequest struct {
 
 func (x *ExplainJobRequest) Reset() {
 	*x = ExplainJobRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[18]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1494,7 +1595,7 @@ func (x *ExplainJobRequest) String() string {
 func (*ExplainJobRequest) ProtoMessage() {}
 
 func (x *ExplainJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[18]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1507,7 +1608,7 @@ func (x *ExplainJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobRequest.ProtoReflect.Descriptor instead.
 func (*ExplainJobRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{18}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainJobRequest) GetId() string {
@@ -1526,7 +1627,7 @@ type ExplainJobResponse struct {
 
 func (x *ExplainJobResponse) Reset() {
 	*x = ExplainJobResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[19]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1639,7 @@ func (x *ExplainJobResponse) String() string {
 func (*ExplainJobResponse) ProtoMessage() {}
 
 func (x *ExplainJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[19]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1652,7 @@ func (x *ExplainJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobResponse.ProtoReflect.Descriptor instead.
 func (*ExplainJobResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{19}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainJobResponse) GetLines() []string {
@@ -1570,7 +1671,7 @@ type DownloadResultRequest struct {
 
 func (x *DownloadResultRequest) Reset() {
 	*x = DownloadResultRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[20]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1683,7 @@ func (x *DownloadResultRequest) String() string {
 func (*DownloadResultRequest) ProtoMessage() {}
 
 func (x *DownloadResultRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[20]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1696,7 @@ func (x *DownloadResultRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadResultRequest.ProtoReflect.Descriptor instead.
 func (*DownloadResultRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{20}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DownloadResultRequest) GetId() string {
@@ -1616,7 +1717,7 @@ type DownloadResultResponse struct {
 
 func (x *DownloadResultResponse) Reset() {
 	*x = DownloadResultResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[21]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1729,7 @@ func (x *DownloadResultResponse) String() string {
 func (*DownloadResultResponse) ProtoMessage() {}
 
 func (x *DownloadResultResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[21]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1742,7 @@ func (x *DownloadResultResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadResultResponse.ProtoReflect.Descriptor instead.
 func (*DownloadResultResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{21}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DownloadResultResponse) GetData() []byte {
@@ -1669,7 +1770,7 @@ type SubmitPipelineRequest struct {
 
 func (x *SubmitPipelineRequest) Reset() {
 	*x = SubmitPipelineRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[22]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +1782,7 @@ func (x *SubmitPipelineRequest) String() string {
 func (*SubmitPipelineRequest) ProtoMessage() {}
 
 func (x *SubmitPipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[22]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +1795,7 @@ func (x *SubmitPipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitPipelineRequest.ProtoReflect.Descriptor instead.
 func (*SubmitPipelineRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{22}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SubmitPipelineRequest) GetSpec() *v1.PipelineSpec {
@@ -1730,7 +1831,7 @@ type ChunkInput struct {
 
 func (x *ChunkInput) Reset() {
 	*x = ChunkInput{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[23]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1843,7 @@ func (x *ChunkInput) String() string {
 func (*ChunkInput) ProtoMessage() {}
 
 func (x *ChunkInput) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[23]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1856,7 @@ func (x *ChunkInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkInput.ProtoReflect.Descriptor instead.
 func (*ChunkInput) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{23}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChunkInput) GetRef() *v1.BlobRef {
@@ -1792,7 +1893,7 @@ type SubmitPipelineResponse struct {
 
 func (x *SubmitPipelineResponse) Reset() {
 	*x = SubmitPipelineResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[24]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1905,7 @@ func (x *SubmitPipelineResponse) String() string {
 func (*SubmitPipelineResponse) ProtoMessage() {}
 
 func (x *SubmitPipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[24]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1918,7 @@ func (x *SubmitPipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitPipelineResponse.ProtoReflect.Descriptor instead.
 func (*SubmitPipelineResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{24}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SubmitPipelineResponse) GetId() string {
@@ -1866,13 +1967,16 @@ type Pipeline struct {
 	// The number of unchecked outcomes of a completed pipeline that depend on workers which have since been caught or
 	// banned. ListPipelines does not set this.
 	SuspectChunks uint32 `protobuf:"varint,36,opt,name=suspect_chunks,json=suspectChunks,proto3" json:"suspect_chunks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The first 100 open chunks of the current stage that have finished a segment. ListPipelines does not set this.
+	Progress       []*ChunkProgress `protobuf:"bytes,37,rep,name=progress,proto3" json:"progress,omitempty"`
+	SegmentWarning string           `protobuf:"bytes,38,opt,name=segment_warning,json=segmentWarning,proto3" json:"segment_warning,omitempty"` // Set if the state of any chunk was too large. ListPipelines does not set this.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Pipeline) Reset() {
 	*x = Pipeline{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[25]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1988,7 @@ func (x *Pipeline) String() string {
 func (*Pipeline) ProtoMessage() {}
 
 func (x *Pipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[25]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +2001,7 @@ func (x *Pipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipeline.ProtoReflect.Descriptor instead.
 func (*Pipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{25}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Pipeline) GetId() string {
@@ -2075,6 +2179,20 @@ func (x *Pipeline) GetSuspectChunks() uint32 {
 	return 0
 }
 
+func (x *Pipeline) GetProgress() []*ChunkProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *Pipeline) GetSegmentWarning() string {
+	if x != nil {
+		return x.SegmentWarning
+	}
+	return ""
+}
+
 type GetPipelineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2084,7 +2202,7 @@ type GetPipelineRequest struct {
 
 func (x *GetPipelineRequest) Reset() {
 	*x = GetPipelineRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[26]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2214,7 @@ func (x *GetPipelineRequest) String() string {
 func (*GetPipelineRequest) ProtoMessage() {}
 
 func (x *GetPipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[26]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2227,7 @@ func (x *GetPipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPipelineRequest.ProtoReflect.Descriptor instead.
 func (*GetPipelineRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{26}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetPipelineRequest) GetId() string {
@@ -2128,7 +2246,7 @@ type GetPipelineResponse struct {
 
 func (x *GetPipelineResponse) Reset() {
 	*x = GetPipelineResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[27]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2258,7 @@ func (x *GetPipelineResponse) String() string {
 func (*GetPipelineResponse) ProtoMessage() {}
 
 func (x *GetPipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[27]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2271,7 @@ func (x *GetPipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPipelineResponse.ProtoReflect.Descriptor instead.
 func (*GetPipelineResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{27}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetPipelineResponse) GetPipeline() *Pipeline {
@@ -2179,7 +2297,7 @@ type ListPipelinesRequest struct {
 
 func (x *ListPipelinesRequest) Reset() {
 	*x = ListPipelinesRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[28]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2309,7 @@ func (x *ListPipelinesRequest) String() string {
 func (*ListPipelinesRequest) ProtoMessage() {}
 
 func (x *ListPipelinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[28]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2322,7 @@ func (x *ListPipelinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPipelinesRequest.ProtoReflect.Descriptor instead.
 func (*ListPipelinesRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{28}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListPipelinesRequest) GetState() PipelineState {
@@ -2274,7 +2392,7 @@ type ListPipelinesResponse struct {
 
 func (x *ListPipelinesResponse) Reset() {
 	*x = ListPipelinesResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2404,7 @@ func (x *ListPipelinesResponse) String() string {
 func (*ListPipelinesResponse) ProtoMessage() {}
 
 func (x *ListPipelinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2417,7 @@ func (x *ListPipelinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPipelinesResponse.ProtoReflect.Descriptor instead.
 func (*ListPipelinesResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{29}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListPipelinesResponse) GetPipelines() []*Pipeline {
@@ -2335,7 +2453,7 @@ type PipelineCount struct {
 
 func (x *PipelineCount) Reset() {
 	*x = PipelineCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2465,7 @@ func (x *PipelineCount) String() string {
 func (*PipelineCount) ProtoMessage() {}
 
 func (x *PipelineCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2478,7 @@ func (x *PipelineCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCount.ProtoReflect.Descriptor instead.
 func (*PipelineCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{30}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PipelineCount) GetState() PipelineState {
@@ -2386,7 +2504,7 @@ type WatchPipelineRequest struct {
 
 func (x *WatchPipelineRequest) Reset() {
 	*x = WatchPipelineRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2516,7 @@ func (x *WatchPipelineRequest) String() string {
 func (*WatchPipelineRequest) ProtoMessage() {}
 
 func (x *WatchPipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2529,7 @@ func (x *WatchPipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPipelineRequest.ProtoReflect.Descriptor instead.
 func (*WatchPipelineRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{31}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WatchPipelineRequest) GetId() string {
@@ -2430,7 +2548,7 @@ type WatchPipelineResponse struct {
 
 func (x *WatchPipelineResponse) Reset() {
 	*x = WatchPipelineResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2442,7 +2560,7 @@ func (x *WatchPipelineResponse) String() string {
 func (*WatchPipelineResponse) ProtoMessage() {}
 
 func (x *WatchPipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2455,7 +2573,7 @@ func (x *WatchPipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPipelineResponse.ProtoReflect.Descriptor instead.
 func (*WatchPipelineResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{32}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WatchPipelineResponse) GetPipeline() *Pipeline {
@@ -2475,7 +2593,7 @@ type CancelPipelineRequest struct {
 
 func (x *CancelPipelineRequest) Reset() {
 	*x = CancelPipelineRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2605,7 @@ func (x *CancelPipelineRequest) String() string {
 func (*CancelPipelineRequest) ProtoMessage() {}
 
 func (x *CancelPipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2618,7 @@ func (x *CancelPipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipelineRequest.ProtoReflect.Descriptor instead.
 func (*CancelPipelineRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{33}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CancelPipelineRequest) GetId() string {
@@ -2525,7 +2643,7 @@ type CancelPipelineResponse struct {
 
 func (x *CancelPipelineResponse) Reset() {
 	*x = CancelPipelineResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2655,7 @@ func (x *CancelPipelineResponse) String() string {
 func (*CancelPipelineResponse) ProtoMessage() {}
 
 func (x *CancelPipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2668,7 @@ func (x *CancelPipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipelineResponse.ProtoReflect.Descriptor instead.
 func (*CancelPipelineResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{34}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{35}
 }
 
 type DownloadOutputRequest struct {
@@ -2574,7 +2692,7 @@ type DownloadOutputRequest struct {
 
 func (x *DownloadOutputRequest) Reset() {
 	*x = DownloadOutputRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2704,7 @@ func (x *DownloadOutputRequest) String() string {
 func (*DownloadOutputRequest) ProtoMessage() {}
 
 func (x *DownloadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2717,7 @@ func (x *DownloadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadOutputRequest.ProtoReflect.Descriptor instead.
 func (*DownloadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{35}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DownloadOutputRequest) GetId() string {
@@ -2664,7 +2782,7 @@ type DownloadOutputResponse struct {
 
 func (x *DownloadOutputResponse) Reset() {
 	*x = DownloadOutputResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2794,7 @@ func (x *DownloadOutputResponse) String() string {
 func (*DownloadOutputResponse) ProtoMessage() {}
 
 func (x *DownloadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +2807,7 @@ func (x *DownloadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadOutputResponse.ProtoReflect.Descriptor instead.
 func (*DownloadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{36}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DownloadOutputResponse) GetChunk() uint32 {
@@ -2742,7 +2860,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2872,7 @@ func (x *PutBlobRequest) String() string {
 func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2885,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{37}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutBlobRequest) GetData() []byte {
@@ -2800,7 +2918,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2930,7 @@ func (x *PutBlobResponse) String() string {
 func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2943,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{38}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PutBlobResponse) GetRef() *v1.BlobRef {
@@ -2855,7 +2973,7 @@ type AdmitModuleRequest struct {
 
 func (x *AdmitModuleRequest) Reset() {
 	*x = AdmitModuleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +2985,7 @@ func (x *AdmitModuleRequest) String() string {
 func (*AdmitModuleRequest) ProtoMessage() {}
 
 func (x *AdmitModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +2998,7 @@ func (x *AdmitModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitModuleRequest.ProtoReflect.Descriptor instead.
 func (*AdmitModuleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{39}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AdmitModuleRequest) GetModule() []byte {
@@ -2939,13 +3057,14 @@ type Program struct {
 	ChunkEnv      bool `protobuf:"varint,6,opt,name=chunk_env,json=chunkEnv,proto3" json:"chunk_env,omitempty"`
 	OutputFiles   bool `protobuf:"varint,7,opt,name=output_files,json=outputFiles,proto3" json:"output_files,omitempty"` // The result is a tar archive of the files written in the working directory or /out.
 	KeepStderr    bool `protobuf:"varint,8,opt,name=keep_stderr,json=keepStderr,proto3" json:"keep_stderr,omitempty"`    // The result is a tar archive that has the members stdout and stderr, unless they are empty.
+	Resumable     bool `protobuf:"varint,9,opt,name=resumable,proto3" json:"resumable,omitempty"`                        // The module can run in segments; see JobSpec.segment_fuel.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Program) Reset() {
 	*x = Program{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3076,7 @@ func (x *Program) String() string {
 func (*Program) ProtoMessage() {}
 
 func (x *Program) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3089,7 @@ func (x *Program) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Program.ProtoReflect.Descriptor instead.
 func (*Program) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{40}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Program) GetArgs() []string {
@@ -3029,6 +3148,13 @@ func (x *Program) GetKeepStderr() bool {
 	return false
 }
 
+func (x *Program) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
 // DataFile is a file that a program reads below /data.
 type DataFile struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -3043,7 +3169,7 @@ type DataFile struct {
 
 func (x *DataFile) Reset() {
 	*x = DataFile{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3055,7 +3181,7 @@ func (x *DataFile) String() string {
 func (*DataFile) ProtoMessage() {}
 
 func (x *DataFile) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3068,7 +3194,7 @@ func (x *DataFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFile.ProtoReflect.Descriptor instead.
 func (*DataFile) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{41}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DataFile) GetName() string {
@@ -3101,7 +3227,7 @@ type AdmitModuleResponse struct {
 
 func (x *AdmitModuleResponse) Reset() {
 	*x = AdmitModuleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3239,7 @@ func (x *AdmitModuleResponse) String() string {
 func (*AdmitModuleResponse) ProtoMessage() {}
 
 func (x *AdmitModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3252,7 @@ func (x *AdmitModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitModuleResponse.ProtoReflect.Descriptor instead.
 func (*AdmitModuleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{42}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AdmitModuleResponse) GetModule() *v1.ModuleAdmitted {
@@ -3146,7 +3272,7 @@ type ListModulesRequest struct {
 
 func (x *ListModulesRequest) Reset() {
 	*x = ListModulesRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3284,7 @@ func (x *ListModulesRequest) String() string {
 func (*ListModulesRequest) ProtoMessage() {}
 
 func (x *ListModulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3297,7 @@ func (x *ListModulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModulesRequest.ProtoReflect.Descriptor instead.
 func (*ListModulesRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{43}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListModulesRequest) GetPageSize() uint32 {
@@ -3198,7 +3324,7 @@ type ListModulesResponse struct {
 
 func (x *ListModulesResponse) Reset() {
 	*x = ListModulesResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3336,7 @@ func (x *ListModulesResponse) String() string {
 func (*ListModulesResponse) ProtoMessage() {}
 
 func (x *ListModulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3349,7 @@ func (x *ListModulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModulesResponse.ProtoReflect.Descriptor instead.
 func (*ListModulesResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{44}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListModulesResponse) GetModules() []*v1.ModuleAdmitted {
@@ -3262,7 +3388,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3274,7 +3400,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3287,7 +3413,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{45}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Worker) GetKey() []byte {
@@ -3402,7 +3528,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3540,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3553,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{46}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListWorkersRequest) GetTier() uint32 {
@@ -3483,7 +3609,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3621,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3634,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{47}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -3545,7 +3671,7 @@ type WorkerCount struct {
 
 func (x *WorkerCount) Reset() {
 	*x = WorkerCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3683,7 @@ func (x *WorkerCount) String() string {
 func (*WorkerCount) ProtoMessage() {}
 
 func (x *WorkerCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3696,7 @@ func (x *WorkerCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerCount.ProtoReflect.Descriptor instead.
 func (*WorkerCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{48}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *WorkerCount) GetTier() uint32 {
@@ -3603,7 +3729,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3741,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3754,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{49}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetWorkerRequest) GetKey() []byte {
@@ -3647,7 +3773,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3785,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +3798,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{50}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -3692,7 +3818,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3830,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3843,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{51}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainWorkerRequest) GetKey() []byte {
@@ -3742,7 +3868,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3880,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3893,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{52}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{53}
 }
 
 type BanWorkerRequest struct {
@@ -3780,7 +3906,7 @@ type BanWorkerRequest struct {
 
 func (x *BanWorkerRequest) Reset() {
 	*x = BanWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3792,7 +3918,7 @@ func (x *BanWorkerRequest) String() string {
 func (*BanWorkerRequest) ProtoMessage() {}
 
 func (x *BanWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3805,7 +3931,7 @@ func (x *BanWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorkerRequest.ProtoReflect.Descriptor instead.
 func (*BanWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{53}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BanWorkerRequest) GetKey() []byte {
@@ -3830,7 +3956,7 @@ type BanWorkerResponse struct {
 
 func (x *BanWorkerResponse) Reset() {
 	*x = BanWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3842,7 +3968,7 @@ func (x *BanWorkerResponse) String() string {
 func (*BanWorkerResponse) ProtoMessage() {}
 
 func (x *BanWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3855,7 +3981,7 @@ func (x *BanWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorkerResponse.ProtoReflect.Descriptor instead.
 func (*BanWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{54}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{55}
 }
 
 type ReinstateWorkerRequest struct {
@@ -3868,7 +3994,7 @@ type ReinstateWorkerRequest struct {
 
 func (x *ReinstateWorkerRequest) Reset() {
 	*x = ReinstateWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +4006,7 @@ func (x *ReinstateWorkerRequest) String() string {
 func (*ReinstateWorkerRequest) ProtoMessage() {}
 
 func (x *ReinstateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +4019,7 @@ func (x *ReinstateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ReinstateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{55}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReinstateWorkerRequest) GetKey() []byte {
@@ -3918,7 +4044,7 @@ type ReinstateWorkerResponse struct {
 
 func (x *ReinstateWorkerResponse) Reset() {
 	*x = ReinstateWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3930,7 +4056,7 @@ func (x *ReinstateWorkerResponse) String() string {
 func (*ReinstateWorkerResponse) ProtoMessage() {}
 
 func (x *ReinstateWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3943,7 +4069,7 @@ func (x *ReinstateWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorkerResponse.ProtoReflect.Descriptor instead.
 func (*ReinstateWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{56}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{57}
 }
 
 type DeadLetter struct {
@@ -3965,7 +4091,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4103,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4116,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{57}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -4086,7 +4212,7 @@ type DeadLetterFilter struct {
 
 func (x *DeadLetterFilter) Reset() {
 	*x = DeadLetterFilter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4224,7 @@ func (x *DeadLetterFilter) String() string {
 func (*DeadLetterFilter) ProtoMessage() {}
 
 func (x *DeadLetterFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4237,7 @@ func (x *DeadLetterFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterFilter.ProtoReflect.Descriptor instead.
 func (*DeadLetterFilter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{58}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeadLetterFilter) GetReasons() []v1.DeadLetterReason {
@@ -4175,7 +4301,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4313,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4326,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{59}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListDeadLettersRequest) GetFilter() *DeadLetterFilter {
@@ -4242,7 +4368,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4254,7 +4380,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4267,7 +4393,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{60}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListDeadLettersResponse) GetDeadLetters() []*DeadLetter {
@@ -4303,7 +4429,7 @@ type DeadLetterCount struct {
 
 func (x *DeadLetterCount) Reset() {
 	*x = DeadLetterCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4315,7 +4441,7 @@ func (x *DeadLetterCount) String() string {
 func (*DeadLetterCount) ProtoMessage() {}
 
 func (x *DeadLetterCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4328,7 +4454,7 @@ func (x *DeadLetterCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterCount.ProtoReflect.Descriptor instead.
 func (*DeadLetterCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{61}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DeadLetterCount) GetReason() v1.DeadLetterReason {
@@ -4354,7 +4480,7 @@ type DescribeDeadLetterRequest struct {
 
 func (x *DescribeDeadLetterRequest) Reset() {
 	*x = DescribeDeadLetterRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4492,7 @@ func (x *DescribeDeadLetterRequest) String() string {
 func (*DescribeDeadLetterRequest) ProtoMessage() {}
 
 func (x *DescribeDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4505,7 @@ func (x *DescribeDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{62}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DescribeDeadLetterRequest) GetId() string {
@@ -4402,7 +4528,7 @@ type DescribeDeadLetterResponse struct {
 
 func (x *DescribeDeadLetterResponse) Reset() {
 	*x = DescribeDeadLetterResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4540,7 @@ func (x *DescribeDeadLetterResponse) String() string {
 func (*DescribeDeadLetterResponse) ProtoMessage() {}
 
 func (x *DescribeDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4553,7 @@ func (x *DescribeDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{63}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DescribeDeadLetterResponse) GetDeadLetter() *DeadLetter {
@@ -4483,7 +4609,7 @@ type DeadLetterRound struct {
 
 func (x *DeadLetterRound) Reset() {
 	*x = DeadLetterRound{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4495,7 +4621,7 @@ func (x *DeadLetterRound) String() string {
 func (*DeadLetterRound) ProtoMessage() {}
 
 func (x *DeadLetterRound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4508,7 +4634,7 @@ func (x *DeadLetterRound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterRound.ProtoReflect.Descriptor instead.
 func (*DeadLetterRound) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{64}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeadLetterRound) GetRound() uint32 {
@@ -4580,7 +4706,7 @@ type DeadLetterPayload struct {
 
 func (x *DeadLetterPayload) Reset() {
 	*x = DeadLetterPayload{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4592,7 +4718,7 @@ func (x *DeadLetterPayload) String() string {
 func (*DeadLetterPayload) ProtoMessage() {}
 
 func (x *DeadLetterPayload) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4605,7 +4731,7 @@ func (x *DeadLetterPayload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterPayload.ProtoReflect.Descriptor instead.
 func (*DeadLetterPayload) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{65}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeadLetterPayload) GetInput() bool {
@@ -4647,7 +4773,7 @@ type DownloadPayloadRequest struct {
 
 func (x *DownloadPayloadRequest) Reset() {
 	*x = DownloadPayloadRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4659,7 +4785,7 @@ func (x *DownloadPayloadRequest) String() string {
 func (*DownloadPayloadRequest) ProtoMessage() {}
 
 func (x *DownloadPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4672,7 +4798,7 @@ func (x *DownloadPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadPayloadRequest.ProtoReflect.Descriptor instead.
 func (*DownloadPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{66}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DownloadPayloadRequest) GetId() string {
@@ -4705,7 +4831,7 @@ type DownloadPayloadResponse struct {
 
 func (x *DownloadPayloadResponse) Reset() {
 	*x = DownloadPayloadResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4843,7 @@ func (x *DownloadPayloadResponse) String() string {
 func (*DownloadPayloadResponse) ProtoMessage() {}
 
 func (x *DownloadPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4856,7 @@ func (x *DownloadPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadPayloadResponse.ProtoReflect.Descriptor instead.
 func (*DownloadPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{67}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DownloadPayloadResponse) GetData() []byte {
@@ -4749,7 +4875,7 @@ type DeadLetterIds struct {
 
 func (x *DeadLetterIds) Reset() {
 	*x = DeadLetterIds{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4761,7 +4887,7 @@ func (x *DeadLetterIds) String() string {
 func (*DeadLetterIds) ProtoMessage() {}
 
 func (x *DeadLetterIds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4774,7 +4900,7 @@ func (x *DeadLetterIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterIds.ProtoReflect.Descriptor instead.
 func (*DeadLetterIds) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{68}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DeadLetterIds) GetIds() []string {
@@ -4803,7 +4929,7 @@ type RequeueDeadLettersRequest struct {
 
 func (x *RequeueDeadLettersRequest) Reset() {
 	*x = RequeueDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4815,7 +4941,7 @@ func (x *RequeueDeadLettersRequest) String() string {
 func (*RequeueDeadLettersRequest) ProtoMessage() {}
 
 func (x *RequeueDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4828,7 +4954,7 @@ func (x *RequeueDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*RequeueDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{69}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RequeueDeadLettersRequest) GetWhich() isRequeueDeadLettersRequest_Which {
@@ -4912,7 +5038,7 @@ type RequeueDeadLettersResponse struct {
 
 func (x *RequeueDeadLettersResponse) Reset() {
 	*x = RequeueDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +5050,7 @@ func (x *RequeueDeadLettersResponse) String() string {
 func (*RequeueDeadLettersResponse) ProtoMessage() {}
 
 func (x *RequeueDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5063,7 @@ func (x *RequeueDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*RequeueDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{70}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RequeueDeadLettersResponse) GetOutcomes() []*DeadLetterOutcome {
@@ -4979,7 +5105,7 @@ type DiscardDeadLettersRequest struct {
 
 func (x *DiscardDeadLettersRequest) Reset() {
 	*x = DiscardDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5117,7 @@ func (x *DiscardDeadLettersRequest) String() string {
 func (*DiscardDeadLettersRequest) ProtoMessage() {}
 
 func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5130,7 @@ func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{71}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DiscardDeadLettersRequest) GetWhich() isDiscardDeadLettersRequest_Which {
@@ -5087,7 +5213,7 @@ type DiscardDeadLettersResponse struct {
 
 func (x *DiscardDeadLettersResponse) Reset() {
 	*x = DiscardDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5225,7 @@ func (x *DiscardDeadLettersResponse) String() string {
 func (*DiscardDeadLettersResponse) ProtoMessage() {}
 
 func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5238,7 @@ func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{72}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DiscardDeadLettersResponse) GetOutcomes() []*DeadLetterOutcome {
@@ -5151,7 +5277,7 @@ type DeadLetterOutcome struct {
 
 func (x *DeadLetterOutcome) Reset() {
 	*x = DeadLetterOutcome{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5289,7 @@ func (x *DeadLetterOutcome) String() string {
 func (*DeadLetterOutcome) ProtoMessage() {}
 
 func (x *DeadLetterOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5302,7 @@ func (x *DeadLetterOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterOutcome.ProtoReflect.Descriptor instead.
 func (*DeadLetterOutcome) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{73}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DeadLetterOutcome) GetId() string {
@@ -5223,7 +5349,7 @@ type LabelList struct {
 
 func (x *LabelList) Reset() {
 	*x = LabelList{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5235,7 +5361,7 @@ func (x *LabelList) String() string {
 func (*LabelList) ProtoMessage() {}
 
 func (x *LabelList) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5248,7 +5374,7 @@ func (x *LabelList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelList.ProtoReflect.Descriptor instead.
 func (*LabelList) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{74}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LabelList) GetLabels() []*v1.Label {
@@ -5279,7 +5405,7 @@ type DeadLetterEdit struct {
 
 func (x *DeadLetterEdit) Reset() {
 	*x = DeadLetterEdit{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5291,7 +5417,7 @@ func (x *DeadLetterEdit) String() string {
 func (*DeadLetterEdit) ProtoMessage() {}
 
 func (x *DeadLetterEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5304,7 +5430,7 @@ func (x *DeadLetterEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterEdit.ProtoReflect.Descriptor instead.
 func (*DeadLetterEdit) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{75}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DeadLetterEdit) GetModule() []byte {
@@ -5389,7 +5515,7 @@ type EditDeadLetterRequest struct {
 
 func (x *EditDeadLetterRequest) Reset() {
 	*x = EditDeadLetterRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5401,7 +5527,7 @@ func (x *EditDeadLetterRequest) String() string {
 func (*EditDeadLetterRequest) ProtoMessage() {}
 
 func (x *EditDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5414,7 +5540,7 @@ func (x *EditDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*EditDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{76}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *EditDeadLetterRequest) GetId() string {
@@ -5457,7 +5583,7 @@ type EditDeadLetterResponse struct {
 
 func (x *EditDeadLetterResponse) Reset() {
 	*x = EditDeadLetterResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5469,7 +5595,7 @@ func (x *EditDeadLetterResponse) String() string {
 func (*EditDeadLetterResponse) ProtoMessage() {}
 
 func (x *EditDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5482,7 +5608,7 @@ func (x *EditDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*EditDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{77}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EditDeadLetterResponse) GetId() string {
@@ -5524,7 +5650,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5662,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5675,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{78}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FieldChange) GetField() string {
@@ -5589,7 +5715,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5727,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5740,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{79}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Attempt) GetSlot() uint32 {
@@ -5680,7 +5806,7 @@ type ReadEventsRequest struct {
 
 func (x *ReadEventsRequest) Reset() {
 	*x = ReadEventsRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5692,7 +5818,7 @@ func (x *ReadEventsRequest) String() string {
 func (*ReadEventsRequest) ProtoMessage() {}
 
 func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5705,7 +5831,7 @@ func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsRequest.ProtoReflect.Descriptor instead.
 func (*ReadEventsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{80}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReadEventsRequest) GetStream() string {
@@ -5768,7 +5894,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5906,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5919,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{81}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Event) GetPosition() uint64 {
@@ -5876,7 +6002,7 @@ type ReadEventsResponse struct {
 
 func (x *ReadEventsResponse) Reset() {
 	*x = ReadEventsResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +6014,7 @@ func (x *ReadEventsResponse) String() string {
 func (*ReadEventsResponse) ProtoMessage() {}
 
 func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +6027,7 @@ func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsResponse.ProtoReflect.Descriptor instead.
 func (*ReadEventsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{82}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReadEventsResponse) GetEvents() []*Event {
@@ -5926,7 +6052,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6064,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6077,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{83}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{84}
 }
 
 type GetStatusResponse struct {
@@ -5993,7 +6119,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6005,7 +6131,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6018,7 +6144,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{84}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetStatusResponse) GetVersion() string {
@@ -6172,7 +6298,7 @@ type TaskTarget struct {
 
 func (x *TaskTarget) Reset() {
 	*x = TaskTarget{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6184,7 +6310,7 @@ func (x *TaskTarget) String() string {
 func (*TaskTarget) ProtoMessage() {}
 
 func (x *TaskTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6197,7 +6323,7 @@ func (x *TaskTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskTarget.ProtoReflect.Descriptor instead.
 func (*TaskTarget) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TaskTarget) GetSeconds() uint32 {
@@ -6229,7 +6355,7 @@ type TierCount struct {
 
 func (x *TierCount) Reset() {
 	*x = TierCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6241,7 +6367,7 @@ func (x *TierCount) String() string {
 func (*TierCount) ProtoMessage() {}
 
 func (x *TierCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6254,7 +6380,7 @@ func (x *TierCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCount.ProtoReflect.Descriptor instead.
 func (*TierCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TierCount) GetTier() uint32 {
@@ -6302,7 +6428,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6314,7 +6440,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6327,7 +6453,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Counter) GetName() string {
@@ -6352,7 +6478,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6364,7 +6490,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6377,7 +6503,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
 }
 
 type GetPolicyResponse struct {
@@ -6389,7 +6515,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6401,7 +6527,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6414,7 +6540,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *v1.Policy {
@@ -6439,7 +6565,7 @@ type ChangePolicyRequest struct {
 
 func (x *ChangePolicyRequest) Reset() {
 	*x = ChangePolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6451,7 +6577,7 @@ func (x *ChangePolicyRequest) String() string {
 func (*ChangePolicyRequest) ProtoMessage() {}
 
 func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6464,7 +6590,7 @@ func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ChangePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ChangePolicyRequest) GetPolicy() *v1.Policy {
@@ -6496,7 +6622,7 @@ type ChangePolicyResponse struct {
 
 func (x *ChangePolicyResponse) Reset() {
 	*x = ChangePolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6508,7 +6634,7 @@ func (x *ChangePolicyResponse) String() string {
 func (*ChangePolicyResponse) ProtoMessage() {}
 
 func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6521,7 +6647,7 @@ func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyResponse.ProtoReflect.Descriptor instead.
 func (*ChangePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
 }
 
 type ExplainVerdictRequest struct {
@@ -6533,7 +6659,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6545,7 +6671,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6558,7 +6684,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ExplainVerdictRequest) GetId() string {
@@ -6578,7 +6704,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6590,7 +6716,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6603,7 +6729,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ExplainVerdictResponse) GetStory() *v11.Story {
@@ -6630,7 +6756,7 @@ type GetBundleRequest struct {
 
 func (x *GetBundleRequest) Reset() {
 	*x = GetBundleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6642,7 +6768,7 @@ func (x *GetBundleRequest) String() string {
 func (*GetBundleRequest) ProtoMessage() {}
 
 func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6655,7 +6781,7 @@ func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleRequest.ProtoReflect.Descriptor instead.
 func (*GetBundleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetBundleRequest) GetId() string {
@@ -6681,7 +6807,7 @@ type GetBundleResponse struct {
 
 func (x *GetBundleResponse) Reset() {
 	*x = GetBundleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6693,7 +6819,7 @@ func (x *GetBundleResponse) String() string {
 func (*GetBundleResponse) ProtoMessage() {}
 
 func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6706,7 +6832,7 @@ func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleResponse.ProtoReflect.Descriptor instead.
 func (*GetBundleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetBundleResponse) GetData() []byte {
@@ -6745,7 +6871,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\rR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xd5\x05\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x94\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.shardy.operator.v1.JobStateR\x05state\x12,\n" +
@@ -6767,7 +6893,18 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"replacedBy\x12\x19\n" +
 	"\bended_by\x18\x0e \x01(\tR\aendedBy\x12!\n" +
 	"\fended_reason\x18\x0f \x01(\tR\vendedReason\x128\n" +
-	"\tdiagnosis\x18\x10 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"z\n" +
+	"\tdiagnosis\x18\x10 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12=\n" +
+	"\bprogress\x18\x11 \x01(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\"\xc1\x01\n" +
+	"\rChunkProgress\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
+	"\x05chunk\x18\x02 \x01(\rR\x05chunk\x12\x1a\n" +
+	"\bsegments\x18\x03 \x01(\rR\bsegments\x12\x12\n" +
+	"\x04fuel\x18\x04 \x01(\x04R\x04fuel\x12\x1d\n" +
+	"\n" +
+	"fuel_limit\x18\x05 \x01(\x04R\tfuelLimit\x12\x1f\n" +
+	"\vstate_bytes\x18\x06 \x01(\x04R\n" +
+	"stateBytes\x12\x18\n" +
+	"\awarning\x18\a \x01(\tR\awarning\"z\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -6856,7 +6993,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xb0\x06\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\x98\a\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -6884,7 +7021,9 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x1frequested_max_wrong_per_million\x18! \x01(\rR\x1brequestedMaxWrongPerMillion\x12\x1a\n" +
 	"\bestimate\x18\" \x01(\tR\bestimate\x12\x18\n" +
 	"\arewinds\x18# \x01(\rR\arewinds\x12%\n" +
-	"\x0esuspect_chunks\x18$ \x01(\rR\rsuspectChunks\"$\n" +
+	"\x0esuspect_chunks\x18$ \x01(\rR\rsuspectChunks\x12=\n" +
+	"\bprogress\x18% \x03(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\x12'\n" +
+	"\x0fsegment_warning\x18& \x01(\tR\x0esegmentWarning\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x13GetPipelineResponse\x128\n" +
@@ -6940,7 +7079,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\breviewed\x18\x03 \x01(\bR\breviewed\x125\n" +
 	"\aprogram\x18\x04 \x01(\v2\x1b.shardy.operator.v1.ProgramR\aprogram\x12\x16\n" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x120\n" +
-	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\x86\x02\n" +
+	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\xa4\x02\n" +
 	"\aProgram\x12\x12\n" +
 	"\x04args\x18\x01 \x03(\tR\x04args\x12\x10\n" +
 	"\x03env\x18\x02 \x03(\tR\x03env\x120\n" +
@@ -6951,7 +7090,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\tchunk_env\x18\x06 \x01(\bR\bchunkEnv\x12!\n" +
 	"\foutput_files\x18\a \x01(\bR\voutputFiles\x12\x1f\n" +
 	"\vkeep_stderr\x18\b \x01(\bR\n" +
-	"keepStderr\"[\n" +
+	"keepStderr\x12\x1c\n" +
+	"\tresumable\x18\t \x01(\bR\tresumable\"[\n" +
 	"\bDataFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acontent\x18\x02 \x01(\fR\acontent\x12!\n" +
@@ -7313,7 +7453,7 @@ func file_shardy_operator_v1_operator_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(JobState)(0),                      // 0: shardy.operator.v1.JobState
 	(PipelineState)(0),                 // 1: shardy.operator.v1.PipelineState
@@ -7323,286 +7463,289 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*SubmitJobsResponse)(nil),         // 5: shardy.operator.v1.SubmitJobsResponse
 	(*SubmittedJob)(nil),               // 6: shardy.operator.v1.SubmittedJob
 	(*Job)(nil),                        // 7: shardy.operator.v1.Job
-	(*Slot)(nil),                       // 8: shardy.operator.v1.Slot
-	(*GetJobRequest)(nil),              // 9: shardy.operator.v1.GetJobRequest
-	(*GetJobResponse)(nil),             // 10: shardy.operator.v1.GetJobResponse
-	(*ListJobsRequest)(nil),            // 11: shardy.operator.v1.ListJobsRequest
-	(*JobRow)(nil),                     // 12: shardy.operator.v1.JobRow
-	(*ListJobsResponse)(nil),           // 13: shardy.operator.v1.ListJobsResponse
-	(*JobCount)(nil),                   // 14: shardy.operator.v1.JobCount
-	(*WatchJobsRequest)(nil),           // 15: shardy.operator.v1.WatchJobsRequest
-	(*JobUpdate)(nil),                  // 16: shardy.operator.v1.JobUpdate
-	(*WatchJobsResponse)(nil),          // 17: shardy.operator.v1.WatchJobsResponse
-	(*CancelJobRequest)(nil),           // 18: shardy.operator.v1.CancelJobRequest
-	(*CancelJobResponse)(nil),          // 19: shardy.operator.v1.CancelJobResponse
-	(*ExplainJobRequest)(nil),          // 20: shardy.operator.v1.ExplainJobRequest
-	(*ExplainJobResponse)(nil),         // 21: shardy.operator.v1.ExplainJobResponse
-	(*DownloadResultRequest)(nil),      // 22: shardy.operator.v1.DownloadResultRequest
-	(*DownloadResultResponse)(nil),     // 23: shardy.operator.v1.DownloadResultResponse
-	(*SubmitPipelineRequest)(nil),      // 24: shardy.operator.v1.SubmitPipelineRequest
-	(*ChunkInput)(nil),                 // 25: shardy.operator.v1.ChunkInput
-	(*SubmitPipelineResponse)(nil),     // 26: shardy.operator.v1.SubmitPipelineResponse
-	(*Pipeline)(nil),                   // 27: shardy.operator.v1.Pipeline
-	(*GetPipelineRequest)(nil),         // 28: shardy.operator.v1.GetPipelineRequest
-	(*GetPipelineResponse)(nil),        // 29: shardy.operator.v1.GetPipelineResponse
-	(*ListPipelinesRequest)(nil),       // 30: shardy.operator.v1.ListPipelinesRequest
-	(*ListPipelinesResponse)(nil),      // 31: shardy.operator.v1.ListPipelinesResponse
-	(*PipelineCount)(nil),              // 32: shardy.operator.v1.PipelineCount
-	(*WatchPipelineRequest)(nil),       // 33: shardy.operator.v1.WatchPipelineRequest
-	(*WatchPipelineResponse)(nil),      // 34: shardy.operator.v1.WatchPipelineResponse
-	(*CancelPipelineRequest)(nil),      // 35: shardy.operator.v1.CancelPipelineRequest
-	(*CancelPipelineResponse)(nil),     // 36: shardy.operator.v1.CancelPipelineResponse
-	(*DownloadOutputRequest)(nil),      // 37: shardy.operator.v1.DownloadOutputRequest
-	(*DownloadOutputResponse)(nil),     // 38: shardy.operator.v1.DownloadOutputResponse
-	(*PutBlobRequest)(nil),             // 39: shardy.operator.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),            // 40: shardy.operator.v1.PutBlobResponse
-	(*AdmitModuleRequest)(nil),         // 41: shardy.operator.v1.AdmitModuleRequest
-	(*Program)(nil),                    // 42: shardy.operator.v1.Program
-	(*DataFile)(nil),                   // 43: shardy.operator.v1.DataFile
-	(*AdmitModuleResponse)(nil),        // 44: shardy.operator.v1.AdmitModuleResponse
-	(*ListModulesRequest)(nil),         // 45: shardy.operator.v1.ListModulesRequest
-	(*ListModulesResponse)(nil),        // 46: shardy.operator.v1.ListModulesResponse
-	(*Worker)(nil),                     // 47: shardy.operator.v1.Worker
-	(*ListWorkersRequest)(nil),         // 48: shardy.operator.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),        // 49: shardy.operator.v1.ListWorkersResponse
-	(*WorkerCount)(nil),                // 50: shardy.operator.v1.WorkerCount
-	(*GetWorkerRequest)(nil),           // 51: shardy.operator.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),          // 52: shardy.operator.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),         // 53: shardy.operator.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),        // 54: shardy.operator.v1.DrainWorkerResponse
-	(*BanWorkerRequest)(nil),           // 55: shardy.operator.v1.BanWorkerRequest
-	(*BanWorkerResponse)(nil),          // 56: shardy.operator.v1.BanWorkerResponse
-	(*ReinstateWorkerRequest)(nil),     // 57: shardy.operator.v1.ReinstateWorkerRequest
-	(*ReinstateWorkerResponse)(nil),    // 58: shardy.operator.v1.ReinstateWorkerResponse
-	(*DeadLetter)(nil),                 // 59: shardy.operator.v1.DeadLetter
-	(*DeadLetterFilter)(nil),           // 60: shardy.operator.v1.DeadLetterFilter
-	(*ListDeadLettersRequest)(nil),     // 61: shardy.operator.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 62: shardy.operator.v1.ListDeadLettersResponse
-	(*DeadLetterCount)(nil),            // 63: shardy.operator.v1.DeadLetterCount
-	(*DescribeDeadLetterRequest)(nil),  // 64: shardy.operator.v1.DescribeDeadLetterRequest
-	(*DescribeDeadLetterResponse)(nil), // 65: shardy.operator.v1.DescribeDeadLetterResponse
-	(*DeadLetterRound)(nil),            // 66: shardy.operator.v1.DeadLetterRound
-	(*DeadLetterPayload)(nil),          // 67: shardy.operator.v1.DeadLetterPayload
-	(*DownloadPayloadRequest)(nil),     // 68: shardy.operator.v1.DownloadPayloadRequest
-	(*DownloadPayloadResponse)(nil),    // 69: shardy.operator.v1.DownloadPayloadResponse
-	(*DeadLetterIds)(nil),              // 70: shardy.operator.v1.DeadLetterIds
-	(*RequeueDeadLettersRequest)(nil),  // 71: shardy.operator.v1.RequeueDeadLettersRequest
-	(*RequeueDeadLettersResponse)(nil), // 72: shardy.operator.v1.RequeueDeadLettersResponse
-	(*DiscardDeadLettersRequest)(nil),  // 73: shardy.operator.v1.DiscardDeadLettersRequest
-	(*DiscardDeadLettersResponse)(nil), // 74: shardy.operator.v1.DiscardDeadLettersResponse
-	(*DeadLetterOutcome)(nil),          // 75: shardy.operator.v1.DeadLetterOutcome
-	(*LabelList)(nil),                  // 76: shardy.operator.v1.LabelList
-	(*DeadLetterEdit)(nil),             // 77: shardy.operator.v1.DeadLetterEdit
-	(*EditDeadLetterRequest)(nil),      // 78: shardy.operator.v1.EditDeadLetterRequest
-	(*EditDeadLetterResponse)(nil),     // 79: shardy.operator.v1.EditDeadLetterResponse
-	(*FieldChange)(nil),                // 80: shardy.operator.v1.FieldChange
-	(*Attempt)(nil),                    // 81: shardy.operator.v1.Attempt
-	(*ReadEventsRequest)(nil),          // 82: shardy.operator.v1.ReadEventsRequest
-	(*Event)(nil),                      // 83: shardy.operator.v1.Event
-	(*ReadEventsResponse)(nil),         // 84: shardy.operator.v1.ReadEventsResponse
-	(*GetStatusRequest)(nil),           // 85: shardy.operator.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 86: shardy.operator.v1.GetStatusResponse
-	(*TaskTarget)(nil),                 // 87: shardy.operator.v1.TaskTarget
-	(*TierCount)(nil),                  // 88: shardy.operator.v1.TierCount
-	(*Counter)(nil),                    // 89: shardy.operator.v1.Counter
-	(*GetPolicyRequest)(nil),           // 90: shardy.operator.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),          // 91: shardy.operator.v1.GetPolicyResponse
-	(*ChangePolicyRequest)(nil),        // 92: shardy.operator.v1.ChangePolicyRequest
-	(*ChangePolicyResponse)(nil),       // 93: shardy.operator.v1.ChangePolicyResponse
-	(*ExplainVerdictRequest)(nil),      // 94: shardy.operator.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),     // 95: shardy.operator.v1.ExplainVerdictResponse
-	(*GetBundleRequest)(nil),           // 96: shardy.operator.v1.GetBundleRequest
-	(*GetBundleResponse)(nil),          // 97: shardy.operator.v1.GetBundleResponse
-	(*v1.JobSpec)(nil),                 // 98: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),               // 99: shardy.event.v1.JobPolicy
-	(*v1.TaskVerified)(nil),            // 100: shardy.event.v1.TaskVerified
-	(*v1.JobDeadLettered)(nil),         // 101: shardy.event.v1.JobDeadLettered
-	(*v1.ReplicaReturned)(nil),         // 102: shardy.event.v1.ReplicaReturned
-	(*v1.ContentDeleted)(nil),          // 103: shardy.event.v1.ContentDeleted
-	(*v1.Diagnosis)(nil),               // 104: shardy.event.v1.Diagnosis
-	(v1.JobKind)(0),                    // 105: shardy.event.v1.JobKind
-	(v1.DeadLetterReason)(0),           // 106: shardy.event.v1.DeadLetterReason
-	(v1.VerdictBasis)(0),               // 107: shardy.event.v1.VerdictBasis
-	(*v1.PipelineSpec)(nil),            // 108: shardy.event.v1.PipelineSpec
-	(*v1.BlobRef)(nil),                 // 109: shardy.event.v1.BlobRef
-	(*v1.ChunkPart)(nil),               // 110: shardy.event.v1.ChunkPart
-	(*v1.SampleReport)(nil),            // 111: shardy.event.v1.SampleReport
-	(*v1.ModuleAdmitted)(nil),          // 112: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 113: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 114: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 115: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 116: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 117: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 118: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 119: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 120: shardy.audit.v1.Story
+	(*ChunkProgress)(nil),              // 8: shardy.operator.v1.ChunkProgress
+	(*Slot)(nil),                       // 9: shardy.operator.v1.Slot
+	(*GetJobRequest)(nil),              // 10: shardy.operator.v1.GetJobRequest
+	(*GetJobResponse)(nil),             // 11: shardy.operator.v1.GetJobResponse
+	(*ListJobsRequest)(nil),            // 12: shardy.operator.v1.ListJobsRequest
+	(*JobRow)(nil),                     // 13: shardy.operator.v1.JobRow
+	(*ListJobsResponse)(nil),           // 14: shardy.operator.v1.ListJobsResponse
+	(*JobCount)(nil),                   // 15: shardy.operator.v1.JobCount
+	(*WatchJobsRequest)(nil),           // 16: shardy.operator.v1.WatchJobsRequest
+	(*JobUpdate)(nil),                  // 17: shardy.operator.v1.JobUpdate
+	(*WatchJobsResponse)(nil),          // 18: shardy.operator.v1.WatchJobsResponse
+	(*CancelJobRequest)(nil),           // 19: shardy.operator.v1.CancelJobRequest
+	(*CancelJobResponse)(nil),          // 20: shardy.operator.v1.CancelJobResponse
+	(*ExplainJobRequest)(nil),          // 21: shardy.operator.v1.ExplainJobRequest
+	(*ExplainJobResponse)(nil),         // 22: shardy.operator.v1.ExplainJobResponse
+	(*DownloadResultRequest)(nil),      // 23: shardy.operator.v1.DownloadResultRequest
+	(*DownloadResultResponse)(nil),     // 24: shardy.operator.v1.DownloadResultResponse
+	(*SubmitPipelineRequest)(nil),      // 25: shardy.operator.v1.SubmitPipelineRequest
+	(*ChunkInput)(nil),                 // 26: shardy.operator.v1.ChunkInput
+	(*SubmitPipelineResponse)(nil),     // 27: shardy.operator.v1.SubmitPipelineResponse
+	(*Pipeline)(nil),                   // 28: shardy.operator.v1.Pipeline
+	(*GetPipelineRequest)(nil),         // 29: shardy.operator.v1.GetPipelineRequest
+	(*GetPipelineResponse)(nil),        // 30: shardy.operator.v1.GetPipelineResponse
+	(*ListPipelinesRequest)(nil),       // 31: shardy.operator.v1.ListPipelinesRequest
+	(*ListPipelinesResponse)(nil),      // 32: shardy.operator.v1.ListPipelinesResponse
+	(*PipelineCount)(nil),              // 33: shardy.operator.v1.PipelineCount
+	(*WatchPipelineRequest)(nil),       // 34: shardy.operator.v1.WatchPipelineRequest
+	(*WatchPipelineResponse)(nil),      // 35: shardy.operator.v1.WatchPipelineResponse
+	(*CancelPipelineRequest)(nil),      // 36: shardy.operator.v1.CancelPipelineRequest
+	(*CancelPipelineResponse)(nil),     // 37: shardy.operator.v1.CancelPipelineResponse
+	(*DownloadOutputRequest)(nil),      // 38: shardy.operator.v1.DownloadOutputRequest
+	(*DownloadOutputResponse)(nil),     // 39: shardy.operator.v1.DownloadOutputResponse
+	(*PutBlobRequest)(nil),             // 40: shardy.operator.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),            // 41: shardy.operator.v1.PutBlobResponse
+	(*AdmitModuleRequest)(nil),         // 42: shardy.operator.v1.AdmitModuleRequest
+	(*Program)(nil),                    // 43: shardy.operator.v1.Program
+	(*DataFile)(nil),                   // 44: shardy.operator.v1.DataFile
+	(*AdmitModuleResponse)(nil),        // 45: shardy.operator.v1.AdmitModuleResponse
+	(*ListModulesRequest)(nil),         // 46: shardy.operator.v1.ListModulesRequest
+	(*ListModulesResponse)(nil),        // 47: shardy.operator.v1.ListModulesResponse
+	(*Worker)(nil),                     // 48: shardy.operator.v1.Worker
+	(*ListWorkersRequest)(nil),         // 49: shardy.operator.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),        // 50: shardy.operator.v1.ListWorkersResponse
+	(*WorkerCount)(nil),                // 51: shardy.operator.v1.WorkerCount
+	(*GetWorkerRequest)(nil),           // 52: shardy.operator.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),          // 53: shardy.operator.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),         // 54: shardy.operator.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),        // 55: shardy.operator.v1.DrainWorkerResponse
+	(*BanWorkerRequest)(nil),           // 56: shardy.operator.v1.BanWorkerRequest
+	(*BanWorkerResponse)(nil),          // 57: shardy.operator.v1.BanWorkerResponse
+	(*ReinstateWorkerRequest)(nil),     // 58: shardy.operator.v1.ReinstateWorkerRequest
+	(*ReinstateWorkerResponse)(nil),    // 59: shardy.operator.v1.ReinstateWorkerResponse
+	(*DeadLetter)(nil),                 // 60: shardy.operator.v1.DeadLetter
+	(*DeadLetterFilter)(nil),           // 61: shardy.operator.v1.DeadLetterFilter
+	(*ListDeadLettersRequest)(nil),     // 62: shardy.operator.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 63: shardy.operator.v1.ListDeadLettersResponse
+	(*DeadLetterCount)(nil),            // 64: shardy.operator.v1.DeadLetterCount
+	(*DescribeDeadLetterRequest)(nil),  // 65: shardy.operator.v1.DescribeDeadLetterRequest
+	(*DescribeDeadLetterResponse)(nil), // 66: shardy.operator.v1.DescribeDeadLetterResponse
+	(*DeadLetterRound)(nil),            // 67: shardy.operator.v1.DeadLetterRound
+	(*DeadLetterPayload)(nil),          // 68: shardy.operator.v1.DeadLetterPayload
+	(*DownloadPayloadRequest)(nil),     // 69: shardy.operator.v1.DownloadPayloadRequest
+	(*DownloadPayloadResponse)(nil),    // 70: shardy.operator.v1.DownloadPayloadResponse
+	(*DeadLetterIds)(nil),              // 71: shardy.operator.v1.DeadLetterIds
+	(*RequeueDeadLettersRequest)(nil),  // 72: shardy.operator.v1.RequeueDeadLettersRequest
+	(*RequeueDeadLettersResponse)(nil), // 73: shardy.operator.v1.RequeueDeadLettersResponse
+	(*DiscardDeadLettersRequest)(nil),  // 74: shardy.operator.v1.DiscardDeadLettersRequest
+	(*DiscardDeadLettersResponse)(nil), // 75: shardy.operator.v1.DiscardDeadLettersResponse
+	(*DeadLetterOutcome)(nil),          // 76: shardy.operator.v1.DeadLetterOutcome
+	(*LabelList)(nil),                  // 77: shardy.operator.v1.LabelList
+	(*DeadLetterEdit)(nil),             // 78: shardy.operator.v1.DeadLetterEdit
+	(*EditDeadLetterRequest)(nil),      // 79: shardy.operator.v1.EditDeadLetterRequest
+	(*EditDeadLetterResponse)(nil),     // 80: shardy.operator.v1.EditDeadLetterResponse
+	(*FieldChange)(nil),                // 81: shardy.operator.v1.FieldChange
+	(*Attempt)(nil),                    // 82: shardy.operator.v1.Attempt
+	(*ReadEventsRequest)(nil),          // 83: shardy.operator.v1.ReadEventsRequest
+	(*Event)(nil),                      // 84: shardy.operator.v1.Event
+	(*ReadEventsResponse)(nil),         // 85: shardy.operator.v1.ReadEventsResponse
+	(*GetStatusRequest)(nil),           // 86: shardy.operator.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 87: shardy.operator.v1.GetStatusResponse
+	(*TaskTarget)(nil),                 // 88: shardy.operator.v1.TaskTarget
+	(*TierCount)(nil),                  // 89: shardy.operator.v1.TierCount
+	(*Counter)(nil),                    // 90: shardy.operator.v1.Counter
+	(*GetPolicyRequest)(nil),           // 91: shardy.operator.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),          // 92: shardy.operator.v1.GetPolicyResponse
+	(*ChangePolicyRequest)(nil),        // 93: shardy.operator.v1.ChangePolicyRequest
+	(*ChangePolicyResponse)(nil),       // 94: shardy.operator.v1.ChangePolicyResponse
+	(*ExplainVerdictRequest)(nil),      // 95: shardy.operator.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),     // 96: shardy.operator.v1.ExplainVerdictResponse
+	(*GetBundleRequest)(nil),           // 97: shardy.operator.v1.GetBundleRequest
+	(*GetBundleResponse)(nil),          // 98: shardy.operator.v1.GetBundleResponse
+	(*v1.JobSpec)(nil),                 // 99: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),               // 100: shardy.event.v1.JobPolicy
+	(*v1.TaskVerified)(nil),            // 101: shardy.event.v1.TaskVerified
+	(*v1.JobDeadLettered)(nil),         // 102: shardy.event.v1.JobDeadLettered
+	(*v1.ReplicaReturned)(nil),         // 103: shardy.event.v1.ReplicaReturned
+	(*v1.ContentDeleted)(nil),          // 104: shardy.event.v1.ContentDeleted
+	(*v1.Diagnosis)(nil),               // 105: shardy.event.v1.Diagnosis
+	(v1.JobKind)(0),                    // 106: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 107: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 108: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 109: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 110: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 111: shardy.event.v1.ChunkPart
+	(*v1.SampleReport)(nil),            // 112: shardy.event.v1.SampleReport
+	(*v1.ModuleAdmitted)(nil),          // 113: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 114: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 115: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 116: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 117: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 118: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 119: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 120: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 121: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
-	98,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
+	99,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
 	2,   // 1: shardy.operator.v1.NewJob.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	3,   // 2: shardy.operator.v1.SubmitJobsRequest.jobs:type_name -> shardy.operator.v1.NewJob
 	6,   // 3: shardy.operator.v1.SubmitJobsResponse.jobs:type_name -> shardy.operator.v1.SubmittedJob
 	0,   // 4: shardy.operator.v1.Job.state:type_name -> shardy.operator.v1.JobState
-	98,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
-	99,  // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
-	100, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
-	101, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	102, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
-	8,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
-	103, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
-	104, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	7,   // 13: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
-	0,   // 14: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
-	105, // 15: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
-	0,   // 16: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
-	0,   // 17: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
-	105, // 18: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
-	106, // 19: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	107, // 20: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
-	12,  // 21: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
-	14,  // 22: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
-	0,   // 23: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
-	0,   // 24: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
-	100, // 25: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
-	101, // 26: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	16,  // 27: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
-	108, // 28: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
-	109, // 29: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
-	25,  // 30: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
-	109, // 31: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
-	110, // 32: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
-	1,   // 33: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
-	103, // 34: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
-	111, // 35: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
-	27,  // 36: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	1,   // 37: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
-	1,   // 38: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
-	27,  // 39: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
-	32,  // 40: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
-	1,   // 41: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
-	27,  // 42: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	109, // 43: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
-	42,  // 44: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	109, // 45: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
-	43,  // 46: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	112, // 47: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	112, // 48: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	113, // 49: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	114, // 50: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	115, // 51: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
-	47,  // 52: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
-	50,  // 53: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
-	47,  // 54: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	106, // 55: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	105, // 56: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	106, // 57: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	105, // 58: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
-	60,  // 59: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	59,  // 60: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
-	63,  // 61: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	106, // 62: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
-	59,  // 63: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	7,   // 64: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
-	81,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
-	66,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
-	67,  // 67: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	101, // 68: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	109, // 69: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
-	70,  // 70: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 71: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 72: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	70,  // 73: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 74: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 75: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	59,  // 76: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	116, // 77: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	109, // 78: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
-	76,  // 79: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	117, // 80: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
-	2,   // 81: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
-	77,  // 82: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	98,  // 83: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	99,  // 84: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
-	80,  // 85: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	118, // 86: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
-	83,  // 87: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	88,  // 88: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	89,  // 89: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	87,  // 90: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
-	119, // 91: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	119, // 92: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	120, // 93: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 94: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	9,   // 95: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	11,  // 96: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	15,  // 97: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	18,  // 98: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	20,  // 99: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	22,  // 100: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	24,  // 101: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	28,  // 102: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	30,  // 103: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	33,  // 104: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	35,  // 105: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	37,  // 106: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	39,  // 107: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	41,  // 108: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	45,  // 109: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	48,  // 110: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	51,  // 111: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	53,  // 112: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	55,  // 113: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	57,  // 114: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	61,  // 115: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	64,  // 116: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	68,  // 117: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	71,  // 118: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	73,  // 119: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	78,  // 120: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	82,  // 121: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	94,  // 122: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	96,  // 123: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	85,  // 124: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	90,  // 125: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	92,  // 126: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 127: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	10,  // 128: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	13,  // 129: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	17,  // 130: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	19,  // 131: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	21,  // 132: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	23,  // 133: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	26,  // 134: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	29,  // 135: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	31,  // 136: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	34,  // 137: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	36,  // 138: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	38,  // 139: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	40,  // 140: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	44,  // 141: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	46,  // 142: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	49,  // 143: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	52,  // 144: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	54,  // 145: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	56,  // 146: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	58,  // 147: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	62,  // 148: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	65,  // 149: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	69,  // 150: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	72,  // 151: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	74,  // 152: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	79,  // 153: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	84,  // 154: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	95,  // 155: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	97,  // 156: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	86,  // 157: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	91,  // 158: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	93,  // 159: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	127, // [127:160] is the sub-list for method output_type
-	94,  // [94:127] is the sub-list for method input_type
-	94,  // [94:94] is the sub-list for extension type_name
-	94,  // [94:94] is the sub-list for extension extendee
-	0,   // [0:94] is the sub-list for field type_name
+	99,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
+	100, // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
+	101, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
+	102, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	103, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
+	9,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
+	104, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
+	105, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	8,   // 13: shardy.operator.v1.Job.progress:type_name -> shardy.operator.v1.ChunkProgress
+	7,   // 14: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
+	0,   // 15: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
+	106, // 16: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
+	0,   // 17: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
+	0,   // 18: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
+	106, // 19: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
+	107, // 20: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	108, // 21: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
+	13,  // 22: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
+	15,  // 23: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
+	0,   // 24: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
+	0,   // 25: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
+	101, // 26: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
+	102, // 27: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	17,  // 28: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
+	109, // 29: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
+	110, // 30: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
+	26,  // 31: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
+	110, // 32: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
+	111, // 33: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
+	1,   // 34: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
+	104, // 35: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
+	112, // 36: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
+	8,   // 37: shardy.operator.v1.Pipeline.progress:type_name -> shardy.operator.v1.ChunkProgress
+	28,  // 38: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	1,   // 39: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
+	1,   // 40: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
+	28,  // 41: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
+	33,  // 42: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
+	1,   // 43: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
+	28,  // 44: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	110, // 45: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	43,  // 46: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
+	110, // 47: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
+	44,  // 48: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
+	113, // 49: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	113, // 50: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	114, // 51: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	115, // 52: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	116, // 53: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	48,  // 54: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
+	51,  // 55: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
+	48,  // 56: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
+	107, // 57: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	106, // 58: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	107, // 59: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	106, // 60: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	61,  // 61: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	60,  // 62: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
+	64,  // 63: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
+	107, // 64: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	60,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	7,   // 66: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
+	82,  // 67: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
+	67,  // 68: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
+	68,  // 69: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
+	102, // 70: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	110, // 71: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	71,  // 72: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	61,  // 73: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	76,  // 74: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	71,  // 75: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	61,  // 76: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	76,  // 77: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	60,  // 78: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	117, // 79: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	110, // 80: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	77,  // 81: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
+	118, // 82: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	2,   // 83: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
+	78,  // 84: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
+	99,  // 85: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	100, // 86: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	81,  // 87: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
+	119, // 88: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	84,  // 89: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
+	89,  // 90: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	90,  // 91: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	88,  // 92: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
+	120, // 93: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	120, // 94: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	121, // 95: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 96: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	10,  // 97: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	12,  // 98: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	16,  // 99: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	19,  // 100: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	21,  // 101: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	23,  // 102: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	25,  // 103: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	29,  // 104: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	31,  // 105: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	34,  // 106: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	36,  // 107: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	38,  // 108: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	40,  // 109: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	42,  // 110: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	46,  // 111: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	49,  // 112: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	52,  // 113: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	54,  // 114: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	56,  // 115: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	58,  // 116: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	62,  // 117: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	65,  // 118: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	69,  // 119: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	72,  // 120: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	74,  // 121: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	79,  // 122: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	83,  // 123: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	95,  // 124: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	97,  // 125: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	86,  // 126: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	91,  // 127: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	93,  // 128: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 129: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	11,  // 130: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	14,  // 131: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	18,  // 132: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	20,  // 133: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	22,  // 134: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	24,  // 135: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	27,  // 136: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	30,  // 137: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	32,  // 138: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	35,  // 139: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	37,  // 140: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	39,  // 141: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	41,  // 142: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	45,  // 143: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	47,  // 144: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	50,  // 145: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	53,  // 146: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	55,  // 147: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	57,  // 148: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	59,  // 149: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	63,  // 150: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	66,  // 151: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	70,  // 152: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	73,  // 153: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	75,  // 154: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	80,  // 155: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	85,  // 156: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	96,  // 157: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	98,  // 158: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	87,  // 159: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	92,  // 160: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	94,  // 161: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	129, // [129:162] is the sub-list for method output_type
+	96,  // [96:129] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }
@@ -7610,24 +7753,24 @@ func file_shardy_operator_v1_operator_proto_init() {
 	if File_shardy_operator_v1_operator_proto != nil {
 		return
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[13].OneofWrappers = []any{}
-	file_shardy_operator_v1_operator_proto_msgTypes[66].OneofWrappers = []any{}
-	file_shardy_operator_v1_operator_proto_msgTypes[69].OneofWrappers = []any{
+	file_shardy_operator_v1_operator_proto_msgTypes[14].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[67].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[70].OneofWrappers = []any{
 		(*RequeueDeadLettersRequest_Ids)(nil),
 		(*RequeueDeadLettersRequest_Filter)(nil),
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[71].OneofWrappers = []any{
+	file_shardy_operator_v1_operator_proto_msgTypes[72].OneofWrappers = []any{
 		(*DiscardDeadLettersRequest_Ids)(nil),
 		(*DiscardDeadLettersRequest_Filter)(nil),
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[75].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[76].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_operator_proto_rawDesc), len(file_shardy_operator_v1_operator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   96,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

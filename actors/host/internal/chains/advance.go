@@ -1,0 +1,171 @@
+package chains
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// advance takes the next step of a chain.
+func (r *Runner) advance(ctx context.Context, c segment.Chain) error {
+	if r.cfg.Clustered {
+		r.poll(c.Job)
+	}
+	current, err := r.inspect(ctx, c.NextJob())
+	switch {
+	case err != nil || current.Phase == job.Open:
+		return err
+	case current.Phase != job.Absent:
+		return r.record(ctx, c, &current)
+	}
+	if done, err := r.takeOver(ctx, c); done || err != nil {
+		return err
+	}
+	return r.submit(ctx, c)
+}
+
+// submit submits the next segment. If its state is gone, the chain returns to the latest one that is stored.
+func (r *Runner) submit(ctx context.Context, c segment.Chain) error {
+	source, stored, err := r.get(ctx, c.Source())
+	switch {
+	case err != nil:
+		return err
+	case !stored && c.States() == 0:
+		lost := job.LostSegment(c.NextJob(), "the job's input is damaged or missing in the blob store; submit the work again")
+		return r.report(ctx, c.Job, &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{lost}})
+	case !stored:
+		n, err := r.upToStored(ctx, c.Segments[:c.States()-1])
+		if err != nil {
+			return err
+		}
+		return r.drop(ctx, c.Job, uint32(n), c.Segments[n])
+	}
+	input := c.Source()
+	if c.Last().GetEnd() != segment.State {
+		input, err = r.cfg.Blobs.Put(ctx, c.Input(source))
+		if err != nil {
+			return err
+		}
+	}
+	submit := &eventv1.SubmitJob{Spec: c.NextSpec(input)}
+	submit.Spec.Segment.Workers, submit.Policy = c.Place()
+	return r.command(ctx, c.NextJob(), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: submit}})
+}
+
+// record reports a segment that has ended.
+func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) error {
+	output, stored, err := r.get(ctx, ended.Verdict.GetOutput())
+	if err != nil {
+		return err
+	}
+	s, result := ended.AsSegment(c, output)
+	if !stored {
+		s = job.LostSegment(ended.ID, "a state is damaged or missing in the blob store")
+	}
+	if s.End == segment.Result {
+		if _, err := r.cfg.Blobs.Put(ctx, result); err != nil {
+			return err
+		}
+	}
+	if err := r.discard(ctx, ended); err != nil {
+		return err
+	}
+	report := &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{s}}
+	if s.End == segment.Failure {
+		report.Diagnosis = ended.Diagnosis()
+	}
+	if err := r.report(ctx, c.Job, report); err != nil || s.Output == nil {
+		return err
+	}
+	// A correction may have reached the job before this report did.
+	if stands, err := r.stands(ctx, s); stands || err != nil {
+		return err
+	}
+	return r.drop(ctx, c.Job, c.Len(), s)
+}
+
+// stands reports whether a segment still has the verdict that a chain has recorded.
+func (r *Runner) stands(ctx context.Context, s *eventv1.Segment) (bool, error) {
+	j, err := r.inspect(ctx, s.Job)
+	return proto.Equal(j.Verdict.GetOutput(), s.Output), err
+}
+
+// discard keeps a segment out of the dead letters, where the chunk's job stands for it.
+func (r *Runner) discard(ctx context.Context, s *job.State) error {
+	if s.Phase != job.DeadLettered {
+		return nil
+	}
+	discard := &eventv1.DiscardJob{By: "segments", Reason: "it is a segment of job " + s.Spec.GetSegment().GetJob()}
+	return r.command(ctx, s.ID, &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: discard}})
+}
+
+// cancel sends nothing to a segment that has ended. It would notify its job, which would cancel it again.
+func (r *Runner) cancel(ctx context.Context, id string) error {
+	s, err := r.inspect(ctx, id)
+	if err != nil || s.Phase != job.Open {
+		return cmp.Or(err, r.discard(ctx, &s))
+	}
+	cancel := &eventv1.CancelJob{By: "segments", Reason: "its chunk no longer needs this segment"}
+	err = r.command(ctx, id, &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: cancel}})
+	if errors.Is(err, job.ErrDecided) || errors.Is(err, job.ErrDeadLettered) {
+		return nil
+	}
+	return err
+}
+
+// upToStored returns the length of the longest beginning of some segments whose last state is stored.
+func (r *Runner) upToStored(ctx context.Context, states []*eventv1.Segment) (int, error) {
+	for i, s := range slices.Backward(states) {
+		if _, stored, err := r.get(ctx, s.Output); stored || err != nil {
+			return i + 1, err
+		}
+	}
+	return 0, nil
+}
+
+func (r *Runner) get(ctx context.Context, ref *eventv1.BlobRef) (content []byte, stored bool, err error) {
+	switch {
+	case r.cfg.Blobs == nil:
+		return nil, false, nil
+	case ref.GetSize() == 0:
+		return nil, true, nil
+	}
+	content, err = r.cfg.Blobs.Get(ctx, [32]byte(ref.Sha256))
+	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob) {
+		return nil, false, nil
+	}
+	return content, err == nil, err
+}
+
+// inspect returns the zero state for a job that does not exist.
+func (r *Runner) inspect(ctx context.Context, id string) (job.State, error) {
+	state, _, err := r.host.Inspect(ctx, actors.JobAddress(id))
+	s, _ := state.(job.State)
+	if errors.Is(err, events.ErrNotFound) {
+		err = nil
+	}
+	return s, err
+}
+
+func (r *Runner) report(ctx context.Context, id string, c *eventv1.RecordSegments) error {
+	return r.command(ctx, id, &eventv1.Command{Kind: &eventv1.Command_RecordSegments{RecordSegments: c}})
+}
+
+func (r *Runner) drop(ctx context.Context, id string, index uint32, s *eventv1.Segment) error {
+	drop := &eventv1.DropSegments{Index: index, Job: s.Job}
+	return r.command(ctx, id, &eventv1.Command{Kind: &eventv1.Command_DropSegments{DropSegments: drop}})
+}
+
+func (r *Runner) command(ctx context.Context, id string, cmd *eventv1.Command) error {
+	_, err := r.host.Perform(ctx, actors.JobAddress(id), cmd)
+	return err
+}

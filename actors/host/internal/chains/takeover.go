@@ -1,0 +1,113 @@
+package chains
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/events/x/logread"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// This file lets a job take over the segments of an earlier job of its chunk: one that was edited, that belongs to the
+// pipeline before a resumption, or that is computed again because one of its workers was caught.
+
+// maxEarlierJobs limits the search for that job.
+const maxEarlierJobs = 16
+
+// takeOver records the earlier job's segments that follow from the chain's state, and reports whether there were any.
+func (r *Runner) takeOver(ctx context.Context, c segment.Chain) (bool, error) {
+	earlier, err := r.earlierChain(ctx, c)
+	if err != nil || earlier.Continuable() <= c.Len() || !proto.Equal(earlier.At(c.Len()-1).GetOutput(), c.Last().GetOutput()) {
+		return false, err
+	}
+	segments, err := r.usable(ctx, c, earlier)
+	if err != nil {
+		return false, err
+	}
+	serial := c.Serial
+	index := c.Len()
+	for batch := range slices.Chunk(segments, segment.MaxBatch) {
+		if err := r.report(ctx, c.Job, &eventv1.RecordSegments{Serial: serial, Index: index, Segments: batch}); err != nil {
+			return false, err
+		}
+		serial++
+		index += uint32(len(batch))
+	}
+	return len(segments) > 0, nil
+}
+
+// earlierChain returns the longest chain that c may take over, or the zero value.
+func (r *Runner) earlierChain(ctx context.Context, c segment.Chain) (longest segment.Chain, err error) {
+	ids := earlierJobs(c.Spec)
+	for i := 0; i < min(len(ids), 2*maxEarlierJobs); i++ {
+		j, err := r.inspect(ctx, ids[i])
+		if err != nil {
+			return longest, err
+		}
+		if j.ReplacedBy != "" && j.ReplacedBy != c.Job {
+			ids = append(ids, j.ReplacedBy)
+		}
+		if j.MayTakeOver(c) && j.Chain().Continuable() > longest.Continuable() {
+			longest = j.Chain()
+		}
+	}
+	return longest, nil
+}
+
+func earlierJobs(spec *eventv1.JobSpec) (ids []string) {
+	if id := cmp.Or(spec.Replaces, spec.Continues); id != "" {
+		return []string{id}
+	}
+	jobs := chunkstate.IDs{Pipeline: spec.Pipeline, Prefixed: true}
+	for age := range min(spec.Resumption, maxEarlierJobs) {
+		ids = append(ids, jobs.Submitted(spec.Resumption-1-age, spec.Stage, spec.Chunk))
+	}
+	return ids
+}
+
+// usable returns the earlier chain's next segments, as far as they are trusted and within the limit. The last of them
+// has a stored state.
+func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*eventv1.Segment, error) {
+	var segments []*eventv1.Segment
+	n := 0
+	for _, s := range earlier.Segments[c.Len():earlier.Continuable()] {
+		trusted, err := r.trusts(ctx, c.Spec, s)
+		if err != nil || !trusted || s.Used > c.Spec.FuelLimit {
+			return segments[:n], err
+		}
+		_, stored, err := r.get(ctx, s.Output)
+		if err != nil {
+			return nil, err
+		}
+		s = proto.CloneOf(s)
+		s.Released = !stored
+		segments = append(segments, s)
+		if stored {
+			n = len(segments)
+		}
+	}
+	return segments[:n], nil
+}
+
+// trusts reports whether a segment's verdict stands, and depends on no worker that is barred, banned or caught.
+func (r *Runner) trusts(ctx context.Context, spec *eventv1.JobSpec, s *eventv1.Segment) (bool, error) {
+	submission, _, err := logread.Required(r.cfg.Log, actors.JobAddress(s.Job).Stream()).First(ctx)
+	if err != nil {
+		return false, err
+	}
+	distrusted := func(w *eventv1.Party) bool {
+		barred := slices.ContainsFunc(spec.Barred, func(b *eventv1.Party) bool { return bytes.Equal(b.Worker, w.Worker) })
+		return barred || r.cfg.Distrusted != nil && r.cfg.Distrusted(w.Worker, submission.Pos)
+	}
+	if !s.Checked && slices.ContainsFunc(s.Workers, distrusted) {
+		return false, nil
+	}
+	return r.stands(ctx, s)
+}

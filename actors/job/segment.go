@@ -1,0 +1,71 @@
+package job
+
+import (
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// This file has the part of a job that is a segment of another. It reports to that job instead of its pipeline.
+
+// AsSegment returns the outcome of the job, which has ended, as the next segment of a chain. output is the content of
+// its verdict. The other result is that of [segment.Chain.Read].
+func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, result []byte) {
+	run := segment.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, FuelLimit: s.Spec.FuelLimit, Output: output}
+	var agreeing, contradicted []uint32
+	switch d := s.DeadLetter; {
+	case s.Verdict != nil:
+		run.Fuel = s.Verdict.Fuel
+		agreeing = s.Verdict.Agreeing
+		contradicted = s.Verdict.Contradicted
+	case d.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
+		run.Status = d.Status
+		agreeing = d.Agreeing
+		contradicted = d.Contradicted
+	case d != nil:
+		detail := strings.ReplaceAll(d.Detail, smallerChunks, "use shorter segments (--segment)")
+		return &eventv1.Segment{Job: s.ID, End: segment.Undecided, Reason: d.Reason, Detail: detail}, nil
+	default:
+		return LostSegment(s.ID, "its segment was cancelled"), nil
+	}
+	x, result := ReadSegment(c, run)
+	x.Job = s.ID
+	x.Replicas = firstWave(s.Policy)
+	x.Disputed = len(contradicted) > 0
+	x.Checked = s.Checked()
+	for _, n := range agreeing {
+		if slot := s.round().slot(n); slot != nil {
+			x.Workers = append(x.Workers, &eventv1.Party{Worker: slot.Result.Worker, Group: slot.Result.Group})
+		}
+	}
+	x.Continued = len(x.Workers) > 0 && segment.SameWorkers(x.Workers, s.Spec.Segment.GetWorkers())
+	return x, result
+}
+
+// LostSegment returns the outcome of a segment that has neither an output nor a dead letter.
+func LostSegment(id, detail string) *eventv1.Segment {
+	const reason = eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED
+	return &eventv1.Segment{Job: id, End: segment.Undecided, Reason: reason, Detail: detail}
+}
+
+// ReadSegment is [segment.Chain.Read], and also compares a result with the chunk's output spec.
+func ReadSegment(c segment.Chain, run segment.Run) (*eventv1.Segment, []byte) {
+	x, result := c.Read(run)
+	if x.End == segment.Result {
+		x.Misfit = Misfit(c.Spec.Output, result)
+	}
+	return x, result
+}
+
+// dropFromChain returns the report of a corrected verdict. If the referee has found it wrong while it computes the
+// whole chunk, the chunk needs no further review.
+func (s *State) dropFromChain() *actors.Tell {
+	of := s.Spec.Segment
+	drop := &eventv1.DropSegments{Index: of.Index, Job: s.ID, IfOpen: s.referee.request.GetSample() != ""}
+	return &actors.Tell{
+		To:      actors.JobAddress(of.Job),
+		Command: &eventv1.Command{Kind: &eventv1.Command_DropSegments{DropSegments: drop}},
+	}
+}
