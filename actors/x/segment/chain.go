@@ -81,10 +81,10 @@ func (c Chain) States() uint32 {
 }
 
 // Continuable returns the number of segments from which another attempt may continue. A crash may be the effect of a
-// forged state, so after one only the confirmed segments count.
+// forged state, so nothing is kept after one. Keeping the confirmed segments would show that the chunk is in the sample.
 func (c Chain) Continuable() uint32 {
-	if last := c.Last(); last.GetEnd() == Failure && last.Status != eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL {
-		return c.Confirmed
+	if c.Last().GetStatus() == eventv1.ResultStatus_RESULT_STATUS_TRAP {
+		return 0
 	}
 	return c.States()
 }
