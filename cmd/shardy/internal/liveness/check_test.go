@@ -158,7 +158,7 @@ func (s *simulation) checkHistory() {
 			if colluded(in) && !f.Corrects {
 				continue
 			}
-			if want := sha256.Sum256(reversed(in)); !bytes.Equal(f.Output.GetSha256(), want[:]) {
+			if want := sha256.Sum256(rightOutput(in)); !bytes.Equal(f.Output.GetSha256(), want[:]) {
 				s.t.Errorf("%s was verified with a wrong output", r.Stream)
 			}
 		case *eventv1.PipelineFailed:

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/segment/segmenttest"
+	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -21,6 +23,9 @@ import (
 var module = []byte("reverse")
 
 const fuel = 100
+
+// challengeFuel gives the workers a realistic speed, from which the timeouts of segments follow.
+const challengeFuel = 100_000_000
 
 // input returns an input that makes the program run for the given time and optionally trap. It is a
 // palindrome, so that the output can feed a second stage.
@@ -35,8 +40,40 @@ func reversed(b []byte) []byte {
 	return b
 }
 
+// segmentFuel is too little for a measurement of a worker's speed, and enough not to be lengthened.
+const segmentFuel = 30_000_000
+
+// chainFuel is the program's fuel if it runs in segments.
+const chainFuel = 3 * segmentFuel
+
+// computeSegment runs a segment, which takes as long as a whole chunk would.
+func computeSegment(ctx context.Context, in []byte) (agent.Result, error) {
+	state, next, used := segmenttest.Advance(in, chainFuel)
+	result, err := compute(ctx, state)
+	if next.Kind == trailer.State {
+		result = agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: state}
+	}
+	result.Fuel = used
+	if result.Status == eventv1.ResultStatus_RESULT_STATUS_OK {
+		result.Output = next.After(result.Output)
+	}
+	return result, err
+}
+
+// rightOutput returns the output of a chunk or a segment that does not trap.
+func rightOutput(in []byte) []byte {
+	if _, _, ok := trailer.Cut(in); !ok {
+		return reversed(in)
+	}
+	palindrome, next, _ := segmenttest.Advance(in, chainFuel)
+	return next.After(palindrome)
+}
+
 // compute runs the program.
 func compute(ctx context.Context, in []byte) (agent.Result, error) {
+	if _, _, ok := trailer.Cut(in); ok {
+		return computeSegment(ctx, in)
+	}
 	var runs time.Duration
 	var traps bool
 	_, _ = fmt.Sscanf(string(in), "%d %t", &runs, &traps) // The input of a benchmark challenge has neither value.
@@ -56,7 +93,9 @@ func (*runner) Load(context.Context, [32]byte, []byte) error { return nil }
 
 func (r *runner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job == "" {
-		return compute(ctx, t.Input)
+		result, err := compute(ctx, t.Input)
+		result.Fuel = challengeFuel
+		return result, err
 	}
 	if r.fails.Swap(false) {
 		return agent.Result{}, errors.New("the sandbox crashed")
@@ -103,6 +142,7 @@ type challenges struct{ issued atomic.Uint64 }
 func (c *challenges) Take(_ context.Context, _ eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {
 	nonce := binary.BigEndian.AppendUint64([]byte("nonce---"), c.issued.Add(1))
 	return gateway.Challenge{
-		Nonce: nonce, Module: sha256.Sum256(module), Input: nonce, Digest: sha256.Sum256(reversed(nonce)), FuelLimit: 1000, Fuel: fuel, Work: size,
+		Nonce: nonce, Module: sha256.Sum256(module), Input: nonce, Digest: sha256.Sum256(reversed(nonce)),
+		FuelLimit: challengeFuel, Fuel: challengeFuel, Work: size,
 	}, nil
 }

@@ -30,6 +30,14 @@ func (s *simulation) template() *eventv1.JobSpec {
 	return &eventv1.JobSpec{Module: sum[:], FuelLimit: 1000, Kind: eventv1.JobKind_JOB_KIND_STANDARD, MinTier: 1}
 }
 
+// sometimesInSegments makes a third of the work run in segments.
+func sometimesInSegments(random *rand.Rand, spec *eventv1.JobSpec) {
+	if random.IntN(3) == 0 {
+		spec.SegmentFuel = segmentFuel
+		spec.FuelLimit = chainFuel
+	}
+}
+
 // chunk stores a new input. Most run for milliseconds, and some for seconds.
 func (s *simulation) chunk(random *rand.Rand, traps bool) *eventv1.BlobRef {
 	runs := between(random, 0, 40*time.Millisecond)
@@ -54,6 +62,7 @@ func (s *simulation) submitJobs(random *rand.Rand) {
 	var jobs []actors.Address
 	for range 1 + random.IntN(8) {
 		to, cmd := s.newJob(random)
+		sometimesInSegments(random, cmd.GetSubmitJob().Spec)
 		s.submit(random, to, cmd)
 		jobs = append(jobs, to)
 	}
@@ -85,6 +94,7 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 	}
 	spec := &eventv1.PipelineSpec{Manifest: parts[0].Manifest, Chunks: parts[0].Chunks, MoreChunks: len(parts) > 1, PrefixedJobs: true}
 	spec.Stages = s.stages(random)
+	sometimesInSegments(random, spec.Stages[0].Template)
 	spec.Sample = pick(random, []*eventv1.SampleSpec{nil, {}, {CoversOmissions: true}, {MaxWrongPerMillion: 1000, CoversOmissions: true}})
 	to := actors.PipelineAddress(newID(random))
 	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
@@ -167,8 +177,8 @@ func (s *simulation) call(random *rand.Rand, to actors.Address, cmd *eventv1.Com
 		_, err = p.host.Do(ctx, to, proto.CloneOf(cmd))
 		retry := ctx.Err() != nil
 		cancel()
-		// A member refuses a bound until it knows the other members.
-		retry = retry || cmd.GetSubmitPipeline() != nil && errors.Is(err, host.ErrUpgrading)
+		// A member refuses a bound or segments until it knows the other members.
+		retry = retry || (cmd.GetSubmitPipeline() != nil || cmd.GetSubmitJob() != nil) && errors.Is(err, host.ErrUpgrading)
 		if !retry && !errors.Is(err, host.ErrBusy) && !errors.Is(err, host.ErrStopped) && !errors.Is(err, events.ErrUnavailable) {
 			return err
 		}
