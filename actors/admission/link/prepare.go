@@ -15,6 +15,7 @@ type Form struct {
 	Info      wasm.Info
 	Canonical bool // NaNs are canonicalised
 	Program   bool
+	Resumable bool // The program has Settings.Resumable.
 }
 
 // Metering holds the options with which Prepare rewrites a linked program. Its limits are generous,

@@ -41,6 +41,8 @@ type Settings struct {
 	// KeepStderr makes the result such an archive too, and adds standard error as the member "stderr" unless it is
 	// empty. Without OutputFiles, the archive has only the two streams.
 	KeepStderr bool
+	// Resumable gives the module the interface of package trailer, so that a chunk can run in segments.
+	Resumable bool
 }
 
 // File is a file below the directory /data.
@@ -88,6 +90,7 @@ const (
 	flagChunkEnv    = 1
 	flagOutputFiles = 2
 	flagKeepStderr  = 16 // The bits between belong to the environment.
+	flagResumable   = 32
 )
 
 func (s Settings) flags() (flags byte) {
@@ -99,6 +102,9 @@ func (s Settings) flags() (flags byte) {
 	}
 	if s.KeepStderr {
 		flags |= flagKeepStderr
+	}
+	if s.Resumable {
+		flags |= flagResumable
 	}
 	return flags
 }
@@ -206,6 +212,7 @@ func readSettings(data []byte) (s Settings) {
 	s.ChunkEnv = flags&flagChunkEnv != 0
 	s.OutputFiles = flags&flagOutputFiles != 0
 	s.KeepStderr = flags&flagKeepStderr != 0
+	s.Resumable = flags&flagResumable != 0
 	if n := r.U32(); n > 256 {
 		wasmbin.Fail(wasm.ErrTooLarge, "%d accepted exit statuses exceed the limit of 256", n)
 	} else if n > 0 {
@@ -259,6 +266,8 @@ func (s Settings) IgnoredBy(rewriter uint32) (field, flag string) {
 		return "output_files", "--output-files"
 	case s.KeepStderr: // Versions 6 to 9 refuse it.
 		return "keep_stderr", "--keep-stderr"
+	case s.Resumable:
+		return "resumable", "--segment"
 	}
 	return "", ""
 }
