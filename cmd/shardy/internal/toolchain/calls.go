@@ -3,6 +3,7 @@ package toolchain
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -92,13 +93,16 @@ func splitArguments(list string) (args []string) {
 // modifiers that only glibc knows. It stops at a conversion that the C library lacks, whose argument is unknown.
 // A 64-bit argument for an int is replaced with its lower half, which x86-64 would print.
 func (e *listingEditor) correctFormat(format string, args []string, function string) string {
-	scans := strings.Contains(function, "scan")
+	scans := strings.Contains(function, "scanf")
+	// A function that gets only pointers may pass them on to vscanf.
+	mayScan := !isScanf(function) && !isPrintf(function) &&
+		!slices.ContainsFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "ptr ") })
 	next := 0
 	return directive.ReplaceAllStringFunc(format, func(old string) string {
 		m := directive.FindStringSubmatch(old)
 		flags, length, verb := m[1], m[2], m[3]
 		stars := strings.Count(flags, "*")
-		if verb == "%" || verb == "m" || scans && stars > 0 {
+		if verb == "%" || verb == "m" || (scans || mayScan) && stars > 0 {
 			return old
 		}
 		if isPrintf(function) && strings.Contains(`\),;:!|]/`, verb) { // glibc prints a stray percent sign, as in "5%\n".
@@ -113,7 +117,7 @@ func (e *listingEditor) correctFormat(format string, args []string, function str
 		case strings.Contains("aAeEfFgG", verb) && is64Bits(length):
 			length = "L"
 		case !strings.Contains("diouxX", verb):
-		case scans && !isScanf(function) && length == "l" && kind == "ptr": // The function may call vscanf.
+		case mayScan && length == "l":
 			length = map[byte]string{'i': "z", 'l': "ll", '-': "l"}[e.targetLetter(args[next-1])]
 		case kind == "i32" && is64Bits(length):
 			length = "l"

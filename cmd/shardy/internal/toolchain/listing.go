@@ -24,7 +24,7 @@ var (
 func adaptListing(listing string) string {
 	e := listingEditor{strings: map[string]string{}, definitions: map[string]string{}, declared: map[string]bool{}}
 	setErrno := usesErrno(listing)
-	scans := strings.Contains(listing, "scan")
+	scans := strings.Contains(listing, "scanf") || longConversion.MatchString(listing)
 	for line := range strings.Lines(listing) {
 		if scans {
 			e.noteDefinition(line)

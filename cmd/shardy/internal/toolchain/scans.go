@@ -16,8 +16,9 @@ var (
 	elementAddress = regexp.MustCompile(`getelementptr (?:inbounds |nuw )*\(?(.*?)\)?$`)
 	arrayPrefix    = regexp.MustCompile(`^(\[\d+ x )+`)
 	// The groups are the text before the format of a function that takes a va_list, and the format.
-	listScan = regexp.MustCompile(`( @v(?:scanf\(|[sf]scanf\(.*, ))(ptr [^,]*), ptr [^,]*\)`)
-	isScanf  = words(`@[fs]?scanf`)
+	listScan       = regexp.MustCompile(`( @v(?:scanf\(|[sf]scanf\(.*, ))(ptr [^,]*), ptr [^,]*\)`)
+	longConversion = regexp.MustCompile(`%\d*l[diouxX]`)
+	isScanf        = words(`@[fs]?scanf`)
 )
 
 // noteDefinition remembers a line that defines a variable, a structure or an element's address.

@@ -5,7 +5,7 @@
 
 struct record { char name[8]; long small; int64_t large[2]; } global;
 
-static void scan_text(const char *text, const char *format, ...) {
+static void parse(const char *text, const char *format, ...) {
   va_list pointers;
   va_start(pointers, format);
   vsscanf(text, format, pointers);
@@ -19,6 +19,6 @@ int main(int argc, char **argv) {
   char *format = "%*ld %[^]% ] %ld %ld %ld %ld %llu";
   sscanf("1 ab -2 -3 5000000000 4 5", format, p->name, &p->small, &p->large[argc], &global.large[1], &large, sizes);
   printf("%s %ld %ld %ld %ld %ld\n", p->name, p->small, p->large[0], p->large[1], global.large[1], large);
-  scan_text("-6 -7", "%ld %ld", &large, &local.small);
+  parse("-6 -7", "%ld %ld", &large, &local.small);
   printf("%ld %ld %zu %zu\n", large, local.small, sizes[0], sizes[1]);
 }
