@@ -59,31 +59,29 @@ func (s *State) recordSegments(c *eventv1.RecordSegments, atUs int64) ([]events.
 	if !s.advances() || c.GetSerial() != s.chain.Serial || c.GetIndex() != s.chain.Len() {
 		return nil, nil
 	}
-	if err := checkSegments(c); err != nil {
+	if err := checkSegments(c.GetSegments()); err != nil {
 		return nil, err
 	}
 	fact, after := s.chain.Record(c.Segments, c.Diagnosis)
 	facts := []events.Fact{fact}
-	switch r := after.Outcome(); {
-	case after.Undecided >= segment.MaxUndecided:
-		last := c.Segments[0]
-		return append(facts, &eventv1.JobDeadLettered{Reason: last.Reason, Detail: last.Detail, AtUs: atUs}), nil
-	case r == nil:
+	r := after.Outcome()
+	if r == nil && after.Undecided < segment.MaxUndecided {
 		return facts, nil
-	case !succeeds(r) && mayAskReferee(s.Policy) && (isSampled(s.Spec) || after.Len() > 1):
-		return append(facts, &eventv1.RefereeRequested{Why: "the failure may follow from a wrong state", Failure: true}), nil
-	default:
-		return append(facts, s.ballot(atUs).chainVerdict(r)), nil
 	}
+	mayBeForged := after.Len() > 1 || after.Len() == 1 && (r == nil || isSampled(s.Spec))
+	if !succeeds(r) && mayBeForged && mayAskReferee(s.Policy) {
+		return append(facts, &eventv1.RefereeRequested{Why: "the failure may follow from a wrong state", Failure: true}), nil
+	}
+	return append(facts, s.ballot(atUs).chainVerdict(after)), nil
 }
 
-func checkSegments(c *eventv1.RecordSegments) error {
-	if n := len(c.GetSegments()); n == 0 || n > segment.MaxBatch {
+func checkSegments(segments []*eventv1.Segment) error {
+	if n := len(segments); n == 0 || n > segment.MaxBatch {
 		return malformed("segments: want 1 to %d, got %d", segment.MaxBatch, n)
 	}
-	for _, s := range c.Segments {
+	for _, s := range segments {
 		switch end := s.GetEnd(); {
-		case end < segment.State || end > segment.Undecided || len(c.Segments) > 1 && end != segment.State:
+		case end < segment.State || end > segment.Undecided || len(segments) > 1 && end != segment.State:
 			return malformed("segments: the end %d is not allowed here", end)
 		case events.CheckEntityID(s.Job) != nil || !isText(s.Detail, MaxText):
 			return malformed("segments: each needs the id of its job, and at most %d bytes of detail", MaxText)
@@ -103,7 +101,7 @@ func (s *State) dropSegments(c *eventv1.DropSegments) []events.Fact {
 		return []events.Fact{&eventv1.RefereeDecided{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED}, s.chain.Drop(c.Index)}
 	case s.Phase == Open || s.Phase == DeadLettered:
 		return []events.Fact{s.chain.Drop(c.Index)}
-	case s.Phase == Verified && !c.IfOpen && !s.Refereeing && !s.Checked():
+	case s.Phase == Verified && !s.Refereeing && !s.Checked():
 		return []events.Fact{&eventv1.RefereeRequested{Why: "a segment was wrong", Again: true}}
 	}
 	return nil
@@ -111,6 +109,9 @@ func (s *State) dropSegments(c *eventv1.DropSegments) []events.Fact {
 
 // requeuedSegments returns the number of segments that a new round keeps. It computes at least the last one again.
 func (s *State) requeuedSegments() uint32 {
+	if s.DeadLetter.GetCorrects() { // One of the states is wrong.
+		return 0
+	}
 	n := s.chain.Continuable()
 	if s.chain.At(n-1).GetUsed() > s.Spec.FuelLimit {
 		n--
@@ -119,11 +120,15 @@ func (s *State) requeuedSegments() uint32 {
 }
 
 func succeeds(r *eventv1.RecordReferee) bool {
-	return r.Status == eventv1.ResultStatus_RESULT_STATUS_OK && r.Misfit == 0
+	return r.GetStatus() == eventv1.ResultStatus_RESULT_STATUS_OK && r.Misfit == 0
 }
 
 // chainVerdict returns the fact that makes a chain's outcome that of its job.
-func (b ballot) chainVerdict(r *eventv1.RecordReferee) events.Fact {
+func (b ballot) chainVerdict(c segment.Chain) events.Fact {
+	r := c.Outcome()
+	if r == nil {
+		return &eventv1.JobDeadLettered{Reason: c.LastUndecided.GetReason(), Detail: c.LastUndecided.GetDetail(), AtUs: b.atUs}
+	}
 	w := voteOf(r)
 	if succeeds(r) {
 		f := verified(&w, nil, eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS, b.atUs)
@@ -135,7 +140,8 @@ func (b ballot) chainVerdict(r *eventv1.RecordReferee) events.Fact {
 
 // MayTakeOver reports whether a chain may take over this job's segments, if it trusts their workers.
 func (s *State) MayTakeOver(c segment.Chain) bool {
-	return s.chain != nil && s.Deleted == nil && s.Spec.Pool == c.Spec.Pool && sameComputation(s.Spec, c.Spec) &&
+	return s.chain != nil && s.Deleted == nil && !s.DeadLetter.GetCorrects() &&
+		s.Spec.Pool == c.Spec.Pool && sameComputation(s.Spec, c.Spec) &&
 		s.Spec.SegmentFuel == c.Spec.SegmentFuel && s.Spec.MaxStateBytes == c.Spec.MaxStateBytes &&
 		atLeastAsStrict(s.Policy, c.Policy)
 }

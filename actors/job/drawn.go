@@ -113,7 +113,7 @@ func (ru *ruling) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool
 		return false, false
 	}
 	if ru.chain != nil { // An open chain asks only about a failure.
-		return !succeeds(c), succeeds(c)
+		return !succeeds(c), succeeds(c) && ru.chain.Outcome() != nil
 	}
 	v := ru.round.tally(ru.policy)
 	confirms = len(v.Votes) > 0 && v.Votes[0].Checksum == quorum.Checksum(c.Status, c.Fuel, c.Output)

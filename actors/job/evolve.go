@@ -61,6 +61,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		if s.chain == nil {
 			return s, fmt.Errorf("job %s: %s without segment_fuel: %w", s.ID, events.TypeOf(f), ErrInvalid)
 		}
+		if f, ok := f.(*eventv1.SegmentsRecorded); ok && checkSegments(f.Segments) != nil {
+			return s, fmt.Errorf("job %s: %w", s.ID, checkSegments(f.Segments))
+		}
 		s.chain = new(s.chain.Apply(f))
 	case *eventv1.CorrectionDelivered:
 		s.undelivered = nil

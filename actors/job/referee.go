@@ -1,8 +1,6 @@
 package job
 
 import (
-	"cmp"
-
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
@@ -79,7 +77,7 @@ func (ru *ruling) decide(c *eventv1.RecordReferee) (actors.Decision, error) {
 	}}
 	switch {
 	case ru.chain != nil && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
-		facts = append(facts, ru.chainVerdict(cmp.Or(ru.chain.Outcome(), c)))
+		facts = append(facts, ru.chainVerdict(*ru.chain))
 	case ru.chain == nil && ru.purpose == forFailure && !refutes:
 		facts = append(facts, ru.votedFailure(new(ru.round.tally(ru.policy))))
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:

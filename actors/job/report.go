@@ -17,6 +17,9 @@ import (
 func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	effects = s.deliverCorrection(effects)
 	if of := s.Spec.Segment; of != nil {
+		if s.Phase == DeadLettered && s.DeadLetter.Corrects { // Its chain may have passed it, and would not discard it.
+			effects = append(effects, actors.Tell{To: actors.JobAddress(s.ID), Command: s.DiscardSegment()})
+		}
 		return append(effects, actors.NotifyChain{Job: of.Job})
 	}
 	if s.undelivered != nil && s.undelivered.Round == s.Round {
@@ -134,6 +137,6 @@ func (s *State) confirmCorrection(c *eventv1.ConfirmCorrection) (actors.Decision
 // owesCorrection reports whether a pipeline may still hold an output of the job that is known to be
 // wrong. Deleting the job's content would end its stream, and the pipeline would keep that output.
 func (s *State) owesCorrection() bool {
-	refuted := s.Phase == Verified && s.Refereeing && len(s.Refuted) > 0
+	refuted := s.Phase == Verified && s.Refereeing && (len(s.Refuted) > 0 || s.chain != nil)
 	return s.undelivered != nil || refuted && len(s.Reuses) > 0
 }

@@ -126,7 +126,7 @@ func (ru *ruling) recordReview(c *eventv1.RecordReferee) actors.Decision {
 				Again: true,
 				Whole: ru.referee.request.GetWhole(),
 			})
-		case len(ru.round.refuted) > 0:
+		case len(ru.round.refuted) > 0 || ru.chain != nil: // A chain is reviewed only if a segment was wrong.
 			facts = append(facts, ru.withdrawVerdict())
 		}
 		return actors.Decision{Facts: facts}

@@ -56,7 +56,7 @@ func (s State) reviewFailure(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if err := checkReferee(r); err != nil {
 		return actors.Decision{}, err
 	}
-	voted := s.DeadLetter.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && !s.referee.reviewed
+	voted := s.DeadLetter.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && !s.referee.reviewed
 	if !voted || r.Status != eventv1.ResultStatus_RESULT_STATUS_OK || r.Misfit != 0 {
 		return actors.Decision{}, nil
 	}
@@ -68,8 +68,10 @@ func (s State) reviewFailure(c *eventv1.ReviewJob) (actors.Decision, error) {
 
 // checksFailures reports whether the referee is asked before the votes make the job a dead letter.
 // One dead letter fails a pipeline, so colluders could otherwise end it before its sample finds them.
-func (b ballot) checksFailures() bool {
-	return isSampled(b.spec) && mayAskReferee(b.policy)
+// A segment that runs out of fuel is only repeated with more, and its chunk's job asks if that is impossible.
+func (b ballot) checksFailures(status eventv1.ResultStatus) bool {
+	overrun := b.spec.Segment != nil && status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL
+	return isSampled(b.spec) && !overrun && mayAskReferee(b.policy)
 }
 
 // addVoters completes a report with the workers on which the outcome depends.

@@ -59,13 +59,18 @@ func ReadSegment(c segment.Chain, run segment.Run) (*eventv1.Segment, []byte) {
 	return x, result
 }
 
-// dropFromChain returns the report of a corrected verdict. If the referee has found it wrong while it computes the
-// whole chunk, the chunk needs no further review.
+// dropFromChain returns the report of a corrected verdict.
 func (s *State) dropFromChain() *actors.Tell {
 	of := s.Spec.Segment
-	drop := &eventv1.DropSegments{Index: of.Index, Job: s.ID, IfOpen: s.referee.request.GetSample() != ""}
+	drop := &eventv1.DropSegments{Index: of.Index, Job: s.ID}
 	return &actors.Tell{
 		To:      actors.JobAddress(of.Job),
 		Command: &eventv1.Command{Kind: &eventv1.Command_DropSegments{DropSegments: drop}},
 	}
+}
+
+// DiscardSegment returns the command that keeps a segment out of the dead letters, where its chunk's job stands for it.
+func (s *State) DiscardSegment() *eventv1.Command {
+	discard := &eventv1.DiscardJob{By: "segments", Reason: "it is a segment of job " + s.Spec.GetSegment().GetJob()}
+	return &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: discard}}
 }

@@ -81,7 +81,7 @@ func (b ballot) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, dr
 	switch {
 	case check != nil:
 		return check
-	case v.Outcome == quorum.Failed && b.checksFailures():
+	case v.Outcome == quorum.Failed && b.checksFailures(w.Status):
 		return &eventv1.RefereeRequested{Why: "the votes say that the module fails", Failure: true}
 	case v.Outcome == quorum.Failed:
 		return b.votedFailure(v)

@@ -44,6 +44,7 @@ type Check struct {
 	// Submission is set if the chunk has no outcome yet. Its job may not exist, and the result goes to [Planner.Hold].
 	Submission *actors.SubmitChunks
 	Early      *Early // the result of such a check, if there was one
+	First      bool   // the chunk is the first of the draw
 }
 
 // Next returns the most urgent check, if there is one. The caller MUST pass it to Done, Hold, Postpone or Fail.
@@ -68,6 +69,7 @@ func (p *Planner) begin(at ref) Check {
 	c := p.chunk(at)
 	ids := p.view.IDs
 	check := Check{Ref: at, Early: p.early.byChunk[at]}
+	check.First = p.order != nil && at.Chunk == p.order.lowest.chunk
 	if !c.Settled {
 		check.Submission = new(p.view.Submission(at.Chunk))
 		check.Jobs = []string{ids.Submitted(p.view.Resumptions, at.Stage, at.Chunk)}

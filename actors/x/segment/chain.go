@@ -48,13 +48,14 @@ type Chain struct {
 
 	// Segments ends in at most one TooLarge, and then at most one Result or Failure. All others are States. It grows in
 	// place, so of two successors of one Chain only the later is valid.
-	Segments  []*eventv1.Segment
-	Confirmed uint32 // the number of Segments that the referee has computed from the chunk's input
-	Serial    uint32 // the number of changes to the chain, apart from confirmations
-	Overruns  uint32
-	Undecided uint32 // the jobs in a row that have ended without a verdict
-	Redraw    bool   // the workers of the last segment must not be asked to continue
-	Diagnosis *eventv1.Diagnosis
+	Segments      []*eventv1.Segment
+	Confirmed     uint32 // the number of Segments that the referee has computed from the chunk's input
+	Serial        uint32 // the number of changes to the chain, apart from confirmations
+	Overruns      uint32
+	Undecided     uint32 // the jobs in a row that have ended without a verdict
+	LastUndecided *eventv1.Segment
+	Redraw        bool // the workers of the last segment must not be asked to continue
+	Diagnosis     *eventv1.Diagnosis
 }
 
 // Len returns the number of segments.
@@ -138,8 +139,10 @@ func (c *Chain) add(s *eventv1.Segment) {
 	switch s.GetEnd() {
 	case Overrun:
 		c.Overruns++
+		c.Redraw = true // The referee does not check that claim.
 	case Undecided:
 		c.Undecided++
+		c.LastUndecided = s
 		c.Redraw = true
 	default:
 		c.Segments = append(c.Segments, s)

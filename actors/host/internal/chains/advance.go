@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -58,6 +59,10 @@ func (r *Runner) submit(ctx context.Context, c segment.Chain) error {
 	}
 	submit := &eventv1.SubmitJob{Spec: c.NextSpec(input)}
 	submit.Spec.Segment.Workers, submit.Policy = c.Place()
+	if c.Last().GetEnd() == segment.TooLarge { // The timeout of the rest then follows from its fuel alone.
+		submit.Policy = proto.CloneOf(submit.Policy)
+		submit.Policy.MaxExecutionTimeoutMs = policy.MaxTimeoutMs
+	}
 	return r.command(ctx, c.NextJob(), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: submit}})
 }
 
@@ -72,12 +77,21 @@ func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) 
 		s = job.LostSegment(ended.ID, "a state is damaged or missing in the blob store")
 	}
 	if s.End == segment.Result {
+		if dropped, err := r.dropCorrected(ctx, c); dropped || err != nil {
+			return err
+		}
 		if _, err := r.cfg.Blobs.Put(ctx, result); err != nil {
 			return err
 		}
 	}
 	if err := r.discard(ctx, ended); err != nil {
 		return err
+	}
+	if s.Disputed && !s.Checked && s.Output != nil { // A sample would resolve the dispute by computing the whole chunk.
+		review := &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Outvoted: true}}
+		if err := r.command(ctx, s.Job, &eventv1.Command{Kind: review}); err != nil && !errors.Is(err, actors.ErrDeleted) {
+			return err
+		}
 	}
 	report := &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{s}}
 	if s.End == segment.Failure {
@@ -99,13 +113,11 @@ func (r *Runner) stands(ctx context.Context, s *eventv1.Segment) (bool, error) {
 	return proto.Equal(j.Verdict.GetOutput(), s.Output), err
 }
 
-// discard keeps a segment out of the dead letters, where the chunk's job stands for it.
 func (r *Runner) discard(ctx context.Context, s *job.State) error {
 	if s.Phase != job.DeadLettered {
 		return nil
 	}
-	discard := &eventv1.DiscardJob{By: "segments", Reason: "it is a segment of job " + s.Spec.GetSegment().GetJob()}
-	return r.command(ctx, s.ID, &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: discard}})
+	return r.command(ctx, s.ID, s.DiscardSegment())
 }
 
 // cancel sends nothing to a segment that has ended. It would notify its job, which would cancel it again.

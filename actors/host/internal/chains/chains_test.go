@@ -83,6 +83,30 @@ func TestSingleJobFailsOnlyByItself(t *testing.T) {
 	})
 }
 
+// No worker can compute the segment after a forged state.
+func TestUndecidedSegmentMayFollowFromAForgedState(t *testing.T) {
+	for forged, want := range map[bool]job.Phase{true: job.Verified, false: job.DeadLettered} {
+		run(t, func(t *testing.T, w *world) {
+			if forged {
+				w.lieAt(0, lies["wrong state"])
+			}
+			id := w.submitJob("chunk")
+			for n := range uint32(segment.MaxUndecided) {
+				s := await(w, actors.JobAddress(id), func(s job.State) bool { return s.Chain().Serial == n+1 })
+				w.cancel(s.Chain().NextJob())
+			}
+			if s := w.awaitJob(id); s.Phase != want || forged && s.Verdict.Output.Size != 5 {
+				t.Errorf("the job is %s, want %s: %v", s.Phase, want, s.Verdict)
+			}
+		})
+	}
+}
+
+func (w *world) cancel(id string) {
+	await(w, actors.JobAddress(id), func(s job.State) bool { return s.Phase == job.Open })
+	w.do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{}}})
+}
+
 func TestDisputeCostsOneSegment(t *testing.T) {
 	run(t, func(_ *testing.T, w *world) {
 		w.lieAt(2, func(a *answer) { a.body = fmt.Sprint(len(w.tasks)) })
@@ -92,8 +116,9 @@ func TestDisputeCostsOneSegment(t *testing.T) {
 }
 
 func TestCorrectedSegmentCorrectsItsJob(t *testing.T) {
-	for _, after := range []uint32{3, 5} {
+	for _, refereeTime := range []time.Duration{segmentTime, 10 * segmentTime} { // The second finds the job verified.
 		run(t, func(_ *testing.T, w *world) {
+			w.refereeTime = refereeTime
 			liars := 0
 			w.lieAt(1, func(a *answer) { // One honest worker is outvoted.
 				liars++
@@ -102,9 +127,6 @@ func TestCorrectedSegmentCorrectsItsJob(t *testing.T) {
 				}
 			})
 			id := w.submitJob("chunk")
-			wrong := w.awaitSegments(id, after).Segments[1].Job
-			review := &eventv1.ReviewJob{Outvoted: true}
-			w.do(actors.JobAddress(wrong), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: review}})
 			await(w, actors.JobAddress(id), func(s job.State) bool { return s.Verdict.GetOutput().GetSize() == 5 })
 			w.wantResult(id, "chunk")
 		})
@@ -188,7 +210,7 @@ func TestCancellationEndsTheSegment(t *testing.T) {
 		id := w.submitJob("chunk")
 		current := actors.JobAddress(w.awaitSegments(id, 1).NextJob())
 		await(w, current, func(s job.State) bool { return s.Phase == job.Open })
-		w.do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{}}})
+		w.cancel(id)
 		if s := w.awaitJob(current.ID); s.Phase != job.Cancelled {
 			t.Errorf("the segment is %s", s.Phase)
 		}

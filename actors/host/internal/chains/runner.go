@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
@@ -51,6 +53,8 @@ type Runner struct {
 	cfg  Config
 	host Host
 	wake chan struct{} // has capacity maxSteps
+	// exhausted holds the jobs that have nothing more to take over. Forgetting one costs some reads.
+	exhausted *lru.Cache[string, struct{}]
 
 	mu     sync.Mutex
 	jobs   map[string]*work // has an entry while a job is queued or has a step running
@@ -66,7 +70,11 @@ type work struct {
 
 // New returns a runner, which queues effects until Run is called.
 func New(cfg Config, host Host) *Runner {
-	return &Runner{cfg: cfg, host: host, wake: make(chan struct{}, maxSteps), jobs: map[string]*work{}, polled: map[string]bool{}}
+	exhausted, _ := lru.New[string, struct{}](1 << 16) // It fails only for a size below 1.
+	return &Runner{
+		cfg: cfg, host: host, wake: make(chan struct{}, maxSteps), exhausted: exhausted,
+		jobs: map[string]*work{}, polled: map[string]bool{},
+	}
 }
 
 // Advance queues an effect. It does not block.

@@ -23,9 +23,20 @@ const maxEarlierJobs = 16
 
 // takeOver records the earlier job's segments that follow from the chain's state, and reports whether there were any.
 func (r *Runner) takeOver(ctx context.Context, c segment.Chain) (bool, error) {
+	if len(earlierJobs(c.Spec)) == 0 || r.exhausted.Contains(c.Job) {
+		return false, nil
+	}
 	earlier, err := r.earlierChain(ctx, c)
-	if err != nil || earlier.Continuable() <= c.Len() || !proto.Equal(earlier.At(c.Len()-1).GetOutput(), c.Last().GetOutput()) {
+	if err != nil {
 		return false, err
+	}
+	stored, err := r.upToStored(ctx, earlier.Segments[:earlier.Continuable()])
+	if err != nil {
+		return false, err
+	}
+	if uint32(stored) <= c.Len() || !proto.Equal(earlier.At(c.Len()-1).GetOutput(), c.Last().GetOutput()) {
+		r.exhausted.Add(c.Job, struct{}{})
+		return false, nil
 	}
 	segments, err := r.usable(ctx, c, earlier)
 	if err != nil {
@@ -40,7 +51,29 @@ func (r *Runner) takeOver(ctx context.Context, c segment.Chain) (bool, error) {
 		serial++
 		index += uint32(len(batch))
 	}
+	if n := earlier.Confirmed; c.Len() < n && n <= index && !segments[n-1-c.Len()].Released {
+		confirm := &eventv1.ConfirmSegments{Length: n, State: earlier.Segments[n-1].Output}
+		return true, r.command(ctx, c.Job, &eventv1.Command{Kind: &eventv1.Command_ConfirmSegments{ConfirmSegments: confirm}})
+	}
 	return len(segments) > 0, nil
+}
+
+// dropCorrected drops the first segment that has been corrected since it was taken over, and reports whether there is
+// one. A segment reports its correction only to the job that has submitted it.
+func (r *Runner) dropCorrected(ctx context.Context, c segment.Chain) (bool, error) {
+	if len(earlierJobs(c.Spec)) == 0 {
+		return false, nil
+	}
+	for i, s := range c.Segments {
+		stands, err := r.stands(ctx, s)
+		if err != nil {
+			return false, err
+		}
+		if !stands {
+			return true, r.drop(ctx, c.Job, uint32(i), s)
+		}
+	}
+	return false, nil
 }
 
 // earlierChain returns the longest chain that c may take over, or the zero value.

@@ -323,13 +323,13 @@ func (w *world) submitPipeline(name string, chunks uint32, limit uint64, sample 
 
 func await[S any](w *world, to actors.Address, done func(S) bool) (s S) {
 	w.t.Helper()
-	for range 1200 {
+	for range 4000 {
 		state, _, _ := w.host.Inspect(w.t.Context(), to)
 		s, _ = state.(S)
 		if done(s) {
 			return s
 		}
-		time.Sleep(time.Second)
+		time.Sleep(segmentTime / 7)
 	}
 	w.t.Fatalf("%s is stuck: %+v", to.Stream(), s)
 	return s

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,11 +18,24 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
+const (
+	// maxOverdraft is the CPU time for which a check that somebody waits for may exceed the budget. The check of a whole
+	// chunk can take as long.
+	maxOverdraft = time.Hour
+	// maxBudgetWait is the longest wait for the budget in the middle of a chunk.
+	maxBudgetWait = 24 * time.Hour
+	// maxSegmentRuns limits the runs of a segment whose sandbox keeps failing.
+	maxSegmentRuns = 3
+)
+
 // A chainCheck computes a chunk that runs in segments, from its input or from the last state that the referee has
 // confirmed. Each segment is a run of its own, so other work waits for one segment at most.
 //
-// An early check blames nobody. That would repair the chunk before it has an outcome, and its sample would then count
-// it as right. Any other check has the first wrong segment corrected, and then computes the rest by itself.
+// An early check ends at the first difference, and blames nobody. That would repair the chunk before it has an outcome,
+// and its sample would then count it as right. Its result has no Store, so the chunk is checked again unless the two are
+// equal, and the sample waits for that.
+//
+// Any other check has the first wrong segment corrected, and then computes the rest by itself.
 type chainCheck struct {
 	referees *Referees
 	job      string
@@ -29,42 +43,51 @@ type chainCheck struct {
 
 	own      segment.Chain // the referee's segments
 	state    []byte        // the content of own.Source
-	agreed   uint32        // the number of them that are known to equal the workers'
+	input    []byte        // of the latest segment
+	used     time.Duration
+	begun    bool // a segment has been computed
 	diverged bool
+	stuck    bool // the workers' states are right, but they have not been able to continue
 	caught   [][]byte
 }
 
-// runChain is like runSample for a job that runs in segments, and also returns the workers that it has caught. It waits
-// for the budget, and returns no ruling only if wanted ends or the stores are unavailable.
+// runChain is like runSample for a job that runs in segments, and also returns the workers that it has caught.
 func (r *Referees) runChain(ctx, wanted context.Context, id string, q sample.Request) (sample.Answer, [][]byte) {
 	c := &chainCheck{referees: r, job: id, request: q}
-	if err := c.restore(wanted); err != nil {
-		return unavailableOrFailed(q, err), nil
+	a, err := c.run(ctx, wanted)
+	if err != nil {
+		a = unavailableOrFailed(q, err)
 	}
-	var total sample.Answer
+	return sample.Answer{Ruling: a.Ruling, Wait: a.Wait, Long: a.Long, Used: c.used}, c.caught
+}
+
+// stuckDetail is the detail of the ruling for a chain that is stuck. The referee does not finish such chunks.
+const stuckDetail = "the states are right, but no worker has computed the next segment"
+
+func (c *chainCheck) run(ctx, wanted context.Context) (a sample.Answer, err error) {
+	if err := c.restore(wanted); err != nil {
+		return a, err
+	}
 	var result []byte
-	for c.own.Outcome() == nil {
-		a := c.runSegment(ctx, wanted)
-		total = sample.Answer{Ruling: a.Ruling, Long: a.Long, Used: total.Used + a.Used, Delayed: total.Delayed + a.Delayed}
+	for c.own.Outcome() == nil && !c.stuck {
+		a = c.runSegment(ctx, wanted)
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
-			return total, c.caught
+			return a, nil
 		}
 		result = c.add(a)
-		if err := c.compare(ctx, a); err != nil && !q.Early {
-			return unavailableOrFailed(q, err), c.caught
+		if err := c.compare(ctx, a); err != nil && !c.request.Early {
+			return a, err
+		}
+		if c.diverged && c.request.Early {
+			a.Ruling = &eventv1.RecordReferee{Outcome: a.Ruling.Outcome} // It equals no outcome.
+			return a, nil
 		}
 	}
-	total.Ruling = c.own.Outcome()
-	if total.Ruling.Output.Size == 0 {
-		result = nil
+	a.Ruling = cmp.Or(c.own.Outcome(), &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: stuckDetail})
+	if output := a.Ruling.Output; !c.request.Early && !proto.Equal(output, c.request.Accepted) {
+		_, err = c.referees.cfg.Blobs.Put(ctx, result[:output.GetSize()])
 	}
-	// An early result has no Store, so a chunk that differs from it is checked again, which finds the wrong segment.
-	if !q.Early && !proto.Equal(total.Ruling.Output, q.Accepted) {
-		if _, err := r.cfg.Blobs.Put(ctx, result); err != nil {
-			return unavailableOrFailed(q, err), c.caught
-		}
-	}
-	return total, c.caught
+	return a, err
 }
 
 func unavailableOrFailed(q sample.Request, err error) sample.Answer {
@@ -81,7 +104,11 @@ func (c *chainCheck) theirs(ctx context.Context) (segment.Chain, error) {
 	if errors.Is(err, events.ErrNotFound) || j.Deleted != nil {
 		return segment.Chain{}, nil
 	}
-	return j.Chain(), err
+	theirs := j.Chain()
+	if j.Phase != job.Open { // A sample needs the result of a chunk that has failed.
+		theirs.Undecided = 0
+	}
+	return theirs, err
 }
 
 // restore continues from the latest confirmed state that is stored.
@@ -91,14 +118,14 @@ func (c *chainCheck) restore(ctx context.Context) error {
 		return err
 	}
 	c.own = segment.Chain{Job: c.job, Spec: c.request.Spec}
-	for c.agreed = theirs.Confirmed; ; c.agreed-- {
-		c.own.Segments = slices.Clip(theirs.Segments[:c.agreed])
+	for n := theirs.Confirmed; ; n-- {
+		c.own.Segments = slices.Clip(theirs.Segments[:n])
 		if c.own.Source().GetSize() == 0 {
 			return nil
 		}
 		c.state, err = c.referees.cfg.Blobs.Get(ctx, [32]byte(c.own.Source().Sha256))
 		lost := errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob)
-		if !lost || c.agreed == 0 {
+		if !lost || n == 0 {
 			return err
 		}
 	}
@@ -108,16 +135,29 @@ func (c *chainCheck) restore(ctx context.Context) error {
 func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 	q := c.request
 	q.Early = true
-	q.Input = c.own.Input(c.state)
+	c.input = c.own.Input(c.state)
+	q.Input = c.input
 	q.Spec = c.own.NextSpec(segment.RefOf(q.Input))
 	q.Spec.FuelLimit = c.own.RemainingFuel()
-	for a.Ruling == nil && ctxtime.Sleep(wanted, min(a.Wait, maxSamplerPause)) == nil && wanted.Err() == nil {
+	q.Overdraws = q.Awaited && c.begun && c.used < maxOverdraft
+	for failures := 0; ; {
 		a = c.referees.runSample(ctx, wanted, q)
+		c.used += a.Used
+		c.request.Long = a.Long
 		q.Long = a.Long
 		q.Interrupted = a.Interrupted
+		switch {
+		case a.Ruling.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && failures+1 < maxSegmentRuns:
+			failures++
+			a.Wait = maxSamplerPause
+		case a.Ruling != nil, a.Wait > maxBudgetWait, a.Wait > 0 && !c.begun && q.Begins != nil:
+			c.begun = true
+			return a // A sample that has not begun waits in its planner, which may give up.
+		}
+		if ctxtime.Sleep(wanted, min(a.Wait, maxSamplerPause)) != nil || wanted.Err() != nil {
+			return q.Later(0)
+		}
 	}
-	c.request.Long = a.Long
-	return a
 }
 
 // add extends the referee's chain, and returns the chunk's output if the segment has it.
@@ -140,19 +180,19 @@ func (c *chainCheck) compare(ctx context.Context, a sample.Answer) error {
 	if err != nil {
 		return err
 	}
-	for c.agreed < min(theirs.Len(), c.own.Len()) && !c.diverged {
-		c.diverged = !sameSegment(theirs.Segments[c.agreed], c.own.Segments[c.agreed])
-		if !c.diverged {
-			c.agreed++
-		}
+	agreed := uint32(0) // Segments may have been dropped, so the comparison begins again each time.
+	for agreed < min(theirs.Len(), c.own.Len()) && sameSegment(theirs.Segments[agreed], c.own.Segments[agreed]) {
+		agreed++
 	}
-	if n := min(c.agreed, c.own.States()); n > theirs.Confirmed {
+	c.diverged = agreed < min(theirs.Len(), c.own.Len())
+	c.stuck = agreed == theirs.Len() && theirs.Undecided >= segment.MaxUndecided && !c.request.Early
+	if n := min(agreed, c.own.States()); n > theirs.Confirmed {
 		c.confirm(ctx, n)
 	}
-	if !c.diverged || c.request.Early || c.agreed != c.own.Len()-1 {
+	if !c.diverged || c.request.Early || agreed != c.own.Len()-1 {
 		return nil
 	}
-	return c.blame(ctx, theirs.Segments[c.agreed], a)
+	return c.blame(ctx, theirs.Segments[agreed], a)
 }
 
 // sameSegment ignores the fuel of a failure, which may depend on the limit.
@@ -175,11 +215,21 @@ func (c *chainCheck) confirm(ctx context.Context, n uint32) {
 
 // blame gives the referee's result to the job of the first wrong segment.
 func (c *chainCheck) blame(ctx context.Context, wrong *eventv1.Segment, a sample.Answer) error {
+	state, _, err := c.referees.host.Inspect(ctx, actors.JobAddress(wrong.Job))
+	if err != nil {
+		return err
+	}
+	if spec := state.(job.State).Spec; a.Ruling.Fuel > spec.FuelLimit { // The workers had a lower limit.
+		a = c.referees.runSample(ctx, ctx, sample.Request{Spec: spec, Input: c.input, Early: true, Long: true, Overdraws: true})
+		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
+			return events.ErrUnavailable
+		}
+	}
 	if _, err := c.referees.cfg.Blobs.Put(ctx, a.Output); err != nil {
 		return err
 	}
 	review := &eventv1.ReviewJob{Sample: cmp.Or(c.request.Spec.Pipeline, c.job), Ruling: a.Ruling}
-	_, err := c.referees.host.Perform(ctx, actors.JobAddress(wrong.Job), &eventv1.Command{
+	_, err = c.referees.host.Perform(ctx, actors.JobAddress(wrong.Job), &eventv1.Command{
 		Kind: &eventv1.Command_ReviewJob{ReviewJob: review},
 	})
 	if err != nil && !errors.Is(err, actors.ErrDeleted) {
@@ -189,7 +239,7 @@ func (c *chainCheck) blame(ctx context.Context, wrong *eventv1.Segment, a sample
 		c.caught = append(c.caught, w.Worker)
 	}
 	// The segment tells only the job that has submitted it, and only if it had a verdict.
-	drop := &eventv1.DropSegments{Index: c.agreed, Job: wrong.Job, IfOpen: true}
+	drop := &eventv1.DropSegments{Index: c.own.Len() - 1, Job: wrong.Job}
 	_, err = c.referees.host.Perform(ctx, actors.JobAddress(c.job), &eventv1.Command{
 		Kind: &eventv1.Command_DropSegments{DropSegments: drop},
 	})

@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -82,14 +83,17 @@ func (c *chainRequests) answer(x actors.Referee) bool {
 	}
 	ruling := notInTime()
 	if r.machines() > 0 && !r.isBrief(&x) {
-		wanted, stop := until(c.ctx, func(ctx context.Context) bool { return obsolete(ctx) || r.machines() == 0 })
+		wanted, stop := until(c.ctx, obsolete)
 		defer stop()
-		answer, _ := r.runChain(c.ctx, wanted, x.Job, sample.Request{Spec: x.Spec})
-		if answer.Ruling == nil {
+		answer, _ := r.runChain(c.ctx, wanted, x.Job, sample.Request{Spec: x.Spec, Awaited: true})
+		if answer.Ruling == nil && answer.Wait <= maxBudgetWait {
 			return false
 		}
-		ruling = answer.Ruling
+		ruling = cmp.Or(answer.Ruling, ruling)
 		r.noteFailure(x, ruling)
+		if ruling.Detail == stuckDetail {
+			r.failing.Add(runOf(x.Spec), struct{}{})
+		}
 	}
 	_, err := r.host.Perform(c.ctx, to, &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: ruling}})
 	return err == nil

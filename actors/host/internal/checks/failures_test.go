@@ -7,11 +7,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // sizedBlobs is a blob store in which every blob has the same size. It counts the reads.
 type sizedBlobs struct {
+	sample.Blobs
 	size  int64
 	reads int
 }

@@ -16,6 +16,7 @@ import (
 // A runningCheck is one check of a sample, on its way through the referee and the jobs.
 type runningCheck struct {
 	sample.Check
+	draw    context.Context // see sampler.draw
 	request sample.Request
 	answer  sample.Answer
 	ran     bool     // the referee was asked
@@ -81,7 +82,7 @@ func (c *runningCheck) early() sample.Early {
 func (s *sampler) ask(ctx context.Context, c *runningCheck) {
 	c.ran = true
 	if spec := c.request.Spec; segment.Chained(spec) && segment.Fits(spec) {
-		c.answer, c.caught = s.samples.referees.runChain(s.samples.ctx, ctx, c.Jobs[0], c.request)
+		c.answer, c.caught = s.samples.referees.runChain(s.samples.ctx, c.draw, c.Jobs[0], c.request)
 		return
 	}
 	c.answer = s.samples.referees.runSample(s.samples.ctx, ctx, c.request)

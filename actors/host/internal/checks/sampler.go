@@ -39,6 +39,12 @@ type sampler struct {
 	computing, recording      int
 	avoided                   []*eventv1.Party // the workers that the dispatcher avoids
 
+	// draw ends with the draw in which the latest check began, and is nil afterwards. It stops the checks of chunks
+	// in segments, which could keep the referee from the next draw for hours.
+	draw    context.Context
+	endDraw context.CancelFunc
+	draws   uint32
+
 	caughtAfter events.Position // the catches up to this position are known; 0 before the first look
 	checksAt    time.Duration   // no check starts before this time
 	commandsAt  time.Duration   // the same for commands
@@ -64,6 +70,7 @@ func newSampler(s *Samples, id string, view sample.View, views <-chan sample.Vie
 		planner:   sample.NewPlanner(cfg, view),
 		began:     time.Now(),
 		views:     views,
+		draws:     view.Run.Draws(),
 		begun:     make(chan runningCheck, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
 		postponed: map[chunkstate.Ref]sample.Request{},
 		computed:  make(chan runningCheck),
@@ -100,6 +107,11 @@ func (s *sampler) run(ctx context.Context) {
 func (s *sampler) observe(view sample.View) {
 	s.planner.Observe(view, s.now())
 	s.avoid(view.Run.Barred())
+	if s.draw != nil && view.Run.Draws() != s.draws {
+		s.endDraw()
+		s.draw = nil
+	}
+	s.draws = view.Run.Draws()
 }
 
 func (s *sampler) avoid(workers []*eventv1.Party) {
@@ -205,6 +217,11 @@ func (s *sampler) start(ctx context.Context, check sample.Check) {
 	*s.counter(check)++
 	c := runningCheck{Check: check, request: s.postponed[check.Ref]}
 	c.request.Long = c.request.Long || s.long
+	c.request.Awaited = check.First || check.Early != nil
+	if s.draw == nil {
+		s.draw, s.endDraw = context.WithCancel(ctx)
+	}
+	c.draw = s.draw
 	delete(s.postponed, check.Ref)
 	s.samples.wg.Go(func() { s.runCheck(ctx, c) })
 }

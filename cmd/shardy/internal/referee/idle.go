@@ -70,7 +70,7 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 		return a, false
 	}
 	hasBudget := func() bool {
-		wait, _ := r.budgetOf(q).forSample(q.Used)
+		wait, _ := r.waitFor(q)
 		return wait == 0
 	}
 	mayBeLong := q.Long || q.Spec.FuelLimit > longFuel && !r.box.Loaded([32]byte(q.Spec.Module))
@@ -93,7 +93,7 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 			}
 		}
 	})
-	a, _ = r.runSample(running, wanted, box, q, r.longRun(), func(time.Duration) time.Duration { return 0 })
+	a, _ = r.runSample(running, wanted, box, q, r.longSample(q), func(time.Duration) time.Duration { return 0 })
 	a.Interrupted = a.Ruling == nil && running.Err() != nil
 	stop()
 	watch.Wait()

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -36,13 +38,13 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 			return a
 		}
 	}
-	box, limit := r.longBox, r.longRun()
+	box, limit := r.longBox, r.longSample(q)
 	if !q.Long {
 		box, limit = r.box, r.shortRun
 		r.sandboxMu.Lock()
 		defer r.sandboxMu.Unlock()
 	}
-	wait, spend := r.budgetOf(q).forSample(q.Used)
+	wait, spend := r.waitFor(q)
 	if wait > 0 || wanted.Err() != nil {
 		return q.Later(wait)
 	}
@@ -56,11 +58,26 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	return a
 }
 
-func (r *Referee) budgetOf(q sample.Request) *cpuBudget {
+// waitFor returns the time until a request may run, and the function that pays for its run.
+func (r *Referee) waitFor(q sample.Request) (wait time.Duration, spend func(time.Duration)) {
+	budget := r.budget
 	if q.Long {
-		return r.longBudget
+		budget = r.longBudget
 	}
-	return r.budget
+	wait, spend = budget.forSample(q.Used)
+	if q.Overdraws && wait > 0 && wait < never {
+		return 0, budget.rest.spend // That debt delays no dispute.
+	}
+	return wait, spend
+}
+
+// longSample returns the time limit of a long run for a sample. After a state that was too large, one segment is the
+// whole rest of its chunk.
+func (r *Referee) longSample(q sample.Request) time.Duration {
+	if _, t, ok := trailer.Cut(q.Input); ok && t.MinLength == trailer.Endless {
+		return policy.MaxTimeoutMs * time.Millisecond
+	}
+	return r.longRun()
 }
 
 // announce calls q.Begins, except for a GPU kernel, which may take a thousand times as long on a CPU.
