@@ -1,6 +1,8 @@
 package module
 
 import (
+	"fmt"
+
 	"github.com/shardy-network/orchestrator/actors/x/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -26,6 +28,9 @@ var declaration = &declare.Entity{
 }
 
 func downgradeAdmitModule(c *eventv1.AdmitModule, rules uint32) error {
+	if rules < 7 && c.Resumable {
+		return fmt.Errorf("a resumable module: %w", declare.ErrUpgrading)
+	}
 	if rules < 4 {
 		c.Source = nil
 	}

@@ -63,7 +63,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		}
 		return s.recordVerdict(c.Rewriter, &eventv1.ModuleAdmitted{
 			Original: c.Original, Name: c.Name, Rewriter: c.Rewriter, Class: c.Class, MemoryBytes: c.MemoryBytes,
-			CanaryFuel: c.CanaryFuel, Size: c.Size, CanonicalNan: c.CanonicalNan, Source: c.Source,
+			CanaryFuel: c.CanaryFuel, Size: c.Size, CanonicalNan: c.CanonicalNan, Source: c.Source, Resumable: c.Resumable,
 		}), nil
 	case *eventv1.Command_RefuseModule:
 		c := k.RefuseModule

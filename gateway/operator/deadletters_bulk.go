@@ -198,6 +198,8 @@ func (svc *deadLetterService) applyToDeadLetter(
 	v, err := svc.entities.readJob(ctx, callerOf(ctx), id)
 	switch {
 	case err != nil:
+	case v.job.Spec.Segment != nil:
+		err = refuseSegment(v.job.Spec, "requeue or discard")
 	case !v.isDeadLetter():
 		err = v.notDeadLetterError()
 	default:

@@ -49,6 +49,9 @@ func (svc *deadLetterService) EditDeadLetter(
 	if err != nil {
 		return nil, err
 	}
+	if err := refuseSegment(v.job.Spec, "edit"); err != nil {
+		return nil, err
+	}
 	if !v.isDeadLetterOrDiscarded() {
 		return nil, v.notDeadLetterError()
 	}
@@ -105,15 +108,7 @@ func (svc *deadLetterService) prepareEdit(
 		return nil, err
 	}
 	e := &editedJob{old: v, spec: applyEdit(v.job.Spec, edit), policy: v.job.Policy}
-	standalone := proto.CloneOf(e.spec)
-	standalone.Pipeline = ""
-	standalone.Stage = 0
-	standalone.Chunk = 0
-	standalone.Resumption = 0
-	standalone.Sampling = 0
-	standalone.Recomputation = 0
-	standalone.Barred = nil
-	if err := c.checkSpec(standalone, current.policy); err != nil {
+	if err := c.checkSpec(standalone(e.spec), current.policy); err != nil {
 		return nil, err
 	}
 	if err := svc.modules.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
@@ -128,6 +123,13 @@ func (svc *deadLetterService) prepareEdit(
 			return nil, err
 		}
 	}
+	if e.spec.SegmentFuel > 0 && (!svc.modules.find(e.spec.Module).GetResumable() || e.policy.MaxWrongPerMillion > 0) {
+		e.spec.SegmentFuel = 0 // The response lists this among the changes.
+		e.spec.MaxStateBytes = 0
+		if err := checkSpecLimits(e.spec, current.policy); err != nil {
+			return nil, err
+		}
+	}
 	if proto.Equal(e.spec, applyEdit(v.job.Spec, nil)) && edit.GetOverrides() == nil {
 		return nil, invalidField("edit", "changes nothing: requeue the dead letter instead")
 	}
@@ -139,6 +141,20 @@ func (svc *deadLetterService) prepareEdit(
 	e.spec.RequestId = "" // The request id identifies the old job.
 	e.id, err = editID(v, e.spec, edit.GetOverrides())
 	return e, err
+}
+
+// standalone returns a copy of a spec without the fields that its pipeline has set.
+func standalone(spec *eventv1.JobSpec) *eventv1.JobSpec {
+	spec = proto.CloneOf(spec)
+	spec.Pipeline = ""
+	spec.Stage = 0
+	spec.Chunk = 0
+	spec.Resumption = 0
+	spec.Sampling = 0
+	spec.Recomputation = 0
+	spec.Continues = ""
+	spec.Barred = nil
+	return spec
 }
 
 // resolveEdit returns the policy for the job that replaces a dead letter. A chunk of a pipeline with a bound may keep
@@ -267,6 +283,7 @@ func (e *editedJob) changes() []*operatorv1.FieldChange {
 	add("module", fmt.Sprintf("%x", before.Module), fmt.Sprintf("%x", after.Module))
 	add("input", refText(before.Input), refText(after.Input))
 	add("fuel_limit", fmt.Sprint(before.FuelLimit), fmt.Sprint(after.FuelLimit))
+	add("segment_fuel", fmt.Sprint(before.SegmentFuel), fmt.Sprint(after.SegmentFuel))
 	add("min_tier", fmt.Sprint(before.MinTier), fmt.Sprint(after.MinTier))
 	add("min_memory_bytes", fmt.Sprint(before.MinMemoryBytes), fmt.Sprint(after.MinMemoryBytes))
 	add("priority", fmt.Sprint(before.Priority), fmt.Sprint(after.Priority))

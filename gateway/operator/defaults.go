@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -16,8 +17,10 @@ const (
 )
 
 // completeSpec validates a job's spec or a stage's template, except for its content, and fills in the limits that
-// depend on its module. The spec's tenant must be resolved.
-func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec *eventv1.JobSpec, p *eventv1.Policy) error {
+// depend on its module. The spec's tenant must be resolved. If the request repeats an earlier one, it takes the limits
+// of that spec.
+func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, earlier *eventv1.JobSpec, p *eventv1.Policy) error {
+	spec.FuelLimit = cmp.Or(spec.FuelLimit, earlier.GetFuelLimit())
 	noFuel := spec.FuelLimit == 0
 	if noFuel {
 		spec.FuelLimit = min(defaultModuleFuel, p.GetMaxFuel())
@@ -28,9 +31,12 @@ func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec *eve
 	if err := mr.checkModule(ctx, spec.Tenant, spec.Module); err != nil {
 		return err
 	}
+	m := mr.find(spec.Module)
+	if err := completeSegments(spec, earlier, m, p); err != nil {
+		return err
+	}
 	// A program that an earlier release admitted has no source. Its specs stay as they are, so that they still match those
 	// that the release has stored under a request ID.
-	m := mr.find(spec.Module)
 	if m.GetSource() == nil {
 		return nil
 	}
@@ -51,16 +57,15 @@ func workerMemory(m *eventv1.ModuleAdmitted) uint64 {
 	return m.MemoryBytes
 }
 
-// repeatJobFuel gives a job without a fuel limit that of the job with its request ID, if there is one. The default may
-// have changed with the policy since then, and the request must still match.
-func (er *entityReader) repeatJobFuel(ctx context.Context, spec *eventv1.JobSpec) error {
-	if spec.FuelLimit != 0 || spec.RequestId == "" {
-		return nil
+// earlierJobSpec returns the spec of the job that has the same request ID, if there is one and the policy completes
+// the new spec. The policy may have changed since then, and the request must still match.
+func (er *entityReader) earlierJobSpec(ctx context.Context, spec *eventv1.JobSpec) (*eventv1.JobSpec, error) {
+	if spec.FuelLimit != 0 && spec.SegmentFuel == 0 || spec.RequestId == "" {
+		return nil, nil
 	}
 	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, er,
 		actors.JobAddress(repeatableID("job", spec.Tenant, spec.RequestId)))
-	spec.FuelLimit = earlier.GetSpec().GetFuelLimit()
-	return err
+	return earlier.GetSpec(), err
 }
 
 // earlierSpec returns the spec of the pipeline that has the same request ID, or nil.
@@ -73,11 +78,10 @@ func (er *entityReader) earlierSpec(ctx context.Context, spec *eventv1.PipelineS
 	return earlier.GetSpec(), err
 }
 
-// repeatStageFuel is like repeatJobFuel for the stages of a pipeline. earlier may be nil.
-func repeatStageFuel(spec, earlier *eventv1.PipelineSpec) {
-	for i, stage := range earlier.GetStages() {
-		if i < len(spec.Stages) && spec.Stages[i].GetTemplate() != nil && spec.Stages[i].Template.FuelLimit == 0 {
-			spec.Stages[i].Template.FuelLimit = stage.GetTemplate().GetFuelLimit()
-		}
+// templateOf returns the template of a stage, or nil if there is no such stage.
+func templateOf(spec *eventv1.PipelineSpec, stage int) *eventv1.JobSpec {
+	if stage >= len(spec.GetStages()) {
+		return nil
 	}
+	return spec.Stages[stage].GetTemplate()
 }

@@ -42,10 +42,12 @@ var jobServiceDecl = service{
 		"shardy.event.v1.JobSpec.labels":            maxParts,
 		"shardy.event.v1.JobSpec.barred":            maxParts,
 		"shardy.event.v1.JobSpec.shared":            maxParts,
+		"shardy.event.v1.SegmentOf.workers":         maxParts,
 	},
 	errors: []mapping{
 		{err: errSlow, code: connect.CodeResourceExhausted, reason: "SLOW_WATCHER"},
 		{err: errUndecided, code: connect.CodeFailedPrecondition, reason: "UNDECIDED"},
+		{err: errSegment, code: connect.CodeFailedPrecondition, reason: "SEGMENT"},
 		{err: errKey, code: connect.CodeInvalidArgument, reason: "VERIFICATION_KEY"},
 		{err: job.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
 		{err: job.ErrInvalid, code: connect.CodeInvalidArgument, reason: "JOB_INVALID"},
@@ -194,10 +196,14 @@ func (svc *jobService) CancelJob(
 	if err := checkReason(req.Reason, false); err != nil {
 		return nil, err
 	}
-	if _, err := svc.entities.jobSpec(ctx, c, req.Id); err != nil {
+	spec, err := svc.entities.jobSpec(ctx, c, req.Id)
+	if err != nil {
 		return nil, err
 	}
-	_, err := svc.orchestrator.Do(ctx, actors.JobAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
+	if err := refuseSegment(spec, "cancel"); err != nil {
+		return nil, err
+	}
+	_, err = svc.orchestrator.Do(ctx, actors.JobAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 		CancelJob: &eventv1.CancelJob{By: c.name, Reason: req.Reason},
 	}})
 	return &operatorv1.CancelJobResponse{}, err
@@ -240,6 +246,9 @@ func (svc *jobService) DownloadResult(
 ) error {
 	v, err := svc.entities.readJob(ctx, callerOf(ctx), req.Id)
 	if err != nil {
+		return err
+	}
+	if err := refuseSegment(v.job.Spec, "download the result of"); err != nil {
 		return err
 	}
 	if err := svc.entities.checkOutputHeld(ctx, v); err != nil {

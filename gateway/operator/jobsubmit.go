@@ -75,10 +75,11 @@ func (js *jobSubmitter) prepareJob(
 	if err := js.poolResolver.resolveJobPool(ctx, spec); err != nil {
 		return nil, err
 	}
-	if err := js.entities.repeatJobFuel(ctx, spec); err != nil {
+	earlier, err := js.entities.earlierJobSpec(ctx, spec)
+	if err != nil {
 		return nil, err
 	}
-	if err := js.modules.completeSpec(ctx, c, spec, current.policy); err != nil {
+	if err := js.modules.completeSpec(ctx, c, spec, earlier, current.policy); err != nil {
 		return nil, err
 	}
 	policy, err := current.resolve(spec.Kind, job.Overrides)

@@ -249,6 +249,7 @@ func (ma *moduleAdmitter) tryModule(
 		CanaryFuel:   trial.Fuel,
 		Size:         ref.Size,
 		CanonicalNan: form.Canonical,
+		Resumable:    form.Resumable,
 	}, nil
 }
 

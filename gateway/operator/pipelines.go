@@ -157,13 +157,12 @@ func (svc *pipelineService) prepareStages(
 	if err != nil {
 		return err
 	}
-	repeatStageFuel(spec, earlier)
 	bound, err := requestedBound(spec)
 	if err != nil {
 		return err
 	}
 	for i, stage := range spec.Stages {
-		if err := svc.prepareStage(ctx, c, current, spec.Tenant, stage, bound > 0); err != nil {
+		if err := svc.prepareStage(ctx, c, current, spec.Tenant, stage, templateOf(earlier, i), bound > 0); err != nil {
 			return fmt.Errorf("stage %d: %w", i, err)
 		}
 	}
@@ -177,7 +176,8 @@ func (svc *pipelineService) prepareStages(
 
 // prepareStage validates a stage's template and resolves its policy.
 func (svc *pipelineService) prepareStage(
-	ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec, bounded bool,
+	ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec,
+	earlier *eventv1.JobSpec, bounded bool,
 ) error {
 	work := stage.GetTemplate()
 	switch {
@@ -200,7 +200,7 @@ func (svc *pipelineService) prepareStage(
 		return err
 	}
 	work.Tenant = tenant
-	if err := svc.modules.completeSpec(ctx, c, work, current.policy); err != nil {
+	if err := svc.modules.completeSpec(ctx, c, work, earlier, current.policy); err != nil {
 		return err
 	}
 	if err := svc.content.checkVerificationKey(ctx, tenant, work.Proof); err != nil {

@@ -70,6 +70,7 @@ func settingsOf(p *operatorv1.Program) (link.Settings, error) {
 		ChunkEnv:    p.ChunkEnv,
 		OutputFiles: p.OutputFiles,
 		KeepStderr:  p.KeepStderr,
+		Resumable:   p.Resumable,
 	}
 	for i, v := range p.Env {
 		if name, _, ok := strings.Cut(v, "="); !ok || name == "" {

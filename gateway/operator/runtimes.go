@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/runtimes"
 	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -168,7 +169,7 @@ func (svc *runtimeService) ResolveRuntime(
 	p := req.Program
 	if len(p.GetArgs())+len(p.GetEnv())+len(p.GetOkStatuses()) > 0 || p.GetChunkEnv() {
 		return nil, invalidField("program",
-			"may have only memory_bytes, data, output_files and keep_stderr; a job sends the other settings with its code")
+			"may have only memory_bytes, data, output_files, keep_stderr and resumable; a job sends the other settings with its code")
 	}
 	if err := svc.content.checkTrialData(ctx, req.Shared); err != nil {
 		return nil, err
@@ -187,10 +188,14 @@ func (svc *runtimeService) ResolveRuntime(
 			return nil, err
 		}
 	}
-	return &operatorv1.ResolveRuntimeResponse{Runtime: r, Template: &eventv1.JobSpec{
+	template := &eventv1.JobSpec{
 		Module: module.Name, Shared: slices.Concat(r.Shared, req.Shared),
 		FuelLimit: min(r.FuelLimit, current.policy.GetMaxFuel()), MinMemoryBytes: workerMemory(module),
-	}}, nil
+	}
+	if module.Resumable { // By this, a client knows that the orchestrator has not ignored the setting.
+		template.SegmentFuel = longchunk.DefaultSegmentFuel(template.FuelLimit, current.policy)
+	}
+	return &operatorv1.ResolveRuntimeResponse{Runtime: r, Template: template}, nil
 }
 
 // findRuntime returns the runtime with a name, after the provider has had the chance to register it.
@@ -239,5 +244,6 @@ func (svc *runtimeService) runtimeVariant(
 			s.Files = slices.Concat(s.Files, added.Files)
 			s.OutputFiles = added.OutputFiles
 			s.KeepStderr = added.KeepStderr
+			s.Resumable = added.Resumable
 		})
 }

@@ -110,6 +110,8 @@ func (c *caller) checkSpec(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 		return invalidField("replaces", "must not be set: the orchestrator sets replaces and replaced_round")
 	case spec.Sampling != 0 || spec.Recomputation != 0:
 		return invalidField("sampling", "must not be set: the orchestrator sets sampling and recomputation")
+	case spec.Segment != nil || spec.Continues != "":
+		return invalidField("segment", "must not be set: the orchestrator sets segment and continues; use segment_fuel")
 	case len(spec.Barred) > 0 && spec.Kind != eventv1.JobKind_JOB_KIND_LITE_TEST:
 		return invalidField("barred", "is allowed only in a job of kind lite_test")
 	}
@@ -175,7 +177,9 @@ func checkSpecLimits(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 		size *= n
 	}
 	switch {
-	case spec.FuelLimit > p.GetMaxFuel():
+	case spec.SegmentFuel > p.GetMaxFuel():
+		return aboveLimit("segment_fuel", spec.SegmentFuel, "max_fuel", p.GetMaxFuel())
+	case spec.SegmentFuel == 0 && spec.FuelLimit > p.GetMaxFuel():
 		return aboveLimit("fuel_limit", spec.FuelLimit, "max_fuel", p.GetMaxFuel())
 	case output.GetMaxBytes() > p.GetMaxOutputBytes():
 		return aboveLimit("output.max_bytes", output.GetMaxBytes(), "max_output_bytes", p.GetMaxOutputBytes())

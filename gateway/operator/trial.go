@@ -48,13 +48,16 @@ func (ma *moduleAdmitter) prepare(module []byte, reviewed bool) (link.Form, erro
 type trialFunc func(context.Context, link.Form, *operatorv1.AdmitModuleRequest) (TrialResult, error)
 
 // trialForVariant returns the trial for an admitted program with other settings. The same linker gives it the same
-// code, which has passed a trial already.
+// code, which has passed a trial already, unless it becomes resumable.
 func (ma *moduleAdmitter) trialForVariant(base *eventv1.ModuleAdmitted) trialFunc {
 	const presentLinker = 9 // the last wasm.RewriterVersion that changed the linker
 	if base.Rewriter < presentLinker || base.Rewriter > wasm.RewriterVersion {
 		return ma.runTrial
 	}
-	return func(context.Context, link.Form, *operatorv1.AdmitModuleRequest) (TrialResult, error) {
+	return func(ctx context.Context, form link.Form, req *operatorv1.AdmitModuleRequest) (TrialResult, error) {
+		if form.Resumable != base.Resumable {
+			return ma.runTrial(ctx, form, req)
+		}
 		return TrialResult{}, nil
 	}
 }
