@@ -113,6 +113,8 @@ type Stage struct {
 	Shared  Sum     `json:"shared"`  // see SumOfParts
 	Fuel    uint64  `json:"fuel,string"`
 	Runtime Runtime `json:"runtime,omitzero"`
+	// Resumable says that Module is the program's resumable form. The length of its segments does not affect the result.
+	Resumable bool `json:"resumable,omitempty"`
 }
 
 // A Runtime identifies the interpreter of a script.

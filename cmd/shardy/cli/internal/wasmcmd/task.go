@@ -32,23 +32,29 @@ func (r *sandboxFlags) readTask(ctx context.Context, a *core.App) (*localTask, e
 		)
 	}
 	t := &localTask{Task: sandbox.Task{FuelLimit: r.fuel, MaxOutput: r.maxOutput, Interpreter: r.interpreter}}
-	if r.file != "" || r.job == "" {
-		original, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramFlags)
-		if err != nil {
-			return nil, err
-		}
-		t.original = original
-		t.rewritten = rewritten
-		t.memory = l.MemoryBytes
-		t.Module = sha256.Sum256(rewritten)
-		t.Shared = workcmd.SharedData(&r.SharedData)
-	}
 	if r.job != "" {
 		return t, r.completeFromJob(ctx, a, t)
+	}
+	if err := r.readModule(ctx, a, t); err != nil {
+		return nil, err
 	}
 	input, err := a.ReadInput(r.input, maxInput)
 	t.Input = r.WithChunkEnv(input, workcmd.InputName(r.input), 0)
 	return t, err
+}
+
+// readModule gives a task the module and the shared data of r.file.
+func (r *sandboxFlags) readModule(ctx context.Context, a *core.App, t *localTask) error {
+	original, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramFlags)
+	if err != nil {
+		return err
+	}
+	t.original = original
+	t.rewritten = rewritten
+	t.memory = l.MemoryBytes
+	t.Module = sha256.Sum256(rewritten)
+	t.Shared = workcmd.SharedData(&r.SharedData)
+	return nil
 }
 
 // completeFromJob gives a task the input of the dead letter r.job, and all else that the user has not specified.
@@ -76,7 +82,11 @@ func (r *sandboxFlags) completeFromJob(ctx context.Context, a *core.App, t *loca
 	if err != nil {
 		return err
 	}
-	if t.original != nil {
+	if r.file != "" {
+		r.Resumable = spec.GetMaxStateBytes() > 0 || spec.GetSegment() != nil
+		if err := r.readModule(ctx, a, t); err != nil {
+			return err
+		}
 		if !bytes.Equal(t.Module[:], spec.GetModule()) {
 			a.Logf("the job ran with another program, other settings or another release; to run its own module: %s",
 				workcmd.CommandLine(a, "wasm run --job %s", id))

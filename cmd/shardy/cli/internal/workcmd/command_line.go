@@ -104,10 +104,11 @@ func (t typedRun) line(a *core.App, without []string, more ...string) string {
 }
 
 // with returns the command that reuses the verified chunks, and computes the others with another value of a flag.
-func (t typedRun) with(a *core.App, flag, value string) string {
+// words begins with that value.
+func (t typedRun) with(a *core.App, flag string, words ...string) string {
 	without := []string{strings.TrimPrefix(flag, "--"), "request-id", "no-reuse"}
 	if flag == "--fuel" || flag == "--time-limit" {
 		without = append(without, "fuel", "time-limit")
 	}
-	return t.line(a, without, flag, value)
+	return t.line(a, without, append([]string{flag}, words...)...)
 }

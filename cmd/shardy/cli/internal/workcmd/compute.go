@@ -390,7 +390,8 @@ func (c *computation) explain(ctx context.Context, err error) {
 			report.typed = &c.flags.typed
 			report.tasks = c.batch.Count()
 			report.attach = c.attachCommand()
-			report.inTime = c.flags.Changed("time-limit") || c.flags.isSweep() && !c.flags.Changed("fuel")
+			report.inTime = c.flags.timed || c.flags.isSweep() && !c.flags.Changed("fuel")
+			report.impliesSegments = c.batch.program && c.flags.segment.text == ""
 			report.programs = localPrograms(c.batch, c.flags)
 		}
 		report.print(ctx)

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -62,6 +64,8 @@ type failureReport struct {
 	tasks  int
 	attach string // see computation.attachCommand
 	inTime bool   // suggest --time-limit instead of --fuel
+	// impliesSegments says that the command would run in segments with a long --time-limit.
+	impliesSegments bool
 }
 
 // print describes the first failed chunks and, unless the pipeline has completed, the next steps.
@@ -106,9 +110,20 @@ func (r failureReport) printHigherLimit(ctx context.Context, failed []*operatorv
 	if i < 0 {
 		return
 	}
-	if limit := strings.Fields(r.higherLimit(ctx, failed[i])); len(limit) > 0 {
-		r.app.Logf("to run with a higher limit: %s", r.typed.with(r.app, limit[0], limit[1]))
+	if limit := r.higherLimit(ctx, failed[i]); limit.flag != "" {
+		r.printRunWith("to run with a higher limit", limit)
 	}
+}
+
+// printRunWith prints the original command with a higher limit. Segments need another module, whose chunks could
+// reuse nothing, so the command must not begin to imply them.
+func (r failureReport) printRunWith(purpose string, limit raisedLimit) {
+	if !r.impliesSegments || !limit.long || limit.segmented {
+		r.app.Logf("%s: %s", purpose, r.typed.with(r.app, limit.flag, limit.value))
+		return
+	}
+	r.app.Logf("%s: %s", purpose, r.typed.with(r.app, limit.flag, limit.value, "--segment", "0"))
+	r.app.Logf("  without --segment 0, a chunk continues when its workers leave, but the verified ones are computed again")
 }
 
 func lacksMemory(c *operatorv1.FailedChunk) bool { return strings.Contains(c.Cause, "--memory") }
@@ -207,15 +222,18 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 	if r.output != nil && p.Settled > failedHere && (p.Resumable || p.MoreChunks) && !r.output.toDir() {
 		a.Logf("to download the verified outputs: %s", CommandLine(a, "pipeline output %s --partial%s", p.Id, r.output.arguments()))
 	}
+	if limit.segmented && p.Resumable && limit.flag == "--time-limit" {
+		a.Logf("a resumption with a higher limit continues each chunk from its last state")
+	}
 	if r.attach != "" {
 		r.printSweepSteps(repeating != nil, limit)
 		return
 	}
 	resumable := p.Resumable && r.output != nil
 	switch {
-	case resumable && (repeating == nil || limit != ""):
-		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, shellText(limit), r.output.arguments()))
-	case limit != "":
+	case resumable && (repeating == nil || limit.flag != ""):
+		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, shellText(limit.String()), r.output.arguments()))
+	case limit.flag != "":
 		a.Logf("add%s and run %s", limit, r.again)
 	case repeating != nil:
 		a.Logf("after you have mended the input, run %s; verified chunks are reused", r.again)
@@ -226,16 +244,17 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 }
 
 // printSweepSteps ends printSteps for a table, which only the original command can write.
-func (r failureReport) printSweepSteps(repeats bool, limit string) {
+func (r failureReport) printSweepSteps(repeats bool, limit raisedLimit) {
 	a, p := r.app, r.pipeline
 	resume := func(flags string) string {
 		return CommandLine(a, "pipeline resume %s%s --detach", p.Id, shellText(flags)) + " && " + r.attach
 	}
-	switch words := strings.Fields(limit); {
-	case limit != "" && (!p.Resumable || words[0] == "--fuel" || words[0] == "--time-limit"):
-		a.Logf("to compute the rest: %s", r.typed.with(a, words[0], words[1]))
-	case p.Resumable && (limit != "" || !repeats): // With other memory, a new pipeline could reuse nothing.
-		a.Logf("to compute the rest: %s", resume(limit))
+	moreFuel := limit.flag == "--fuel" || limit.flag == "--time-limit"
+	switch {
+	case limit.flag != "" && (!p.Resumable || moreFuel && !limit.segmented):
+		r.printRunWith("to compute the rest", limit)
+	case p.Resumable && (limit.flag != "" || !repeats): // A new pipeline lacks the states, and with other memory reuses nothing.
+		a.Logf("to compute the rest: %s", resume(limit.String()))
 	case repeats && int(p.Failed) < r.tasks:
 		command := r.typed.with(a, "--max-failures", fmt.Sprint(r.tasks))
 		if p.Resumable && p.Resumptions > 0 { // The original command lacks the limits that were raised since.
@@ -245,36 +264,56 @@ func (r failureReport) printSweepSteps(repeats bool, limit string) {
 	}
 }
 
-// higherLimit returns the flag, with a leading space, that raises the limit at which a chunk has failed.
-// It returns "" if the chunk is nil or has another cause, or if the policy allows no more.
-func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChunk) string {
-	if c == nil {
+// A raisedLimit is a flag with a higher value than a failed chunk had.
+type raisedLimit struct {
+	flag, value string
+	long        bool // it is a time limit that implies segments
+	segmented   bool // the chunk has run in segments
+}
+
+// String returns the flag and its value with a leading space, or "" for the zero value.
+func (l raisedLimit) String() string {
+	if l.flag == "" {
 		return ""
 	}
-	policy, policyErr := r.api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+	return " " + l.flag + " " + l.value
+}
+
+// higherLimit returns the flag that raises the limit at which a chunk has failed.
+// It returns the zero value if the chunk is nil or has another cause, or if the policy allows no more.
+func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChunk) raisedLimit {
+	if c == nil {
+		return raisedLimit{}
+	}
+	deployed, policyErr := r.api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
 	job, jobErr := r.api.GetJob(ctx, &operatorv1.GetJobRequest{Id: c.Job})
 	if policyErr != nil || jobErr != nil {
-		return ""
+		return raisedLimit{}
 	}
-	raise := func(flag string, had, factor, most uint64) string {
+	spec := job.Job.GetSpec()
+	segmented := segment.Chained(spec)
+	raise := func(flag string, had, factor, most uint64) raisedLimit {
 		format := func(n uint64) string { return fmt.Sprint(n) }
-		if flag == "--fuel" && r.inTime {
+		if flag == "--fuel" && (r.inTime || segmented) {
 			flag = "--time-limit"
 			format = fuelAsTime
 		}
 		if had >= most {
 			r.app.Logf("%s cannot be raised above %s here: use smaller chunks", flag, format(most))
-			return ""
+			return raisedLimit{}
 		}
-		return " " + flag + " " + format(min(factor*had, most))
+		value := min(factor*had, most)
+		return raisedLimit{flag: flag, value: format(value), long: flag == "--time-limit" && value > maxWholeFuel, segmented: segmented}
 	}
-	spec := job.Job.GetSpec()
 	switch {
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL && segmented:
+		const longestSegment = policy.MaxFuel / 2 / segment.MaxSegments // for which a chunk may have all its segments
+		return raise("--fuel", c.FuelLimit, 10, min(spec.SegmentFuel, longestSegment)*segment.MaxSegments)
 	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
-		return raise("--fuel", c.FuelLimit, 10, policy.Policy.GetMaxFuel())
+		return raise("--fuel", c.FuelLimit, 10, deployed.Policy.GetMaxFuel())
 	case r.output == nil && r.typed == nil: // The command has derived the other limits itself.
 	case c.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && spec.GetOutput().GetMaxBytes() > 0:
-		return raise("--max-output", spec.Output.MaxBytes, 16, policy.Policy.GetMaxOutputBytes())
+		return raise("--max-output", spec.Output.MaxBytes, 16, deployed.Policy.GetMaxOutputBytes())
 	case lacksMemory(c):
 		had := max(spec.GetMinMemoryBytes()>>20, defaultMemoryMiB)
 		if had > usualMaxMemoryMiB {
@@ -282,9 +321,9 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 		}
 		if had == usualMaxMemoryMiB {
 			r.app.Logf("--memory above %d needs an orchestrator with --module-memory; otherwise use smaller chunks", had)
-			return ""
+			return raisedLimit{}
 		}
 		return raise("--memory", had, 4, usualMaxMemoryMiB)
 	}
-	return ""
+	return raisedLimit{}
 }

@@ -50,6 +50,15 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			job.Spec, err = options.withSegments(ctx, a, api, "the module", func(resumable bool) (*eventv1.JobSpec, error) {
+				if resumable {
+					return job.Spec, checkResumable(ctx, api, module)
+				}
+				return job.Spec, nil
+			})
+			if err != nil {
+				return err
+			}
 			id, err := submitOne(ctx, api, job)
 			if err != nil {
 				return err
@@ -66,6 +75,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&input, "input", "-", "input file, - for stdin")
 	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
 	options.addJobFlags(c, "pool")
+	options.addSegmentFlag(c)
 	flaggroup.Add(c, flaggroup.Common, "input", "wait", "fuel")
 	return c
 }

@@ -78,10 +78,11 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&canary, "canary", "", "input file for the trial run, at most 64 KiB")
 	c.Flags().BoolVar(&reviewed, "reviewed", false,
 		"skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
+	c.Flags().BoolVar(&program.Resumable, "resumable", false, "let the jobs of a WASI program run in segments (see --segment of shardy job submit)")
 	program.AddFlags(c)
 	AddHiddenFlag(c)
 	flaggroup.Add(c, flaggroup.Common, "arg", "env", "data", "memory")
-	flaggroup.Add(c, "Admission", "canary", "reviewed")
+	flaggroup.Add(c, "Admission", "canary", "reviewed", "resumable")
 	return c
 }
 

@@ -37,6 +37,10 @@ type Options struct {
 	title     string
 	labels    []string // KEY=VALUE
 
+	// These select the segments; see withSegments.
+	segment segmentFlag
+	timed   bool // Fuel was given as a time limit
+
 	// These override the deployment's policy, unless they are zero.
 	redundancy uint32
 	maxWrong   uint32 // per million

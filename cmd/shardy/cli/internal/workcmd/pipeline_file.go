@@ -39,7 +39,10 @@ type fileStage struct {
 }
 
 // A setting is one value of a flag.
-type setting struct{ flag, value string }
+type setting struct {
+	flag, value string
+	timed       bool // the flag is fuel, and the file has given it as a time limit
+}
 
 var (
 	// notInFile lists the flags of "shardy run" that are not keys.
@@ -235,7 +238,7 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 		}
 		s := setting{flag: flag.Name, value: text}
 		if s.flag == "time-limit" { // Either flag overrides the other at an outer level.
-			s = setting{flag: "fuel", value: keys.Lookup("fuel").Value.String()}
+			s = setting{flag: "fuel", value: keys.Lookup("fuel").Value.String(), timed: true}
 		}
 		settings = append(settings, s)
 	}
@@ -303,23 +306,27 @@ func resolve(dir, path string) string {
 func (p pipelineFile) apply(f *RunFlags, flags *pflag.FlagSet) (program string, err error) {
 	var typed []string
 	flags.Visit(func(f *pflag.Flag) { typed = append(typed, f.Name) })
-	set := func(flags *pflag.FlagSet, settings []setting, overridden []string) {
+	set := func(o *Options, flags *pflag.FlagSet, settings []setting, overridden []string) {
 		for _, s := range settings {
-			if err == nil && !slices.Contains(overridden, s.flag) {
-				err = flags.Set(s.flag, s.value)
+			if err != nil || slices.Contains(overridden, s.flag) {
+				continue
+			}
+			err = flags.Set(s.flag, s.value)
+			if s.flag == "fuel" {
+				o.timed = s.timed
 			}
 		}
 	}
 	f.sweep.dashed = f.sweep.dashed || p.stages[0].dashed
-	set(flags, p.settings, typed)
+	set(&f.Options, flags, p.settings, typed)
 	typedForAll := slices.DeleteFunc(slices.Clone(typed), func(name string) bool {
 		return !slices.Contains(inheritedFlags, name)
 	})
 	for _, s := range p.stages[1:] {
 		stage, c := f.addStage(s.program, s.feed)
 		stage.chunkBytes = s.chunkBytes
-		set(c.Flags(), s.settings, typedForAll)
+		set(&stage.flags.Options, c.Flags(), s.settings, typedForAll)
 	}
-	set(flags, p.stages[0].settings, typed) // This comes last, so that the later stages do not inherit it.
+	set(&f.Options, flags, p.stages[0].settings, typed) // This comes last, so that the later stages do not inherit it.
 	return p.stages[0].program, err
 }

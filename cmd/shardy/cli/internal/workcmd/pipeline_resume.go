@@ -22,7 +22,8 @@ func pipelineResume(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "resume PIPELINE", Short: "Finish a pipeline that has failed or was cancelled", Args: cobra.ExactArgs(1),
 		Long: "Keep the verified outputs of the pipeline's current stage, compute its other chunks again, and continue with the later\n" +
-			"stages. --fuel, --memory and --max-output change the limits of the current stage. The pipeline keeps its ID.",
+			"stages. --fuel, --memory and --max-output change the limits of the current stage. The pipeline keeps its ID.\n" +
+			"A chunk that runs in segments continues from its last state, unless it has crashed or --memory is changed.",
 		Example: "  shardy pipeline resume 01k9x2 --fuel 1e12 --output counts.txt\n  shardy pipeline resume 01k9x2 --max-failures 10 --detach",
 	}
 	c.RunE = core.RunWithID(a, (*core.Client).ResolvePipeline,
@@ -34,6 +35,9 @@ func pipelineResume(a *core.App) *cobra.Command {
 			req.MemoryBytes = memory << 20
 			if c.Flags().Changed("max-failures") {
 				req.MaxFailures = &failures
+			}
+			if c.Flags().Changed("time-limit") {
+				warnIfResumedWhole(ctx, a, api, req)
 			}
 			res, err := api.ResumePipeline(ctx, req)
 			if err != nil {

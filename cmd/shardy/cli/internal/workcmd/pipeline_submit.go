@@ -79,6 +79,14 @@ func submitRequest(ctx context.Context, a *core.App, file string, data []byte, o
 	if err != nil {
 		return err
 	}
+	for i, stage := range req.Spec.GetStages() {
+		if stage.GetTemplate().GetSegmentFuel() == 0 {
+			continue
+		}
+		if err := checkResumable(ctx, api, stage.Template.Module); err != nil {
+			return core.Exitf(core.ExitRefused, "%s: segment_fuel is impossible for the module of stage %d: %w", file, i+1, err)
+		}
+	}
 	res, err := api.SubmitPipeline(ctx, req)
 	if err != nil {
 		return core.ExplainRepeat(err, func(id string) string {

@@ -29,6 +29,8 @@ type ProgramFlags struct {
 	okStatuses                     []uint
 	chunkEnv, outputFiles, lenient bool
 	keepStderr                     bool
+	// Resumable is link.Settings.Resumable. "shardy run" does not use it, because it may need both modules.
+	Resumable bool
 	// inChunks says that a sweep has moved args and env into the header of each chunk.
 	inChunks bool
 
@@ -124,6 +126,7 @@ func (p *ProgramFlags) settings() (link.Settings, error) {
 		ChunkEnv:    p.chunkEnv || p.inChunks,
 		OutputFiles: p.outputFiles,
 		KeepStderr:  p.keepStderr,
+		Resumable:   p.Resumable,
 	}
 	for _, e := range p.env {
 		name, _, ok := strings.Cut(e, "=")
@@ -162,6 +165,9 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 		return nil, err
 	}
 	if !link.IsProgram(module) {
+		if s.Resumable {
+			return nil, core.Usagef("%s is not a WASI program, so it cannot be made resumable", file)
+		}
 		if s.Empty() && len(p.data) == 0 {
 			return module, nil
 		}

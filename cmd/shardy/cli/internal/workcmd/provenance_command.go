@@ -18,7 +18,7 @@ func isRecorded(c *cobra.Command, flag, poolFlag string) bool {
 	switch flag {
 	case "fuel", "time-limit", "max-output":
 		return true
-	case "provenance", "name", "detach", "dry-run":
+	case "provenance", "name", "detach", "dry-run", "segment":
 		return false
 	}
 	options := new(cobra.Command)

@@ -176,6 +176,7 @@ func (r *Recorder) begin(
 		copy(recorded.Module[:], work.Module)
 		recorded.Shared = provenance.SumOfParts(work.Shared)
 		recorded.Fuel = work.FuelLimit
+		recorded.Resumable = work.SegmentFuel > 0
 		r.Stages = append(r.Stages, recorded)
 	}
 	r.chunks = nil

@@ -59,14 +59,12 @@ func ReplayRun(ctx context.Context, a *core.App, r *Replay) error {
 func (r *Replay) Work(ctx context.Context, a *core.App, b *Batch, f *RunFlags) (w provenance.Work, err error) {
 	for i, stage := range b.stages(f) {
 		p := &stage.Program
+		resumable := i < len(r.Recorded.Stages) && r.Recorded.Stages[i].Resumable
 		switch {
 		case stage.script == nil:
-			p.Program = stage.describe().Program
-			err = p.Prepare(stage.module)
-			if err == nil {
-				err = share(p, stage.shared)
-			}
+			err = stage.replayModule(resumable)
 		case i < len(r.Recorded.Stages):
+			stage.script.variant.Resumable = resumable
 			err = stage.script.replay(ctx, a, r, r.Recorded.Stages[i].Runtime, p)
 		default:
 			err = provenance.Differencef("the file does not describe stage %d", i+1)
@@ -74,6 +72,7 @@ func (r *Replay) Work(ctx context.Context, a *core.App, b *Batch, f *RunFlags) (
 		if err != nil {
 			return w, err
 		}
+		p.Resumable = resumable
 		w.Stages = append(w.Stages, p)
 	}
 	w.MaxFailures = f.failures
@@ -118,6 +117,23 @@ func (b *Batch) stages(f *RunFlags) []*batchStage {
 		all = append(all, s)
 	}
 	return all
+}
+
+// replayModule prepares a stage that is not a script.
+func (s *batchStage) replayModule(resumable bool) (err error) {
+	p := &s.Program
+	p.Program = s.describe().Program
+	module := s.module
+	if resumable {
+		module, err = resumableProgram(module)
+	}
+	if err != nil {
+		return provenance.Differencef("the file records a resumable module: %s", err)
+	}
+	if err := p.Prepare(module); err != nil {
+		return err
+	}
+	return share(p, s.shared)
 }
 
 // describe returns the program and the runtime of the stage.

@@ -142,5 +142,6 @@ func (s *script) bindVariant(runtime *runtimedir.Local, packages int) ([]byte, e
 	settings.Memory = cmp.Or(v.MemoryBytes, runtime.MemoryBytes+size/mebibyte*mebibyte)
 	settings.OutputFiles = v.OutputFiles
 	settings.KeepStderr = v.KeepStderr
+	settings.Resumable = v.Resumable
 	return link.Bind(program, settings)
 }

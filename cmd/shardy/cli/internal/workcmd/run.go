@@ -61,9 +61,12 @@ The program's arguments follow "--". With --param or --params, the run is a para
 
 When text is split into lines or records, input that is compressed with gzip, zstd or bzip2 is decompressed.
 
+With a --time-limit above 5m, a program or script runs in segments, so that a chunk continues when its workers leave.
+
 The flags --then and --reduce add stages. A program's settings (--arg, --env, --data, --memory and others) and
---max-output apply to the first stage only, and --fuel to all. To set more, give a pipeline file instead of MODULE.
-Its keys are the names of flags, its paths are relative to the file, and flags on the command line override it.
+--max-output apply to the first stage only, and --fuel and --segment to all. To set more, give a pipeline file
+instead of MODULE. Its keys are the names of flags, its paths are relative to the file, and flags on the command
+line override it.
 
   {"input": "corpus.gz", "split": "lines", "stages": [
     {"program": "map.wasm", "args": ["-i"], "fuel": 2e11},
@@ -129,6 +132,7 @@ func (f *RunFlags) command() *cobra.Command {
 	f.addProgramFlags(c)
 	c.Flags().Var(&f.credentials, "credentials", credentialsUsage)
 	f.AddPipelineFlags(c, "pool")
+	f.addSegmentFlag(c)
 	f.AddProvenanceFlag(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))

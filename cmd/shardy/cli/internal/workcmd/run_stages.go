@@ -22,7 +22,7 @@ import (
 const maxStageName = 128
 
 // inheritedFlags apply to all stages, unless a stage of a pipeline file has its own value.
-var inheritedFlags = []string{"fuel", "time-limit", "min-memory", "min-tier"}
+var inheritedFlags = []string{"fuel", "time-limit", "segment", "min-memory", "min-tier"}
 
 // StageWork describes the module and the resources of a pipeline stage after the first.
 type StageWork struct {
@@ -100,6 +100,7 @@ func (f *RunFlags) stageCommand() *cobra.Command {
 	c, work := new(cobra.Command), new(cobra.Command)
 	f.addProgramFlags(c)
 	f.addJobFlags(work, "pool")
+	f.addSegmentFlag(work)
 	for _, name := range append([]string{"max-output"}, inheritedFlags...) {
 		if c.Flags().Lookup(name) == nil {
 			c.Flags().AddFlag(work.Flags().Lookup(name))
@@ -199,7 +200,15 @@ func admitWork(ctx context.Context, a *core.App, api *core.Client, file string, 
 		return nil, nil, fmt.Errorf("shared data: %w", err)
 	}
 	req.Shared = work.Shared
-	if admitted, err = api.Admit(ctx, req); err != nil {
+	work, err = options.withSegments(ctx, a, api, file, func(resumable bool) (_ *eventv1.JobSpec, err error) {
+		if resumable {
+			admitted, err = admitResumable(ctx, api, req)
+		} else {
+			admitted, err = api.Admit(ctx, req)
+		}
+		return work, err
+	})
+	if err != nil {
 		return nil, nil, err
 	}
 	work.Module = admitted.Name

@@ -145,10 +145,31 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	}
 	request.Program = s.variant
 	s.variant.MemoryBytes = cmp.Or(s.variant.MemoryBytes, s.memory(runtime.Runtime, len(packages)))
+	work, err := f.withSegments(ctx, a, api, s.Name, func(resumable bool) (*eventv1.JobSpec, error) {
+		s.variant.Resumable = resumable
+		return s.variantTemplate(ctx, a, api, request)
+	})
+	if err != nil {
+		return nil, err
+	}
+	code, err := Upload(ctx, a, api, s.code(packages))
+	work.Shared = slices.Concat(work.Shared, code)
+	return work, err
+}
+
+// variantTemplate returns the template for the runtime with the request's settings, without the script's code.
+func (s *script) variantTemplate(
+	ctx context.Context, a *core.App, api *core.Client, request *operatorv1.ResolveRuntimeRequest,
+) (_ *eventv1.JobSpec, err error) {
+	f := s.flags
+	runtime := s.runtime
 	if proto.Size(request.Program) > 0 {
 		if runtime, err = resolveRuntime(ctx, a, api, request); err != nil {
 			return nil, err
 		}
+	}
+	if request.Program.Resumable && runtime.Template.GetSegmentFuel() == 0 {
+		return nil, errEarlierRelease
 	}
 	work, err := f.jobSpec(runtime.Template.GetModule())
 	if err != nil {
@@ -160,9 +181,8 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	if !f.Changed("min-memory") {
 		work.MinMemoryBytes = runtime.Template.GetMinMemoryBytes()
 	}
-	code, err := Upload(ctx, a, api, s.code(packages))
-	work.Shared = slices.Concat(runtime.Template.GetShared(), code)
-	return work, err
+	work.Shared = runtime.Template.GetShared()
+	return work, nil
 }
 
 // code returns the last parts of the shared data. The script has its own, so that a change to it leaves those of the

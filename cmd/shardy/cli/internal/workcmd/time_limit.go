@@ -8,15 +8,19 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 )
 
-// fuelPerNanosecond is the rate of a job's clocks; see actors/admission/link/host/clock.c.
-const fuelPerNanosecond = 10
+const (
+	fuelPerNanosecond = longchunk.FuelPerSecond / 1_000_000_000
+	maxTimeLimit      = time.Duration(math.MaxInt64 / fuelPerNanosecond)
+)
 
 // AddTimeLimitFlag adds --time-limit, which sets the flag --fuel of the same set.
 func AddTimeLimitFlag(flags *pflag.FlagSet) {
 	fuel := flags.Lookup("fuel")
-	limit := &timeLimit{flags: flags}
+	limit := &timeLimit{flags: flags, used: new(bool)}
 	fuel.Value = &fuelValue{Value: fuel.Value, limit: limit}
 	flags.Var(limit, "time-limit", "set --fuel as a `duration` such as 90s, 10m or 2h, at 1e10 a second; slow workers take longer")
 }
@@ -26,6 +30,7 @@ var errTwoLimits = errors.New("--fuel and --time-limit set the same limit: omit 
 type timeLimit struct {
 	flags *pflag.FlagSet
 	text  string
+	used  *bool // becomes true when the flag is set
 }
 
 func (t *timeLimit) String() string { return t.text }
@@ -33,7 +38,7 @@ func (t *timeLimit) Type() string   { return "string" }
 
 func (t *timeLimit) Set(text string) error {
 	d, err := time.ParseDuration(text)
-	if err != nil || d <= 0 || d > math.MaxInt64/fuelPerNanosecond {
+	if err != nil || d <= 0 || d > maxTimeLimit {
 		return errors.New("want a positive duration with a unit, such as 90s, 10m or 1h30m")
 	}
 	if t.text == "" && t.flags.Changed("fuel") {
@@ -42,6 +47,7 @@ func (t *timeLimit) Set(text string) error {
 	t.text = ""
 	err = t.flags.Set("fuel", fmt.Sprint(d.Nanoseconds()*fuelPerNanosecond))
 	t.text = text
+	*t.used = true
 	return err
 }
 

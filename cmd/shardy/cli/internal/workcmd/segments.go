@@ -1,0 +1,177 @@
+package workcmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// maxWholeFuel corresponds to the longest --time-limit that does not imply segments.
+const maxWholeFuel = 5 * 60 * longchunk.FuelPerSecond
+
+// segmentFlag is the value of --segment.
+type segmentFlag struct {
+	text string // empty if the flag is not set
+	fuel uint64
+}
+
+func (s *segmentFlag) String() string { return s.text }
+func (s *segmentFlag) Type() string   { return "duration" }
+
+func (s *segmentFlag) Set(text string) error {
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 || d > maxTimeLimit {
+		return errors.New("want a duration with a unit, such as 30s or 5m, or 0 for no segments")
+	}
+	*s = segmentFlag{text: text, fuel: uint64(d) * fuelPerNanosecond}
+	return nil
+}
+
+// addSegmentFlag follows addJobFlags. The work of a command without this flag always runs whole.
+func (o *Options) addSegmentFlag(c *cobra.Command) {
+	c.Flags().Lookup("time-limit").Value.(*timeLimit).used = &o.timed
+	c.Flags().Var(&o.segment, "segment",
+		"save a program's state at this interval, so that other workers can continue it; 0 for never (default: 2m if --time-limit exceeds 5m)")
+	flaggroup.Add(c, "Resource", "segment")
+}
+
+// An obstacle is a reason why work cannot run in segments.
+type obstacle string
+
+func (o obstacle) Error() string { return string(o) }
+
+const (
+	errNotProgram     = obstacle("only WASI programs and Python scripts can be stopped")
+	errEarlierRelease = obstacle("an orchestrator of an earlier release has admitted it")
+)
+
+// A templateFunc returns the template for some work, with its ordinary or its resumable module.
+type templateFunc func(resumable bool) (*eventv1.JobSpec, error)
+
+// withSegments returns a template with the segments that the options request or imply. Work that cannot have them is
+// refused in the first case, and runs whole with a warning in the second.
+func (o *Options) withSegments(
+	ctx context.Context, a *core.App, api *core.Client, name string, template templateFunc,
+) (*eventv1.JobSpec, error) {
+	implied := o.segment.text == "" && o.timed && o.Fuel > maxWholeFuel
+	if !implied && o.segment.fuel == 0 {
+		return template(false)
+	}
+	work, err := o.segmented(ctx, api, template)
+	why := obstacleIn(err)
+	if why == "" {
+		return work, err
+	}
+	work, err = template(false)
+	switch {
+	case err != nil: // The segments were not the cause.
+		return nil, err
+	case !implied:
+		return nil, core.Exitf(core.ExitRefused, "--segment is impossible for %s: %s; --segment 0 runs each chunk whole", name, why)
+	}
+	warn(a, fmt.Sprintf("%s runs without segments, so a chunk starts again if its worker leaves: %s", name, why))
+	return work, nil
+}
+
+func (o *Options) segmented(ctx context.Context, api *core.Client, template templateFunc) (*eventv1.JobSpec, error) {
+	kind, kindErr := core.ParseEnum[eventv1.JobKind]("kind", o.kind)
+	res, err := api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+	switch {
+	case kindErr != nil || err != nil:
+		return nil, cmp.Or(kindErr, err)
+	case kind != eventv1.JobKind_JOB_KIND_UNSPECIFIED && kind != eventv1.JobKind_JOB_KIND_STANDARD:
+		return nil, obstacle("its --kind is not standard")
+	case res.Policy.GetStandard().GetMaxWrongPerMillion() > 0:
+		return nil, obstacle("the deployment's policy has an allowance (max_wrong_per_million)")
+	}
+	work, err := template(true)
+	if err != nil {
+		return nil, err
+	}
+	work.SegmentFuel = cmp.Or(o.segment.fuel, longchunk.DefaultSegmentFuel(work.FuelLimit, res.Policy))
+	return work, nil
+}
+
+// obstacleIn returns "" unless an error may be due to the request for a resumable module.
+func obstacleIn(err error) obstacle {
+	refusal, ok := errors.AsType[*connect.Error](err)
+	if ok && (refusal.Code() == connect.CodeInvalidArgument || core.Reason(err) == "UPGRADING") {
+		return obstacle(refusal.Message())
+	}
+	why, _ := errors.AsType[obstacle](err)
+	return why
+}
+
+// resumableProgram adds link.Settings.Resumable to the settings of a program.
+func resumableProgram(bound []byte) ([]byte, error) {
+	if !link.IsProgram(bound) {
+		return nil, errNotProgram
+	}
+	program, settings, err := link.Unbind(bound)
+	if err != nil {
+		return nil, err
+	}
+	settings.Resumable = true
+	return link.Bind(program, settings)
+}
+
+// admitResumable admits the resumable form of the request's program.
+func admitResumable(ctx context.Context, api *core.Client, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+	module, err := resumableProgram(req.Module)
+	if err != nil {
+		return nil, obstacle(err.Error())
+	}
+	admitted, err := api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: module, Canary: req.Canary, Shared: req.Shared})
+	if err == nil && !admitted.Resumable {
+		return nil, errEarlierRelease
+	}
+	return admitted, err
+}
+
+// checkResumable returns an obstacle unless an admitted module is resumable. The orchestrator checks that too, but one
+// of an earlier release would ignore segment_fuel.
+func checkResumable(ctx context.Context, api *core.Client, module []byte) error {
+	req := &operatorv1.ListModulesRequest{PageSize: 500}
+	for {
+		res, err := api.ListModules(ctx, req)
+		if err != nil {
+			return err
+		}
+		for _, m := range res.Modules {
+			if m.Resumable && bytes.Equal(m.Name, module) {
+				return nil
+			}
+		}
+		if res.NextPageToken == "" {
+			return obstacle("you have not admitted it with shardy module admit --resumable")
+		}
+		req.PageToken = res.NextPageToken
+	}
+}
+
+// warnIfResumedWhole warns if a resumption's --time-limit would imply segments in a new run, and the stage has none.
+func warnIfResumedWhole(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ResumePipelineRequest) {
+	if req.FuelLimit <= maxWholeFuel {
+		return
+	}
+	jobs, _ := api.ListJobs(ctx, &operatorv1.ListJobsRequest{Pipeline: req.Id, PageSize: 1}) // The resumption reports errors.
+	for _, row := range jobs.GetJobs() {
+		res, err := api.GetJob(ctx, &operatorv1.GetJobRequest{Id: row.Id})
+		if err == nil && res.Job.GetSpec().GetMaxStateBytes() == 0 {
+			warn(a, "the stage has no segments, so a chunk starts again if its worker leaves: only a new shardy run can add them")
+		}
+	}
+}
