@@ -24,6 +24,9 @@ func (l *linker) addHost() {
 		l.payload = l.AddVariable(wasmbin.I32)
 		l.stack.limit = l.AddVariable(wasmbin.I32)
 	}
+	if l.settings.Resumable {
+		l.addWorkspace()
+	}
 	l.host.Edit(len(l.host.Functions), func(_ int, e *wasmbin.Editor) {
 		for !e.Done() {
 			if i := e.Next(); i.Op == op.Call {
@@ -77,6 +80,9 @@ func (l *linker) appendHostCall(b asm, f uint32) asm {
 	case "exited":
 		return b.I32(exiting).SetGlobal(l.unwinding)
 	case "top":
+		if l.settings.Resumable {
+			return b.GetGlobal(l.workspace).Op(op.Nop, op.Nop, op.Nop) // This takes as much fuel as the load.
+		}
 		return l.appendLoad(b, topWord)
 	case "fuel":
 		// sharedExport runs before the start, and would otherwise learn the fuel limit.
@@ -183,6 +189,9 @@ func (l *linker) bindToHost() {
 		l.SetExport(name, wasmbin.FunctionKind, l.finalIndex(l.hostExport(name)))
 	}
 	l.SetExport(StateGlobal, wasmbin.GlobalKind, l.state)
+	if l.settings.Resumable {
+		l.SetExport(workspaceGlobal, wasmbin.GlobalKind, l.workspace)
+	}
 	if !l.frozen {
 		l.SetExport(wasm.FuelFunction, wasmbin.FunctionKind, l.finalIndex(l.fuelQuery()))
 	}

@@ -192,7 +192,7 @@ func newImage(s Settings, e environment) *image {
 		m.put(12*i, uint32(len(list)), uint32(len(all)))
 		m.point(12*i+8, all)
 	}
-	m.put(24, uint32(s.flags())|e.flags, uint32(t.shared), uint32(len(t.nodes)), t.names)
+	m.put(24, uint32(s.flags()&^flagResumable)|e.flags, uint32(t.shared), uint32(len(t.nodes)), t.names)
 	for _, status := range append([]uint8{0}, s.OKStatuses...) {
 		m.bytes[40+status/8] |= 1 << (status % 8)
 	}

@@ -44,6 +44,7 @@ func Initialiser(program []byte) (Form, error) {
 		m.startWith(reactorExport, initExport)
 		l := newLinker(m.encodeProgram())
 		l.initialising = true
+		l.settings.Resumable = false
 		l.link()
 		run, _ := l.Export("shardy_run")
 		reporter := l.AddFunction(l.SignatureOf(run.Index), l.stateReporter(run.Index, m.Globals))
@@ -90,15 +91,6 @@ func (m module) checkSnapshotSupport() {
 	}
 }
 
-// stores has the instruction that stores each numeric type.
-var stores = map[byte]asm{
-	wasmbin.I32:  {op.I32Store},
-	wasmbin.I64:  {op.I64Store},
-	wasmbin.F32:  {op.F32Store},
-	wasmbin.F64:  {op.F64Store},
-	wasmbin.V128: {op.Vector, op.VecStore},
-}
-
 // stateReporter returns the body of a function that calls run, the host's shardy_run, and then returns the state
 // in place of the output. It writes behind the program's memory, where the host keeps megabytes free for the output.
 func (l *linker) stateReporter(run uint32, globals []wasmbin.Global) []byte {
@@ -108,7 +100,7 @@ func (l *linker) stateReporter(run uint32, globals []wasmbin.Global) []byte {
 	b = b.Get(base).I32(l.stateAddress()).I32(StateBytes).Op(op.Misc, op.MemoryCopy, 0, 0)
 	offset := func(slot int) uint32 { return uint32(StateBytes + slot*slotBytes) }
 	save := func(slot int, get byte, index uint32, t byte) {
-		b = b.Get(base).Index(get, index).Op(stores[t]...).Op(0).U32(offset(slot))
+		b = b.Get(base).Index(get, index).Store(t, offset(slot))
 	}
 	save(resultSlot, op.LocalGet, result, wasmbin.I64)
 	save(exitedSlot, op.GlobalGet, l.unwinding, wasmbin.I32)

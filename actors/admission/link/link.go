@@ -13,6 +13,7 @@ package link
 import (
 	"errors"
 
+	"github.com/shardy-network/orchestrator/actors/admission/internal/resume"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
@@ -32,15 +33,17 @@ const DefaultTurn = 600
 // package wasm or ErrImport. The turn argument should be DefaultTurn; tests pass smaller values to
 // check that it does not affect results.
 func Link(program []byte, turn uint32) ([]byte, error) {
-	return wasmbin.CatchAs[wasm.Error](func() []byte {
-		if len(program) > MaxRuntime {
-			wasmbin.Fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxRuntime)
-		}
-		l := newLinker(program)
-		l.unwindDepth = turn
-		l.link()
-		return l.Encode()
-	})
+	return wasmbin.CatchAs[wasm.Error](func() []byte { return linkProgram(program, turn).Encode() })
+}
+
+func linkProgram(program []byte, turn uint32) *linker {
+	if len(program) > MaxRuntime {
+		wasmbin.Fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxRuntime)
+	}
+	l := newLinker(program)
+	l.unwindDepth = turn
+	l.link()
+	return l
 }
 
 // linker holds the state of one call to Link. The embedded module is the program, and host is the
@@ -74,6 +77,10 @@ type linker struct {
 	payload   uint32   // the global with the value of the exception in flight
 	state     uint32   // index of StateGlobal
 	startFuel uint32   // the global that holds the remaining fuel at the start, where the program cannot read it
+	workspace uint32   // index of workspaceGlobal, if the program is resumable
+
+	costs     []uint32        // those of limitDepth's budget
+	resumable *resume.Program // nil without that setting
 }
 
 func newLinker(program []byte) *linker {

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"github.com/shardy-network/orchestrator/actors/admission/internal/resume"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
@@ -92,6 +93,9 @@ func (l *linker) sizeMemory() {
 		}
 		l.stack.bytes = min(l.stack.bytes, (l.stack.needBytes+redZoneBytes)&^(stackAlign-1))
 		begin += l.stack.bytes >> 16
+	}
+	if l.settings.Resumable {
+		begin += resume.WorkspacePages(l.size)
 	}
 	if begin+1 >= l.size {
 		wasmbin.Fail(wasm.ErrTooLarge, "the program needs %d KiB of memory at start, which leaves too little of the job's %d KiB: raise --memory", begin<<6, l.size<<6)

@@ -22,6 +22,7 @@ var passes = []pass{
 	{name: "pin Go's calls", run: (*linker).pinGoCalls},
 	// The returns that unwind has added must also restore the depth.
 	{name: "limit the depth", run: (*linker).limitDepth},
+	{name: "describe for resuming", run: (*linker).describeResumable},
 	{name: "bind to the host", run: (*linker).bindToHost},
 }
 

@@ -3,6 +3,7 @@ package link
 import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // Form is the result of validating a job module (WebAssembly that exports shardy_run), an ordinary
@@ -42,10 +43,16 @@ func Prepare(module []byte, reviewed bool) (f Form, err error) {
 	if !IsProgram(module) {
 		return meter(module, wasm.Options{}, reviewed)
 	}
-	if module, err = Link(module, DefaultTurn); err != nil {
+	l, err := wasmbin.CatchAs[wasm.Error](func() *linker { return linkProgram(module, DefaultTurn) })
+	if err != nil {
 		return Form{}, err
 	}
-	return meterLinked(module, reviewed)
+	resumable := l.resumable
+	f, err = meterLinked(l.Encode(), reviewed)
+	if err != nil || resumable == nil {
+		return f, err
+	}
+	return wasmbin.CatchAs[wasm.Error](func() Form { return makeResumable(f, *resumable) })
 }
 
 func meterLinked(linked []byte, reviewed bool) (Form, error) {

@@ -90,7 +90,7 @@ const (
 	flagChunkEnv    = 1
 	flagOutputFiles = 2
 	flagKeepStderr  = 16 // The bits between belong to the environment.
-	flagResumable   = 32
+	flagResumable   = 32 // The host does not receive this one.
 )
 
 func (s Settings) flags() (flags byte) {

@@ -30,7 +30,8 @@ import (
 //   - Version 8 avoids the code that wazero miscompiles; see MakePortable.
 //   - Version 9 validates a program before linking it, lowers exceptions, checks the stack, counts the sizes of frames
 //     instead of calls, and has a WASI host with a working directory and clocks that follow the fuel.
-//   - Version 10 has the working directory /work, arguments and files in the chunk, and the setting KeepStderr.
+//   - Version 10 has the working directory /work, arguments and files in the chunk, and the settings KeepStderr
+//     and Resumable.
 const RewriterVersion = 10
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the

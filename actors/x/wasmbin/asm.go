@@ -76,6 +76,22 @@ func (a Asm) Constant(t byte, value []byte) Asm {
 // Zero appends an instruction that pushes zero or null.
 func (a Asm) Zero(t byte) Asm { return a.Constant(t, make([]byte, 16)) }
 
+// Load appends an instruction that loads a number or a vector from an offset after an address.
+func (a Asm) Load(t byte, offset uint32) Asm {
+	if t == V128 {
+		return a.Op(op.Vector, op.VecLoad, 0).U32(offset)
+	}
+	return a.Op(op.I32Load+I32-t, 0).U32(offset)
+}
+
+// Store is the counterpart of [Asm.Load].
+func (a Asm) Store(t byte, offset uint32) Asm {
+	if t == V128 {
+		return a.Op(op.Vector, op.VecStore, 0).U32(offset)
+	}
+	return a.Op(op.I32Store+I32-t, 0).U32(offset)
+}
+
 // Body returns the body of a function with the given locals, whose instructions are a and the final end.
 func (a Asm) Body(locals ...Locals) []byte {
 	return appendVector(nil, locals, Locals.encode).Op(a...).Op(op.End)

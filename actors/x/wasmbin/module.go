@@ -21,6 +21,17 @@ const (
 // IsNumeric reports whether a value type is a number or a vector, and not a reference.
 func IsNumeric(t byte) bool { return t >= V128 && t <= I32 }
 
+// SizeOf returns the size of a value in bytes. That of a reference is the size of a pointer.
+func SizeOf(t byte) uint32 {
+	switch t {
+	case I32, F32:
+		return 4
+	case V128:
+		return 16
+	}
+	return 8
+}
+
 // Types returns a list of value types in the form that a [Signature] has.
 func Types(types ...byte) string { return string(types) }
 
@@ -202,6 +213,14 @@ func (m *Module) AddFunction(s Signature, body []byte) uint32 {
 func (m *Module) AddVariable(t byte) uint32 {
 	m.Globals = append(m.Globals, Global{Type: t, Mutable: true, Init: Asm{}.Zero(t)})
 	return uint32(len(m.Globals) - 1)
+}
+
+// AddTable adds a table that holds some functions, and returns its index.
+func (m *Module) AddTable(functions []uint32) uint32 {
+	table := uint32(len(m.Tables))
+	m.Tables = append(m.Tables, Table{Size: *FixedSize(uint32(len(functions))), Type: FuncRef})
+	m.Elements = append(m.Elements, Element{Type: FuncRef, Table: table, Functions: functions, flags: segmentExplicit})
+	return table
 }
 
 // Export returns the export with a name.

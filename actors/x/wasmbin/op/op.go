@@ -58,6 +58,7 @@ const (
 	I64IsZero    = 0x50
 	I64NotEqual  = 0x52
 	I64LessS     = 0x53
+	I64AtLeastS  = 0x59
 	F32Equal     = 0x5b
 	F64Equal     = 0x61
 	I32Clz       = 0x67
@@ -75,6 +76,7 @@ const (
 	I32Shl       = 0x74
 	I32ShrS      = 0x75
 	I64Popcnt    = 0x7b
+	I64Add       = 0x7c
 	I64Sub       = 0x7d
 	I64Mul       = 0x7e
 	I64RemS      = 0x81

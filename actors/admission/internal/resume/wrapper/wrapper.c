@@ -1,0 +1,327 @@
+// This is the job interface of a resumable module; see actors/x/segment/trailer. It must not need a stack,
+// a table or data. Any change to its compiled form requires a new wasm.RewriterVersion.
+//
+// The baseline is the memory of a new instance, with the shared data in its place. A state consists of the pages that
+// differ from it, a bitmap of those pages, the globals, the frames from the innermost outwards, and a footer. There is
+// no space for a copy of the baseline, so pages are compared by their digests, and are packed and unpacked in place.
+//
+// The program can read and write all memory. Nothing that depends on the fuel limit may thus be stored there, and each
+// frame is checked just before it is resumed.
+typedef unsigned char u8;
+typedef unsigned int u32;
+typedef unsigned long long u64;
+typedef long long i64;
+
+#define IMPORT(name) __attribute__((import_module("resume"), import_name(#name))) name
+#define INLINE static inline __attribute__((always_inline))
+#define AT(type, address) (*(type *)(address))
+
+// wrapper.go replaces the calls of these imports.
+u32 IMPORT(alloc)(u32 size);           // the program's shardy_alloc
+u64 IMPORT(run)(u32 input, u32 size);  // its shardy_run
+u32 IMPORT(run_number)(void);          // the number of that function in a frame
+u32 IMPORT(data_end)(void);            // a new instance's memory is zero from here to the end of the workspace
+u32 IMPORT(workspace)(void);           // its address, which is also the end of the input
+i64 IMPORT(fuel)(void);
+void IMPORT(set_fuel)(i64);
+i64 IMPORT(alloc_fuel)(void);
+void IMPORT(set_alloc_fuel)(i64);
+void IMPORT(set_stop)(i64);
+u32 IMPORT(stopped)(void);
+u32 IMPORT(cursor)(void);
+void IMPORT(set_cursor)(u32);
+u32 IMPORT(globals_size)(void);
+void IMPORT(save_globals)(void);       // to CURRENT
+void IMPORT(load_globals)(void);       // from CURRENT
+void IMPORT(enter)(u32 function, u32 site); // resumes the frame in CURRENT, and stores its results in RESULTS
+__attribute__((noreturn)) void IMPORT(refuse)(void);
+
+enum { KIB = 1024, PAGE = 4 * KIB, MAX_FRAME = 32 * KIB, MAX_FRAMES = 600 * KIB };
+#define PAGES ((u32)__builtin_wasm_memory_size(0) * (64 * KIB / PAGE))
+#define BITMAP_SIZE (PAGES / 8)
+
+// These are the parts of the workspace; see WorkspacePages. New frames are written from the start of FRAMES, and those
+// that have yet to be resumed lie at its end.
+#define CURRENT workspace()
+#define RESULTS (CURRENT + MAX_FRAME)
+#define FRAMES (RESULTS + PAGE)
+#define FRAMES_END (FRAMES + MAX_FRAMES)
+#define DIGEST(page) AT(u64, FRAMES_END + 8 * (page))
+#define BITMAP (FRAMES_END + 8 * PAGES)
+
+enum { CHUNK, STATE, RESULT, TOO_LARGE };
+#define MAGIC_START 0x6472616873009ef3u
+#define MAGIC_END 0x5ac7316765732f79u
+
+struct __attribute__((packed)) trailer {
+  u32 kind, body;
+  u64 used, state_size, min_length;
+  u32 fuel_per_byte, max_size;
+  u64 magic_start, magic_end;
+};
+
+struct __attribute__((packed)) footer {
+  u32 shared, chunk, pages, frames; // pages is a count, and the others are sizes
+};
+
+struct __attribute__((packed)) frame {
+  u32 function, site, size; // the size includes this header
+};
+
+// A layout is the same for all segments of a chunk.
+struct layout {
+  u32 input, shared, chunk; // the address at which the program expects its input, and the sizes of both parts
+  u32 in_place;             // whether the program has chosen that address, with shardy_shared_address
+  u32 gap, gap_end;         // whole pages that are zero in the baseline, from which a state's pages are distributed
+};
+
+INLINE u32 page_floor(u32 address) { return address & -PAGE; }
+INLINE u32 page_ceiling(u32 address) { return page_floor(address + PAGE - 1); }
+INLINE u64 max(u64 a, u64 b) { return a > b ? a : b; }
+INLINE u32 min(u32 a, u32 b) { return a < b ? a : b; }
+INLINE u32 is_marked(u32 page) { return AT(u8, BITMAP + page / 8) >> page % 8 & 1; }
+INLINE u32 is_workspace(u32 page) { return page * PAGE >= workspace() && page * PAGE < BITMAP + BITMAP_SIZE; }
+
+// usual_address is the result of alloc, unless the program chooses one. alloc cannot be called again, because it may
+// run the program's code, whose variables can lie under the input.
+enum { ALIGNMENT = 16 };
+INLINE u32 usual_address(u32 size) { return (workspace() - size) & -ALIGNMENT; }
+
+// copy returns the end of the copy.
+INLINE u32 copy(u32 to, u32 from, u32 size) {
+  __builtin_memmove((void *)to, (void *)from, size);
+  return to + size;
+}
+
+static void clear(u32 from, u32 end) {
+  if (from < end) __builtin_memset((void *)from, 0, end - from);
+}
+
+// move leaves zeros where the bytes were.
+static void move(u32 to, u32 from, u32 size) {
+  copy(to, from, size);
+  clear(from, min(from + size, to));
+  clear(max(from, to + size), from + size);
+}
+
+static void reverse_words(u32 from, u32 end) {
+  for (; from + 8 < end; from += 8, end -= 8) {
+    u64 word = AT(u64, from);
+    AT(u64, from) = AT(u64, end - 8);
+    AT(u64, end - 8) = word;
+  }
+}
+
+static u32 is_zero(u32 page) {
+  for (u32 at = 0; at < PAGE; at += 64) {
+    u64 *w = (u64 *)(page * PAGE + at);
+    if (w[7] | w[6] | w[5] | w[4] | w[3] | w[2] | w[1] | w[0]) return 0;
+  }
+  return 1;
+}
+
+#define MIX(x, y, bits) (x += y, y = __builtin_rotateleft64(y, bits) ^ x)
+#define SWAP_HALVES(x) (x = __builtin_rotateleft64(x, 32))
+#define ROUND (MIX(a, b, 13), SWAP_HALVES(a), MIX(c, d, 16), MIX(a, d, 21), MIX(c, b, 17), SWAP_HALVES(c))
+
+// digest is 0 only for a page of zeros. It has the rounds of SipHash-1-3, so a change goes unnoticed with a probability
+// of 2^-64. The key is public: a program that constructs a collision spoils its own result, equally on all workers.
+static u64 digest(u32 page) {
+  if (is_zero(page)) return 0;
+  u64 a = 0x736f6d6570736575, b = 0x646f72616e646f6d, c = 0x6c7967656e657261, d = 0x7465646279746573;
+  for (u32 at = 0; at < PAGE; at += 8) {
+    u64 word = AT(u64, page * PAGE + at);
+    d ^= word;
+    ROUND;
+    a ^= word;
+  }
+  c ^= 0xff;
+  for (u32 i = 0; i < 4; i++) ROUND;
+  return max(a ^ b ^ c ^ d, 1);
+}
+
+INLINE void record_baseline(struct layout l) {
+  for (u32 page = 0; page < PAGES; page++)
+    if (!is_workspace(page) && (page * PAGE < l.gap || page * PAGE >= l.gap_end)) DIGEST(page) = digest(page);
+}
+
+// mark_changes fills the bitmap, and returns the number of changed pages. Those of the chunk always count, because the
+// first segment's digests include it.
+INLINE u32 mark_changes(struct layout l) {
+  u32 count = 0, chunk = l.input + l.shared;
+  clear(CURRENT, RESULTS); // Its start may share a page with the input.
+  clear(BITMAP, BITMAP + BITMAP_SIZE);
+  for (u32 page = 0; page < PAGES; page++) {
+    if (is_workspace(page)) continue;
+    u32 has_chunk = page >= chunk / PAGE && page * PAGE < chunk + l.chunk;
+    if (!has_chunk && (DIGEST(page) ? digest(page) == DIGEST(page) : is_zero(page))) continue;
+    AT(u8, BITMAP + page / 8) |= 1 << page % 8;
+    count++;
+  }
+  return count;
+}
+
+INLINE u64 body_size(u64 pages, u64 frames) {
+  return pages * PAGE + BITMAP_SIZE + globals_size() + frames + sizeof(struct footer);
+}
+
+// fits reports whether a new instance can receive and unpack a state without overwriting the program's data.
+INLINE u32 fits(struct layout l, u64 body) {
+  return l.input + l.shared >= data_end() && l.gap + body + sizeof(struct trailer) + ALIGNMENT <= l.gap_end;
+}
+
+// pack writes a state's body to address 0. The instance ends afterwards, and no page moves upwards.
+INLINE void pack(struct layout l, u32 pages, u32 pending) {
+  u32 end = 0;
+  for (u32 page = 0; page < PAGES; page++)
+    if (is_marked(page)) end = copy(end, page * PAGE, PAGE);
+  end = copy(end, BITMAP, BITMAP_SIZE);
+  save_globals();
+  u32 frames = copy(end, CURRENT, globals_size());
+  end = copy(frames, FRAMES, cursor() - FRAMES);
+  end = copy(end, pending, FRAMES_END - pending);
+  AT(struct footer, end) = (struct footer){l.shared, l.chunk, pages, end - frames};
+}
+
+// separate moves the shared data of an input to its place, and the pages that follow it to the gap.
+INLINE void separate(struct layout l, u32 input, u32 size) {
+  if (l.in_place) return move(l.gap, input + l.shared, size);
+  u32 middle = input + ((l.shared + 7) & -8);
+  move(middle, input + l.shared, size);
+  reverse_words(input, middle); // Three reversals exchange the two parts.
+  reverse_words(middle, middle + size);
+  reverse_words(input, middle + size);
+  move(l.gap, input, size);
+  move(l.input, input + size, l.shared);
+}
+
+// distribute moves consecutive pages to those of the bitmap. They keep their order, so none is overwritten if those that
+// move down do so from the first, and the others from the last.
+static void distribute(u32 first, u32 count) {
+  u32 from = first;
+  for (u32 page = 0; page < PAGES; page++) {
+    if (!is_marked(page)) continue;
+    if (is_workspace(page) || from == first + count) refuse();
+    if (page < from) move(page * PAGE, from * PAGE, PAGE);
+    from++;
+  }
+  if (from != first + count) refuse();
+  for (u32 page = PAGES; page--;)
+    if (is_marked(page) && page > --from) move(page * PAGE, from * PAGE, PAGE);
+}
+
+// unpack restores the memory and the globals, and returns the address of the first frame.
+INLINE u32 unpack(struct layout l, u32 input, u32 body) {
+  u32 end = input + l.shared + body;
+  struct footer f = AT(struct footer, end - sizeof f);
+  if (!f.frames || f.frames > MAX_FRAMES || body != body_size(f.pages, f.frames) || !fits(l, body)) refuse();
+  u32 bitmap = input + l.shared + f.pages * PAGE, globals = bitmap + BITMAP_SIZE;
+  copy(BITMAP, bitmap, BITMAP_SIZE);
+  copy(CURRENT, globals, globals_size());
+  load_globals();
+  clear(CURRENT, RESULTS);
+  copy(FRAMES_END - f.frames, globals + globals_size(), f.frames);
+  clear(bitmap, end);
+  separate(l, input, f.pages * PAGE);
+  record_baseline(l);
+  distribute(l.gap / PAGE, f.pages);
+  return FRAMES_END - f.frames;
+}
+
+// resume runs frames until the program stops or ends, and returns the address of the remaining ones.
+static u32 resume(u32 pending) {
+  while (pending < FRAMES_END && !stopped()) {
+    struct frame f = AT(struct frame, pending);
+    if (!f.site || f.size < sizeof f || f.size > min(MAX_FRAME, FRAMES_END - pending)) refuse();
+    move(CURRENT, pending, f.size);
+    pending += f.size;
+    if ((pending == FRAMES_END) != (f.function == run_number())) refuse();
+    enter(f.function, f.site);
+  }
+  return pending;
+}
+
+static void charge(u64 cost) {
+  set_fuel(fuel() - cost);
+  if (fuel() < 0) __builtin_trap();
+}
+
+// overhead is the price of this file's work, which is a fixed number of passes over the memory. The gap is only
+// searched for zeros. For 2 GiB, the price stays below trailer.MaxOverhead.
+INLINE u64 overhead(struct layout l) {
+  u64 memory = (u64)PAGES * PAGE, gap = max(l.gap, l.gap_end) - l.gap;
+  return memory / 2 + 4 * (memory - gap);
+}
+
+// chunk_size returns the size of the chunk from which a body derives.
+INLINE u32 chunk_size(struct trailer t, u32 shared, u32 end) {
+  if (t.kind == CHUNK) return t.body;
+  if (t.kind != STATE || t.body < sizeof(struct footer)) refuse();
+  struct footer f = AT(struct footer, end - sizeof f);
+  if (f.shared != shared || f.chunk > t.body) refuse();
+  return f.chunk;
+}
+
+// output appends the trailer to a body, and returns their range.
+INLINE u64 output(struct trailer t, u32 kind, u32 body, u32 size) {
+  if ((u64)body + size > workspace()) refuse();
+  t.kind = kind;
+  t.body = size;
+  AT(struct trailer, body + size) = t;
+  return (u64)body << 32 | (size + sizeof t);
+}
+
+INLINE u64 output_state(struct trailer t, struct layout l, u32 pending) {
+  u32 pages = mark_changes(l);
+  u64 body = body_size(pages, cursor() - FRAMES + FRAMES_END - pending);
+  if (body + sizeof t > t.max_size || !fits(l, body) || cursor() > pending) {
+    t.state_size = body + sizeof t;
+    return output(t, TOO_LARGE, 0, 0);
+  }
+  pack(l, pages, pending);
+  return output(t, STATE, 0, body);
+}
+
+INLINE u64 run_segment(struct trailer t, u32 input, u32 end) {
+  struct layout l;
+  l.shared = end - input - t.body;
+  l.chunk = chunk_size(t, l.shared, end);
+  l.in_place = input != usual_address(end - input + sizeof t);
+  l.input = l.in_place ? input : usual_address(l.shared + l.chunk);
+  i64 spent = t.kind == CHUNK ? alloc_fuel() : 0; // An uninterrupted run pays for one such call.
+  l.gap = page_ceiling(l.in_place ? l.input + l.shared : data_end());
+  l.gap_end = page_floor(l.in_place ? workspace() : l.input);
+  charge(overhead(l));
+
+  u64 start = fuel() + spent, length = max(t.min_length, (u64)t.body * t.fuel_per_byte);
+  set_stop(max(start, length) - length);
+  u32 pending = FRAMES_END;
+  if (t.kind == CHUNK) {
+    move(l.input, input, end - input);
+    record_baseline(l);
+    AT(u64, RESULTS) = run(l.input, end - input);
+  } else {
+    pending = resume(unpack(l, input, t.body));
+  }
+  charge(0); // The program's last charges may have been unchecked.
+  t.used += start - fuel();
+  t.state_size = 0;
+  return stopped() ? output_state(t, l, pending) : output(t, RESULT, AT(u32, RESULTS + 4), AT(u32, RESULTS));
+}
+
+__attribute__((export_name("shardy_alloc"))) u32 shardy_alloc(u32 size) {
+  set_cursor(FRAMES);
+  i64 before = fuel();
+  u32 input = alloc(size);
+  set_alloc_fuel(before - fuel());
+  return input;
+}
+
+__attribute__((export_name("shardy_run"))) u64 shardy_run(u32 input, u32 size) {
+  if (size < sizeof(struct trailer)) return run(input, size);
+  u32 end = input + size - sizeof(struct trailer);
+  struct trailer t = AT(struct trailer, end);
+  if (t.magic_start != MAGIC_START || t.magic_end != MAGIC_END || t.body > end - input) return run(input, size);
+  clear(end, input + size);
+  return run_segment(t, input, end);
+}
