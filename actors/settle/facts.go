@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -78,9 +79,13 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 }
 
 // onSubmitted starts tracking a job if it is payable. Stress jobs and ringers are not. Nor are the jobs
-// of a pool: the ledger is public, and the hash of a short input or output reveals it.
+// of a pool: the ledger is public, and the hash of a short input or output reveals it. A job in segments is paid
+// through them.
 func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
+	if segment.Chained(spec) {
+		return
+	}
 	pays := spec.GetKind() == eventv1.JobKind_JOB_KIND_UNSPECIFIED || spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD
 	input, ok := proof.InputOf(spec)
 	if !pays || spec.GetPool() != "" || s.jobs[id] != nil || len(spec.GetModule()) != sha256.Size || !ok {

@@ -718,3 +718,27 @@ func TestJobOfAPoolIsNotPublished(t *testing.T) {
 		t.Errorf("paid %v, locked %d", s.paid, s.state.Supply().Escrows)
 	}
 }
+
+func TestSegmentsArePaidInsteadOfTheirJob(t *testing.T) {
+	c := config()
+	c.Ahead = true
+	s := newScene(t, c, 1<<40)
+	whole := events.DeriveEntityID([]byte("whole"))
+	part := events.DeriveEntityID([]byte("part"))
+	s.submit(whole, eventv1.JobKind_JOB_KIND_STANDARD)
+	s.addJob(part, quorum, 2, 0)
+	s.verify(whole, 2_000_000, eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS, nil, nil)
+	s.log[0].fact.(*eventv1.JobSubmitted).Spec.SegmentFuel = 1
+	s.log[1].fact.(*eventv1.JobSubmitted).Spec.Segment = &eventv1.SegmentOf{Job: whole}
+	s.applyLog(len(s.log))
+	if s.settler.escrowPending(whole) || s.settler.state.Unpaid > 0 {
+		t.Error("the whole job has an escrow, or counts as unpaid")
+	}
+	for range 3 {
+		s.send()
+		s.block()
+	}
+	if len(s.paid) != 1 || s.paid[part] != 1 {
+		t.Errorf("the payments are %v", s.paid)
+	}
+}

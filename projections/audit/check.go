@@ -52,8 +52,8 @@ type Checked struct {
 
 // Ruling is a job's latest verdict.
 type Ruling struct {
-	// Basis names the rule that decided the verdict: "quorum", "referee", "single", "known answer"
-	// or "known worker". It is empty if no result was decided.
+	// Basis names the rule that decided the verdict: "quorum", "referee", "single", "known answer",
+	// "known worker" or "segments". It is empty if no result was decided.
 	Basis        string   `json:"basis"`
 	DeadLetter   string   `json:"dead_letter,omitempty"` // the dead-letter reason
 	Status       string   `json:"status"`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -74,7 +75,7 @@ func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 func followsVerdict(r *events.Record) bool {
 	f, err := events.Decode(*r)
 	switch f.(type) {
-	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted:
+	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted, *eventv1.SegmentsConfirmed:
 		return true
 	}
 	again, _ := f.(interface{ GetAgain() bool })
@@ -114,6 +115,8 @@ func (t *policyComparer) compareJob(l *jobHistory) {
 	switch {
 	case l.broken || l.state.Spec == nil:
 		t.unreadable++
+		return
+	case segment.Chained(l.state.Spec): // Its segments have the votes.
 		return
 	case l.state.Phase == job.Open:
 		t.open++

@@ -34,6 +34,22 @@ func verifyEvidenceOfKept(ctx context.Context, log Log, opts Options, found *fin
 	return sum, err
 }
 
+// excuseErased forgets the lost blobs that were erased during the pass, which must have ended, and counts them. While
+// work runs in segments, every pass may have some.
+func (c *checkedBlobs) excuseErased(ctx context.Context, log Log, blobs Blobs) (n uint64, err error) {
+	if len(c.lost) == 0 {
+		return 0, nil
+	}
+	erased, err := projections.ReadErasures(ctx, log, unlimited{blobs})
+	for sum := range c.lost {
+		if erased[sum] != nil {
+			delete(c.lost, sum)
+			n++
+		}
+	}
+	return n, err
+}
+
 func hasNew(now, before projections.Erasures) bool {
 	for sum := range now {
 		if before[sum] == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
@@ -23,7 +24,8 @@ var evidenceTypes = []string{
 	events.TypeOf(&eventv1.ResultReturned{}), events.TypeOf(&eventv1.ResultRejected{}),
 	events.TypeOf(&eventv1.ReplicaReturned{}), events.TypeOf(&eventv1.TaskVerified{}),
 	events.TypeOf(&eventv1.JobDeadLettered{}), events.TypeOf(&eventv1.JobCancelled{}),
-	events.TypeOf(&eventv1.JobsSettled{}),
+	events.TypeOf(&eventv1.JobsSettled{}), events.TypeOf(&eventv1.SegmentsRecorded{}),
+	events.TypeOf(&eventv1.SegmentsDropped{}),
 }
 
 // verifyEvidence is the second pass of [Replay]. It verifies the values that decisions took on
@@ -52,11 +54,17 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 		sum.Checksums += x.sum.Checksums
 		sum.Proofs += x.sum.Proofs
 		sum.Placements += x.sum.Placements
+		sum.Segments += x.sum.Segments
 		sum.Draws += x.sum.Draws
 		sum.Blobs += x.sum.Blobs
 		sum.Deleted += x.sum.Deleted
 		found.merge(x.found)
 	}
+	erased, err := checked.excuseErased(ctx, log, opts.Blobs)
+	if err != nil {
+		return Evidence{}, err
+	}
+	sum.Deleted += erased
 	found.merge(checked.findings())
 	sum.Seconds = time.Since(begun).Seconds()
 	return sum, nil
@@ -86,6 +94,7 @@ type jobEvidence struct {
 	// firstRound is set if the entry has been cached since the job's submission, which implies that
 	// the job is in its first round.
 	firstRound bool
+	chain      *segment.Chain // nil until verifySegments needs it
 }
 
 // lastAttempt is the latest attempt of one slot.
@@ -330,6 +339,10 @@ func (x *evidenceVerifier) verifyJobFact(ctx context.Context, r *events.Record, 
 			return err
 		}
 		x.verifyReplica(r, h, f)
+	case *eventv1.SegmentsRecorded:
+		return x.verifySegments(ctx, r, e, job, f)
+	case *eventv1.SegmentsDropped:
+		e.chain = nil
 	case *eventv1.TaskVerified:
 		if err := x.verifyVerdict(ctx, r, e, job, f); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -39,6 +40,9 @@ func (c *Case) story(report Report) *auditv1.Story {
 		t.addRecord(&c.records[i])
 	}
 	s := t.story
+	for _, recorded := range t.state.Chain().Segments {
+		s.Segments = append(s.Segments, recorded.GetJob())
+	}
 	s.Evidence = evidence(report)
 	s.Unproven = unproven(s)
 	return s
@@ -224,6 +228,8 @@ func (b *storyBuilder) deadLetterVerdict(r *events.Record, f *eventv1.JobDeadLet
 			if i := slices.IndexFunc(votes, func(v *eventv1.Vote) bool { return slices.Equal(v.Slots, f.Agreeing) }); i >= 0 {
 				v.Checksum = votes[i].Checksum
 			}
+		case segment.Chained(b.evidence.spec):
+			v.Basis = eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS
 		case len(votes) == 0:
 		case votes[0].Groups == 1:
 			v.Basis, v.Checksum = eventv1.VerdictBasis_VERDICT_BASIS_SINGLE, votes[0].Checksum

@@ -36,6 +36,7 @@ const (
 	Replica     Kind = "replica"     // a job counted a result that its slot did not return
 	Reuse       Kind = "reuse"       // a pipeline took a verdict that the job did not supply
 	Sample      Kind = "sample"      // a pipeline claims a check, an output or voters that the job lacks
+	Segment     Kind = "segment"     // a job recorded a segment that has another outcome or input
 	Blob        Kind = "blob"        // content is missing or does not match its hash
 	Signature   Kind = "signature"   // a checkpoint is not signed by the key
 	Inclusion   Kind = "inclusion"   // a record is not in the signed log
@@ -75,7 +76,8 @@ type Evidence struct {
 	Deleted      uint64  `json:"deleted"`      // references to content that was deleted, and could not be hashed
 	Seconds      float64 `json:"seconds"`
 
-	Samples SampleEvidence `json:"samples,omitzero"`
+	Segments uint64         `json:"segments,omitzero"` // recorded segments compared with their jobs
+	Samples  SampleEvidence `json:"samples,omitzero"`
 }
 
 // Report is the result of an audit. Its JSON form is a documented contract.

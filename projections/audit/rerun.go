@@ -7,8 +7,10 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -57,6 +59,9 @@ func (out *Checked) rerun(ctx context.Context, c *Case, contents bundleBlobs, ru
 		return err
 	}
 	out.Rerun.Why = "the bundle holds no module, or lacks part of the input"
+	if of := spec.Segment; of != nil {
+		out.Rerun.Why += "; states are not kept, so check the whole chunk, which is job " + of.Job
+	}
 	if out.Deleted != "" {
 		out.Rerun.Why = out.Deleted
 	}
@@ -99,6 +104,13 @@ func (out *Checked) runAndCompare(ctx context.Context, c *Case, module, input []
 			found.add(&c.records[len(c.records)-1], Executed, "slot %d is contradicted, but its result matches the rerun of the module", x.Slot)
 		}
 	}
+	if status, failed := chainFailure(out.Story); failed {
+		r.Agrees = status == run.Status
+		if !r.Agrees {
+			found.add(&c.records[len(c.records)-1], Executed, "the verdict is %s, but the rerun of the module gives %s", phrase.Of(status), r.Status)
+		}
+		return nil
+	}
 	decided, ok := decidedSum(out.Story)
 	if !ok {
 		return nil
@@ -107,4 +119,14 @@ func (out *Checked) runAndCompare(ctx context.Context, c *Case, module, input []
 		found.add(&c.records[len(c.records)-1], Executed, "the verdict accepted %x, but the rerun of the module gives %x (%s, %d fuel)", decided, sum, r.Status, r.Fuel)
 	}
 	return nil
+}
+
+// chainFailure returns the status with which a job in segments has failed. Its fuel includes restoring the last state,
+// so its checksum is not that of an uninterrupted run.
+func chainFailure(s *auditv1.Story) (status eventv1.ResultStatus, failed bool) {
+	if !segment.Chained(s.Spec) || len(s.Rounds) == 0 {
+		return 0, false
+	}
+	status = s.Rounds[len(s.Rounds)-1].Verdict.GetStatus()
+	return status, status > eventv1.ResultStatus_RESULT_STATUS_OK
 }

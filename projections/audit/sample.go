@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/x/logread"
@@ -17,6 +18,9 @@ import (
 
 // maxStatements is the number of pipelines whose statements a report lists.
 const maxStatements = 20
+
+// maxJobRecords allows for a record and a confirmation of each segment.
+const maxJobRecords = MaxCaseRecords + 2*segment.MaxSegments
 
 // SampleEvidence counts the claims of pipelines that an audit has examined.
 type SampleEvidence struct {
@@ -211,6 +215,7 @@ func (v *sampleVerifier) verifyCheck(
 type jobOutcomes struct {
 	spec            *eventv1.JobSpec
 	workers         map[uint32][]byte // by slot
+	chain           segment.Chain
 	verdicts        []votedOutcome
 	rulings         []string // the outputs of the referee's whole runs
 	recordsNoChecks bool     // the job was deleted or cancelled, or has been a dead letter
@@ -225,7 +230,7 @@ func (v *sampleVerifier) readJob(ctx context.Context, id string, upTo events.Pos
 	if events.CheckEntityID(id) != nil {
 		return job, nil
 	}
-	for e, err := range logread.Deletable(v.x.log, jobPrefix+id).Entries(ctx, events.Span{Limit: MaxCaseRecords}) {
+	for e, err := range logread.Deletable(v.x.log, jobPrefix+id).Entries(ctx, events.Span{Limit: maxJobRecords}) {
 		if err != nil {
 			return nil, fmt.Errorf("read job %s: %w", id, err)
 		}
@@ -240,6 +245,7 @@ func (v *sampleVerifier) readJob(ctx context.Context, id string, upTo events.Pos
 }
 
 func (j *jobOutcomes) apply(fact events.Fact) {
+	j.chain = j.chain.Apply(fact)
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
 		j.spec = f.Spec
@@ -250,6 +256,10 @@ func (j *jobOutcomes) apply(fact events.Fact) {
 	case *eventv1.JobDeadLettered:
 		j.addVerdict(nil, f.Agreeing)
 		j.recordsNoChecks = true
+	case *eventv1.SegmentsDropped:
+		if j.recordsNoChecks { // A dead letter repeats its report with the remaining voters.
+			j.addVerdict(nil, nil)
+		}
 	case *eventv1.ContentDeleted, *eventv1.JobCancelled:
 		j.recordsNoChecks = true
 	case *eventv1.RefereeDecided:
@@ -264,7 +274,7 @@ func (j *jobOutcomes) apply(fact events.Fact) {
 }
 
 func (j *jobOutcomes) addVerdict(output *eventv1.BlobRef, agreeing []uint32) {
-	var voters [][]byte
+	voters := j.chain.Voters()
 	for _, slot := range agreeing {
 		voters = append(voters, j.workers[slot])
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
@@ -23,6 +24,7 @@ func Tell(s *auditv1.Story) []string {
 	t.line("Job %s is %s.", s.Job, standing)
 	t.blankLine()
 	t.writeSubmission()
+	t.writeSegments()
 	for _, r := range s.Rounds {
 		t.writeRound(r)
 	}
@@ -72,8 +74,13 @@ func (t *storyWriter) writeSubmission() {
 	t.line("Tenant %q submitted it at %s as a %s job: module %s, input %s (%d bytes), fuel limit %d.",
 		spec.Tenant, formatTime(t.s.SubmittedUs), phrase.Of(kind), shortHex(spec.Module), shortHex(spec.GetInput().GetSha256()),
 		spec.GetInput().GetSize(), spec.FuelLimit)
+	subject := "It"
+	if of := spec.Segment; of != nil {
+		t.line("It is segment %d of job %s. Its input and output are erased once they are no longer needed.", of.Index, of.Job)
+		subject = "That job"
+	}
 	if spec.Pipeline != "" {
-		t.line("It is chunk %d of stage %d of pipeline %s.", spec.Chunk, spec.Stage, spec.Pipeline)
+		t.line("%s is chunk %d of stage %d of pipeline %s.", subject, spec.Chunk, spec.Stage, spec.Pipeline)
 	}
 	if spec.Recomputation > 0 {
 		t.line("It is recomputation %d of that chunk, because a worker that had computed it was caught or banned.", spec.Recomputation)
@@ -104,6 +111,25 @@ func (t *storyWriter) writeSubmission() {
 	}
 }
 
+// maxListedSegments is the number of segments that the text of a story names.
+const maxListedSegments = 20
+
+func (t *storyWriter) writeSegments() {
+	if !segment.Chained(t.s.Spec) {
+		return
+	}
+	all := t.s.Segments
+	t.blankLine()
+	t.line("It runs in segments, each of which is a job with its own votes. It has recorded %d.", len(all))
+	first := max(len(all)-maxListedSegments, 0)
+	if first > 0 {
+		t.line("  These are the latest; the JSON form lists all.")
+	}
+	for i, id := range all[first:] {
+		t.line("  Segment %d is job %s.", first+i, id)
+	}
+}
+
 func (t *storyWriter) writeRound(r *auditv1.Round) {
 	if r.Round > 1 {
 		t.blankLine()
@@ -121,6 +147,9 @@ func (t *storyWriter) writeRound(r *auditv1.Round) {
 }
 
 func (t *storyWriter) writeWave(w *auditv1.Wave) {
+	if segment.Chained(t.s.Spec) {
+		return
+	}
 	t.blankLine()
 	var slots []uint32
 	for _, s := range w.Slots {

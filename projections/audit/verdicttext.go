@@ -88,10 +88,15 @@ func ruleText(r *auditv1.Round) string {
 		if r.Referee.GetDrawn() {
 			return "the votes had decided, but the verdict was randomly selected for a check, so the orchestrator's own run decides."
 		}
+		if len(r.Waves) == 1 && len(r.Waves[0].Slots) == 0 {
+			return "a segment can fail because of a wrong state, so the orchestrator's own run from the input decides."
+		}
 		if len(last.GetVotes()) > 0 && last.Lead >= last.Margin {
 			return "the votes said that the module fails, which is checked before it is accepted, so the orchestrator's own run decides."
 		}
 		return "no value had the required lead, so the orchestrator's own run decides."
+	case eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS:
+		return "each segment continues from the verdict of the previous one, and the last one decides."
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
 		return "this policy accepts the result of a single identity group, so the result was not compared with any other."
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
@@ -231,6 +236,11 @@ func unproven(s *auditv1.Story) []string {
 		out = append(out, unprovenReferee)
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
 		out = append(out, "The origin of the known answer. The orchestrator took it from another job, which these records do not name.")
+	case eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS:
+		out = append(out, unprovenSegments)
+	}
+	if s.GetSpec().GetSegment().GetIndex() > 0 {
+		out = append(out, "That the input is a correct state. It is the verdict of the previous segment.")
 	}
 	if e := s.GetEvidence(); e.GetUnsigned() > 0 {
 		out = append(out, fmt.Sprintf("The sender of %s, for lack of a signature.", phrase.Count(int(e.Unsigned), "result")))
@@ -245,11 +255,12 @@ func unproven(s *auditv1.Story) []string {
 // These are entries of the list that unproven returns. They have names so that Check can recognise
 // and remove those that a bundle proves.
 const (
-	unprovenQuorum  = "That the agreed result is correct. Workers that collude could agree on a wrong one. Run the module again to prove it."
-	unprovenSingle  = "That the result is correct. It comes from a single worker. Run the module again to prove it."
-	unprovenReferee = "That the referee's result is correct. It comes from the orchestrator alone. Run the module again to prove it."
-	unprovenLog     = "That the log was never rewritten as a whole. Signed checkpoints prove this (see audit verify and audit bundle)."
+	unprovenQuorum   = "That the agreed result is correct. Workers that collude could agree on a wrong one. Run the module again to prove it."
+	unprovenSingle   = "That the result is correct. It comes from a single worker. Run the module again to prove it."
+	unprovenReferee  = "That the referee's result is correct. It comes from the orchestrator alone. Run the module again to prove it."
+	unprovenSegments = "That the segments are correct. Their votes are in their own jobs (see audit replay). Run the module again to prove it."
+	unprovenLog      = "That the log was never rewritten as a whole. Signed checkpoints prove this (see audit verify and audit bundle)."
 )
 
 // rerunProves lists the claims that are proven when a rerun of the module matches the verdict.
-var rerunProves = []string{unprovenQuorum, unprovenSingle, unprovenReferee}
+var rerunProves = []string{unprovenQuorum, unprovenSingle, unprovenReferee, unprovenSegments}

@@ -123,7 +123,9 @@ func (m *Metrics) countVerified(stream string, f *eventv1.TaskVerified) {
 	s.counter(s.decided, int32(f.GetBasis()), func() []string { return []string{"verified", label(f.GetBasis().String(), "VERDICT_BASIS_")} }).Inc()
 	s.replicas.WithLabelValues("agreeing").Add(float64(len(f.GetAgreeing())))
 	s.replicas.WithLabelValues("contradicted").Add(float64(len(f.GetContradicted())))
-	s.fuel.Add(float64(f.GetFuel()))
+	if !f.GetSegmented() {
+		s.fuel.Add(float64(f.GetFuel()))
+	}
 	if since, ok := m.open.remove(stream); ok && f.GetAtUs() >= since {
 		s.latency.Observe(float64(f.GetAtUs()-since) / 1e6)
 	}

@@ -69,7 +69,9 @@ func (u *Usage) decode(data []byte) error {
 		if a == nil {
 			return errors.New("it has a job without a tenant")
 		}
-		a.open++
+		if !j.Segment {
+			a.open++
+		}
 		u.jobs[id] = j
 	}
 	for _, data := range c.Settings {

@@ -3,6 +3,7 @@ package tenants
 import (
 	"context"
 
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
@@ -23,7 +24,7 @@ func readOvercharge(ctx context.Context, log projections.StreamReader, correctio
 		}
 		switch f := e.Fact.(type) {
 		case *eventv1.JobSubmitted:
-			if f.Spec.GetRecomputation() > 0 { // Nothing was charged for it.
+			if f.Spec.GetRecomputation() > 0 || segment.Chained(f.Spec) { // Nothing was charged for it.
 				return endedJob{}, nil
 			}
 			job.tenant = f.Spec.GetTenant()

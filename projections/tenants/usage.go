@@ -14,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/events/x/saved"
@@ -83,6 +84,8 @@ type openJob struct {
 	Tenant      string
 	ReplicaFuel uint64
 	Failures    []failedRun // replaced, never modified
+	// A job in segments counts as one job, with its input and output. Its fuel is counted as each segment ends.
+	Chained, Segment bool
 }
 
 // A failedRun is a result that may become the job's verdict of failure.
@@ -208,7 +211,7 @@ func (u *Usage) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 // An endedJob holds what a fact about a job that is no longer open does not say itself.
 type endedJob struct {
 	tenant     string
-	input      uint64
+	spec       *eventv1.JobSpec // of a requeued job
 	atUs       int64
 	overcharge uint64 // the fuel by which a corrected verdict was too high
 }
@@ -224,7 +227,7 @@ func (u *Usage) lookUp(ctx context.Context, batch []events.Record, facts []event
 			if err != nil {
 				return nil, err
 			}
-			found[i] = endedJob{tenant: spec.GetTenant(), input: spec.GetInput().GetSize(), atUs: f.AtUs}
+			found[i] = endedJob{spec: spec}
 		case *eventv1.TaskVerified, *eventv1.JobDeadLettered:
 			if !events.Corrects(f) {
 				continue
@@ -271,9 +274,9 @@ func (u *Usage) apply(id string, fact events.Fact, ended endedJob) {
 			u.reservedJobs[f.Spec.Tenant].remove(id)
 			return
 		}
-		u.open(id, f.Spec.GetTenant(), f.Spec.GetInput().GetSize(), f.AtUs)
+		u.open(id, f.Spec, f.AtUs)
 	case *eventv1.JobRequeued:
-		u.open(id, ended.tenant, ended.input, ended.atUs)
+		u.open(id, ended.spec, f.AtUs)
 	case *eventv1.VerdictReused:
 		if ended.tenant != "" {
 			u.count(ended.tenant, ended.atUs, Counts{Reused: 1})
@@ -294,12 +297,15 @@ func (u *Usage) apply(id string, fact events.Fact, ended endedJob) {
 }
 
 // open begins a round of a job. Ringers and the referee's checks have no tenant, and are not counted.
-func (u *Usage) open(id, name string, input uint64, atUs int64) {
+func (u *Usage) open(id string, spec *eventv1.JobSpec, atUs int64) {
+	name := spec.GetTenant()
 	if _, open := u.jobs[id]; open || name == "" {
 		return
 	}
-	u.count(name, atUs, Counts{Submitted: 1, BytesIn: input}).open++
-	u.jobs[strings.Clone(id)] = openJob{Tenant: name}
+	if spec.Segment == nil {
+		u.count(name, atUs, Counts{Submitted: 1, BytesIn: spec.Input.GetSize()}).open++
+	}
+	u.jobs[strings.Clone(id)] = openJob{Tenant: name, Chained: segment.Chained(spec), Segment: spec.Segment != nil}
 	u.reservedJobs[name].remove(id)
 }
 
@@ -330,11 +336,21 @@ func (j openJob) failedFuel(f *eventv1.JobDeadLettered) uint64 {
 
 // end ends a round of a job. A verdict that corrects an earlier one finds the job ended; see refund.
 func (u *Usage) end(id string, atUs int64, c Counts) {
-	if j, open := u.jobs[id]; open {
-		c.ReplicaFuel = j.ReplicaFuel
-		u.count(j.Tenant, atUs, c).open--
-		delete(u.jobs, id)
+	j, open := u.jobs[id]
+	if !open {
+		return
 	}
+	delete(u.jobs, id)
+	if j.Segment {
+		u.count(j.Tenant, atUs, Counts{VerifiedFuel: c.VerifiedFuel, FailedFuel: c.FailedFuel, ReplicaFuel: j.ReplicaFuel})
+		return
+	}
+	if j.Chained {
+		c.VerifiedFuel = 0
+		c.FailedFuel = 0
+	}
+	c.ReplicaFuel = j.ReplicaFuel
+	u.count(j.Tenant, atUs, c).open--
 }
 
 func (u *Usage) count(name string, atUs int64, c Counts) *account {

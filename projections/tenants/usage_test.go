@@ -215,3 +215,32 @@ func TestCorrectionRefundsInventedFuel(t *testing.T) {
 		t.Errorf("got %+v and the total %+v, want 10 units of fuel on day 1", days, total)
 	}
 }
+
+func TestJobInSegmentsCountsOnce(t *testing.T) {
+	log := newLog(t)
+	path := filepath.Join(t.TempDir(), "usage")
+	input := &eventv1.BlobRef{Size: 10}
+	part := &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "acme", Input: input, Segment: &eventv1.SegmentOf{}}}
+	log.write("job-chain", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "acme", Input: input, SegmentFuel: 1}})
+	log.write("job-first", part, &eventv1.ReplicaReturned{Fuel: 50}, &eventv1.TaskVerified{Fuel: 50, Output: input})
+	log.write("job-second", part)
+	q := openQuotas(t, log, path)
+	catchUp(t, q)
+	if err := q.Usage.Save(); err != nil {
+		t.Fatal(err)
+	}
+	q = openQuotas(t, log, path)
+	if s := q.Usage.Status("acme"); s.OpenJobs != 1 || s.Total.Fuel() != 50 {
+		t.Errorf("after one segment: %+v", s)
+	}
+	log.write("job-second", &eventv1.TaskVerified{Fuel: 30, Output: input})
+	log.write("job-chain", &eventv1.JobDeadLettered{}, &eventv1.JobRequeued{},
+		&eventv1.TaskVerified{Fuel: 80, Output: &eventv1.BlobRef{Size: 3}, Segmented: true})
+	log.write("job-second", &eventv1.RefereeDecided{Fuel: 20}, &eventv1.TaskVerified{Fuel: 20, Corrects: true})
+	log.write("job-chain", &eventv1.RefereeDecided{Fuel: 70}, &eventv1.TaskVerified{Fuel: 70, Corrects: true})
+	catchUp(t, q)
+	want := tenants.Counts{Submitted: 2, DeadLettered: 1, Verified: 1, VerifiedFuel: 70, ReplicaFuel: 50, BytesIn: 20, BytesOut: 3}
+	if s := q.Usage.Status("acme"); s.OpenJobs != 0 || s.Total != want {
+		t.Errorf("at the end: %+v", s)
+	}
+}

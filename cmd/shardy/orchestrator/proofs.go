@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -23,13 +24,14 @@ func withholdChecks(tree *transparency.Tree, log events.Log) http.Handler {
 		if !strings.HasPrefix(stream, actors.JobType+"-") {
 			return false, nil
 		}
-		return followsChunkVerdict(ctx, log, stream, rev)
+		return mayShowCheck(ctx, log, stream, rev)
 	})
 }
 
-// followsChunkVerdict reports whether a job belongs to a pipeline, and was verified before the given revision. It
-// reads no further than the verdict, and the limits on a job's rounds and replicas bound the records before that.
-func followsChunkVerdict(ctx context.Context, log events.Log, stream string, rev uint64) (bool, error) {
+// mayShowCheck reports whether a job belongs to a pipeline, and was verified before the given revision. A job in
+// segments records checks while it is open, so only its submission is shown. The function reads no further than the
+// verdict, and the limits on a job's rounds and replicas bound the records before that.
+func mayShowCheck(ctx context.Context, log events.Log, stream string, rev uint64) (bool, error) {
 	for e, err := range logread.Required(log, stream).Entries(ctx, events.Span{}) {
 		if err != nil || e.Rev >= rev {
 			return false, err
@@ -38,6 +40,9 @@ func followsChunkVerdict(ctx context.Context, log events.Log, stream string, rev
 		case *eventv1.JobSubmitted:
 			if f.Spec.GetPipeline() == "" {
 				return false, nil
+			}
+			if segment.Chained(f.Spec) {
+				return true, nil
 			}
 		case *eventv1.TaskVerified:
 			return true, nil

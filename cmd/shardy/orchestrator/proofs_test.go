@@ -60,6 +60,14 @@ func TestProofsDoNotShowTheChecksOfAPipeline(t *testing.T) {
 		t.Errorf("before the check:\n%safter it:\n%s", unchecked, got)
 	}
 
+	record("job-c", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Pipeline: "p", SegmentFuel: 1}})
+	record("job-c", &eventv1.SegmentsRecorded{})
+	unchecked = answers(public, "job-c")
+	record("job-c", &eventv1.SegmentsConfirmed{})
+	if got := answers(public, "job-c"); got != unchecked {
+		t.Errorf("before the confirmation of a segment:\n%safter it:\n%s", unchecked, got)
+	}
+
 	record("job-b", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{}})
 	record("job-b", &eventv1.TaskVerified{})
 	record("job-b", &eventv1.RefereeRequested{Again: true})

@@ -21,6 +21,12 @@ func jobFact(f events.Fact) Sentence {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		s := sentence("submitted: %s, %s, margin %d", phrase.Of(f.GetSpec().GetKind()), phrase.Count(int(f.Slots), "replica"), f.GetPolicy().GetMargin())
+		if fuel := f.GetSpec().GetSegmentFuel(); fuel > 0 {
+			s = sentence("submitted: runs in segments of %s fuel or more", Thousands(fuel))
+		}
+		if of := f.GetSpec().GetSegment(); of != nil {
+			s = append(s, text("; segment %d of job ", of.Index), job(of.Job))
+		}
 		if p := f.GetSpec().GetPipeline(); p != "" {
 			s = append(s, text("; chunk %d of stage %d of pipeline ", f.Spec.Chunk, f.Spec.Stage), pipeline(p))
 		}
@@ -63,6 +69,9 @@ func jobFact(f events.Fact) Sentence {
 		how := "verified"
 		if f.Corrects {
 			how = "the earlier verdict was wrong and is corrected"
+		}
+		if f.Segmented {
+			return sentence("%s by %s; checksum %s", how, phrase.Of(f.Basis), ShortHex(f.Checksum))
 		}
 		return sentence("%s by %s: %s; checksum %s", how, phrase.Of(f.Basis), Agreement(len(f.Agreeing), len(f.Contradicted)), ShortHex(f.Checksum))
 	case *eventv1.JobDeadLettered:

@@ -49,7 +49,7 @@ func Fact(f events.Fact) Sentence {
 	}
 	for _, describe := range []func(events.Fact) Sentence{
 		jobFact, slotFact, workerFact, pipelineFact, sampleFact, deletionFact, poolFact, deploymentFact, accessFact,
-		backupFact,
+		backupFact, chainFact,
 	} {
 		if s := describe(f); s != nil {
 			return s

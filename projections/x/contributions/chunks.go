@@ -121,8 +121,45 @@ func (x *Index) compareJobs(
 			continue
 		}
 		wrong := contradicts(outcome, current.verdict, j.verdict)
-		if wrong != x.state.Revoked[id] {
+		if j.verdict.Segmented {
+			found, err := x.compareSegments(ctx, j, current, outcome, at)
+			if err != nil {
+				return nil, err
+			}
+			changes = append(changes, found...)
+		} else if wrong != x.state.Revoked[id] {
 			changes = append(changes, j.change(id, j.verdict, wrong))
+		}
+	}
+	return changes, nil
+}
+
+// compareSegments is the part of compareJobs for a job in segments. Only the first segment that differs from the current
+// job's is wrong. If the outcome is the referee's instead, the referee has corrected the wrong segment.
+func (x *Index) compareSegments(
+	ctx context.Context, j, current *job, outcome *eventv1.SettledJob, at events.Position,
+) (changes []change, err error) {
+	right := current.chain
+	if proto.Equal(j.chain.Last().GetResult(), outcome.GetOutput()) {
+		right = j.chain
+	}
+	// A resumption can change the length of the segments, and with it every state.
+	if !proto.Equal(right.Last().GetResult(), outcome.GetOutput()) || right.Spec.GetSegmentFuel() != j.chain.Spec.GetSegmentFuel() {
+		return nil, nil
+	}
+	for i, s := range j.chain.Segments {
+		wrong := !proto.Equal(s.Output, right.At(uint32(i)).GetOutput())
+		if wrong != x.state.Revoked[s.Job] {
+			part, err := x.readJob(ctx, s.Job, at)
+			if err != nil {
+				return nil, err
+			}
+			if part.verdict != nil && !part.verdict.Corrects {
+				changes = append(changes, part.change(s.Job, part.verdict, wrong))
+			}
+		}
+		if wrong {
+			break
 		}
 	}
 	return changes, nil

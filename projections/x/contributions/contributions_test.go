@@ -207,6 +207,25 @@ func TestPipelineReplacesVerdict(t *testing.T) {
 		s.write(p, correction("again", "first"))
 		s.want("2/18 a=9 b=9")
 	})
+	t.Run("only the first wrong segment is removed", func(t *testing.T) {
+		s := newScene(t)
+		chain := func(id, first, second string) {
+			s.write(s.compute(id+"0", nil, first), verdict("state of "+id, 1, 0))
+			s.write(s.compute(id+"1", nil, second), verdict("end of "+id, 2, 0))
+			s.write(s.compute(id, &eventv1.JobSpec{SegmentFuel: 1}), &eventv1.SegmentsRecorded{Segments: []*eventv1.Segment{
+				{Job: id + "0", Output: blob("state of " + id)}, {Job: id + "1", Output: blob("end of " + id), Result: blob(id)},
+			}}, &eventv1.TaskVerified{Output: blob(id), Fuel: 3, Segmented: true})
+		}
+		s.write(p, &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Sample: new(eventv1.SampleSpec)}})
+		chain(original, "a", "b")
+		s.want("2/3 a=1 b=2")
+		chain("again", "c", "d")
+		s.write(p, correction("again", "again"))
+		s.want("3/5 b=2 c=1 d=2")
+		s.write(actors.JobAddress("again0"), verdict("state of "+original, 1))
+		s.write(p, correction("again", original))
+		s.want("3/5 a=1 b=2 d=2")
+	})
 	t.Run("only the fuel was wrong", func(t *testing.T) {
 		s := begin(t, original, &eventv1.SettledJob{})
 		s.write(s.compute("again", nil, "c", "d"), verdict("first", 5, 0, 1))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	jobactor "github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -19,6 +20,7 @@ type job struct {
 	// These are set only in a job that was read from the log.
 	computation jobactor.ReuseKey
 	verdict     *eventv1.TaskVerified
+	chain       segment.Chain
 }
 
 type replica struct {
@@ -66,9 +68,11 @@ func (x *Index) readJob(ctx context.Context, id string, before events.Position) 
 		if e.Pos >= before {
 			break
 		}
+		j.chain = j.chain.Apply(e.Fact)
 		switch f := e.Fact.(type) {
 		case *eventv1.JobSubmitted:
 			j = newJob(f.Spec)
+			j.chain.Spec = f.Spec
 			j.computation = jobactor.ReuseKeyOf(f.Spec)
 		case *eventv1.ReplicaReturned:
 			j.addReplica(f)

@@ -271,6 +271,7 @@ type Story struct {
 	ReplacedBy    string                 `protobuf:"bytes,16,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`           // For a job that was discarded by an edit, the id of its replacement.
 	Withheld      bool                   `protobuf:"varint,15,opt,name=withheld,proto3" json:"withheld,omitempty"`                                // Results are omitted because the caller may not see them, or not yet.
 	Deleted       *v1.ContentDeleted     `protobuf:"bytes,25,opt,name=deleted,proto3" json:"deleted,omitempty"`                                   // Set if the job's content was deleted.
+	Segments      []string               `protobuf:"bytes,26,rep,name=segments,proto3" json:"segments,omitempty"`                                 // For a job that runs in segments, the ids of their jobs, in order.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -420,6 +421,13 @@ func (x *Story) GetWithheld() bool {
 func (x *Story) GetDeleted() *v1.ContentDeleted {
 	if x != nil {
 		return x.Deleted
+	}
+	return nil
+}
+
+func (x *Story) GetSegments() []string {
+	if x != nil {
+		return x.Segments
 	}
 	return nil
 }
@@ -1534,7 +1542,7 @@ var File_shardy_audit_v1_story_proto protoreflect.FileDescriptor
 
 const file_shardy_audit_v1_story_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardy/audit/v1/story.proto\x12\x0fshardy.audit.v1\x1a shardy/event/v1/assignment.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a\x19shardy/event/v1/job.proto\"\xf7\x04\n" +
+	"\x1bshardy/audit/v1/story.proto\x12\x0fshardy.audit.v1\x1a shardy/event/v1/assignment.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a\x19shardy/event/v1/job.proto\"\x93\x05\n" +
 	"\x05Story\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12/\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x19.shardy.audit.v1.JobPhaseR\x05phase\x12,\n" +
@@ -1555,7 +1563,8 @@ const file_shardy_audit_v1_story_proto_rawDesc = "" +
 	"\vreplaced_by\x18\x10 \x01(\tR\n" +
 	"replacedBy\x12\x1a\n" +
 	"\bwithheld\x18\x0f \x01(\bR\bwithheld\x129\n" +
-	"\adeleted\x18\x19 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted\"\xef\x01\n" +
+	"\adeleted\x18\x19 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted\x12\x1a\n" +
+	"\bsegments\x18\x1a \x03(\tR\bsegments\"\xef\x01\n" +
 	"\x05Round\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\rR\x05round\x12\x13\n" +
 	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x0e\n" +

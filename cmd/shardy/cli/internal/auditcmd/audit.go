@@ -85,6 +85,7 @@ func showReport(a *core.App, r audit.Report) error {
 		"evidence", fmt.Sprintf("%d signatures, %d unsigned results, %d checksums, %d placements, %d blobs%s",
 			e.Attestations, e.Unattested, e.Checksums, e.Placements, e.Blobs, drawsText(e.Draws)),
 		"samples", samplesText(e.Samples),
+		"segments", segmentsText(e.Segments),
 		"deleted", deletedText(e.Deleted),
 		"history", fmt.Sprintf("%d jobs accepted: %d ended, %d dead letters, %d open; %d shards taken over, %d late writes",
 			h.Jobs, h.Ended, h.Dead, h.Open, h.Takeovers, h.LateWrites))
@@ -110,6 +111,14 @@ func samplesText(e audit.SampleEvidence) string {
 		return ""
 	}
 	return phrase.Count(int(e.Pipelines), "pipeline") + ": " + e.String()
+}
+
+// segmentsText describes the verified segments, or returns "" for zero.
+func segmentsText(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d compared with their jobs; erased states count as deleted content", n)
 }
 
 // deletedText describes the references to deleted content, or returns "" for zero.

@@ -1,0 +1,161 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// verifySegments compares the segments that a job has taken on trust with their own jobs. Most states are erased by
+// then, so their hashes link the segments, and only the stored ones have their trailers read.
+func (x *evidenceVerifier) verifySegments(
+	ctx context.Context, r *events.Record, e *jobEvidence, id string, f *eventv1.SegmentsRecorded,
+) error {
+	if x.allowMissingBlobs || !segment.Chained(e.spec) { // A bundle has no other jobs, and the replay reports the latter.
+		return nil
+	}
+	if e.chain == nil {
+		e.chain = &segment.Chain{Job: id, Spec: e.spec, Policy: e.policy}
+		for earlier, err := range x.readFacts(ctx, r.Stream, r.Rev) {
+			if err != nil {
+				return err
+			}
+			*e.chain = e.chain.Apply(earlier)
+		}
+	}
+	c := *e.chain
+	for _, s := range f.Segments {
+		if s.End == segment.Undecided { // It adds nothing to the chain, and its job need not exist.
+			continue
+		}
+		x.sum.Segments++
+		wrong, err := x.segmentFault(ctx, c, s)
+		if err != nil {
+			return err
+		}
+		if wrong != "" {
+			x.found.add(r, Segment, "segment %d (job %s) %s", c.Len(), s.Job, wrong)
+		}
+		c.Segments = append(c.Segments, s)
+	}
+	*e.chain = e.chain.Apply(f)
+	return nil
+}
+
+// segmentFault describes why s cannot be the next segment of c, or returns "".
+func (x *evidenceVerifier) segmentFault(ctx context.Context, c segment.Chain, s *eventv1.Segment) (string, error) {
+	outcomes, err := x.readOutcomes(ctx, s.Job)
+	if len(outcomes) == 0 {
+		return "has no outcome", err
+	}
+	spec := outcomes[0].Spec
+	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
+	if spec.GetSegment() == nil || spec.Segment.Index != c.Len() || spec.Pool != c.Spec.Pool ||
+		!bytes.Equal(spec.Module, c.Spec.Module) || !slices.EqualFunc(spec.Shared, c.Spec.Shared, sameBlob) {
+		return "was submitted for another computation", nil
+	}
+	input, err := x.nextInput(ctx, c)
+	if err != nil || input != nil && !sameBlob(input, spec.Input) {
+		return "does not continue from the previous output", err
+	}
+	output, known, err := x.segmentOutput(ctx, c, s)
+	if !slices.ContainsFunc(outcomes, func(j job.State) bool { return hasOutcome(&j, c, s, output, known) }) {
+		return "differs from the outcome of that job", err
+	}
+	return "", err
+}
+
+// readOutcomes returns the states of a job since it has ended. A chain may have recorded any of them, because a
+// correction can overtake the report of a verdict.
+func (x *evidenceVerifier) readOutcomes(ctx context.Context, id string) (outcomes []job.State, _ error) {
+	if events.CheckEntityID(id) != nil {
+		return nil, nil
+	}
+	state := job.EntityType.Zero(id)
+	for fact, err := range x.readFacts(ctx, jobPrefix+id, MaxCaseRecords) {
+		if err != nil {
+			return nil, err
+		}
+		state, err = evolveJob(state, fact)
+		if err != nil { // The replay reports it.
+			break
+		}
+		if state.Policy != nil && (state.Verdict != nil || state.DeadLetter != nil) {
+			outcomes = append(outcomes, state)
+		}
+	}
+	return outcomes, nil
+}
+
+// nextInput returns the input of a chain's next segment, or nil if that derives from content which is gone.
+func (x *evidenceVerifier) nextInput(ctx context.Context, c segment.Chain) (*eventv1.BlobRef, error) {
+	if c.Last().GetEnd() == segment.State {
+		return c.Source(), nil
+	}
+	source, stored, err := x.content(ctx, c.Source())
+	if !stored {
+		return nil, err
+	}
+	return segment.RefOf(c.Input(source)), nil
+}
+
+// segmentOutput returns the output that a recorded segment claims. The last one is erased like a state, but follows
+// from the chunk's result, which stays.
+func (x *evidenceVerifier) segmentOutput(
+	ctx context.Context, c segment.Chain, s *eventv1.Segment,
+) (output []byte, known bool, err error) {
+	if s.End != segment.Result {
+		return x.content(ctx, s.Output)
+	}
+	result, known, err := x.content(ctx, s.Result)
+	_, t, _ := trailer.Cut(c.Input(nil))
+	t.Kind = trailer.Result
+	t.Used = s.Used
+	return t.After(result), known, err
+}
+
+// content returns a blob, if it is stored. verifyUsedContent reports those that are lost.
+func (x *evidenceVerifier) content(ctx context.Context, ref *eventv1.BlobRef) (data []byte, stored bool, err error) {
+	var sum [32]byte
+	switch {
+	case !copyHash(&sum, ref.GetSha256()) || sum == emptySum:
+		return nil, true, nil
+	case x.blobs == nil || x.erased[sum] != nil:
+		return nil, false, nil
+	}
+	data, err = x.blobs.Get(ctx, sum)
+	if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorruptBlob) {
+		return nil, false, fmt.Errorf("read content %x: %w", sum, err)
+	}
+	return data, err == nil, nil
+}
+
+// hasOutcome reports whether a job's outcome is the recorded one. Unless its output is known, the fields that come from
+// the trailer are not compared.
+func hasOutcome(j *job.State, c segment.Chain, recorded *eventv1.Segment, output []byte, known bool) bool {
+	if !proto.Equal(j.Verdict.GetOutput(), recorded.Output) {
+		return false
+	}
+	want, _ := j.AsSegment(c, output)
+	want.Released = recorded.Released
+	if !known {
+		want.Output = recorded.Output
+		want.End = recorded.End
+		want.Status = recorded.Status
+		want.Used = recorded.Used
+		want.Result = recorded.Result
+		want.Misfit = recorded.Misfit
+		want.StateBytes = recorded.StateBytes
+	}
+	return proto.Equal(want, recorded)
+}
