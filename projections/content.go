@@ -64,6 +64,9 @@ func ContentOf(r events.Record) (refs []ContentRef, _ error) {
 	}
 	w.add(manifest.GetSha256(), ManifestContent)
 	w.use = false
+	if _, ok := fact.(interface{ GetReleased() []*eventv1.BlobRef }); ok {
+		kind = OptionalContent // The facts of a chain also name states that were erased long ago.
+	}
 	// A command may refer to content that its decision has not accepted.
 	err = errors.Join(w.message(fact.ProtoReflect(), kind), w.message(envelope.ProtoReflect(), OptionalContent))
 	return w.refs, err

@@ -51,7 +51,10 @@ func everyMessage(t *testing.T, do func(protoreflect.MessageDescriptor)) {
 // TestReferencesSupportsEventSchema checks the assumptions that References makes about the schema.
 // A new BlobRef field must either be named manifest or be listed here as opaque content.
 func TestReferencesSupportsEventSchema(t *testing.T) {
-	content := map[protoreflect.Name]bool{"input": true, "shared": true, "output": true, "verification_key": true, "source": true}
+	content := map[protoreflect.Name]bool{
+		"input": true, "shared": true, "output": true, "verification_key": true, "source": true,
+		"held": true, "released": true, "result": true, "state": true,
+	}
 	refs := 0
 	everyMessage(t, func(d protoreflect.MessageDescriptor) {
 		for i := range d.Fields().Len() {

@@ -81,7 +81,7 @@ func (s *State) request(r *eventv1.DeletionRequested, atUs int64) (events.Fact, 
 		return nil, fmt.Errorf("%w: %s is not the id of deletion %d", ErrInvalid, s.ID, r.GetNumber())
 	case r.Scope == 0 || eventv1.DeletionScope_name[int32(r.Scope)] == "":
 		return nil, fmt.Errorf("%w: scope %d is unknown", ErrInvalid, r.Scope)
-	case r.Tenant == "" || ofWork && events.CheckEntityID(r.Work) != nil:
+	case r.Tenant == "" && !IsCleanup(r) || ofWork && events.CheckEntityID(r.Work) != nil:
 		return nil, fmt.Errorf("%w: its tenant or its work is missing", ErrInvalid)
 	case max(len(r.Tenant), len(r.By), len(r.Reason)) > MaxText:
 		return nil, fmt.Errorf("%w: tenant, by and reason: want at most %d bytes", ErrInvalid, MaxText)

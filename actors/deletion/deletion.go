@@ -82,3 +82,8 @@ func Address(number uint64) actors.Address {
 func (s *State) Mark() *eventv1.ContentDeleted {
 	return &eventv1.ContentDeleted{Deletion: s.ID, By: s.Request.GetBy(), AtUs: s.Request.GetAtUs()}
 }
+
+// IsCleanup reports whether a deletion is the orchestrator's own removal of the states that are no longer needed.
+func IsCleanup(r *eventv1.DeletionRequested) bool {
+	return r.GetScope() == eventv1.DeletionScope_DELETION_SCOPE_STATES
+}

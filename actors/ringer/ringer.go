@@ -26,6 +26,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/x/segment/origin"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -74,10 +76,10 @@ type Ringer struct {
 }
 
 // Fits reports whether a job can be used as a ringer, which requires a verified standard job
-// with its content.
+// with its content. A segment can be used, but the job of its whole chunk cannot.
 func Fits(s *job.State) bool {
 	k := s.Spec.GetKind()
-	return s.Phase == job.Verified && s.Deleted == nil &&
+	return s.Phase == job.Verified && s.Deleted == nil && !segment.Chained(s.Spec) &&
 		(k == eventv1.JobKind_JOB_KIND_STANDARD || k == eventv1.JobKind_JOB_KIND_UNSPECIFIED)
 }
 
@@ -99,7 +101,7 @@ func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 	spec := &eventv1.JobSpec{
 		Module: s.Spec.Module, Input: s.Spec.Input, FuelLimit: s.Spec.FuelLimit, Output: s.Spec.Output,
 		MinTier: s.Spec.MinTier, MinMemoryBytes: s.Spec.MinMemoryBytes, Priority: s.Spec.Priority, Proof: s.Spec.Proof,
-		Shared: s.Spec.Shared, Pool: s.Spec.Pool, Title: s.Spec.Title,
+		Shared: s.Spec.Shared, Pool: s.Spec.Pool, Title: s.Spec.Title, Labels: origin.Labels(s.Spec),
 		Kind: eventv1.JobKind_JOB_KIND_LITE_TEST, KnownChecksum: s.Verdict.Checksum,
 	}
 	var barred []actors.Holder

@@ -50,7 +50,7 @@ func (s state) setEnded(key string, w *work, atUs int64) {
 }
 
 func (s state) setJobEnded(id string, j *job, atUs int64) {
-	if j.pipeline == "" && j.tenant != "" { // Other jobs expire with their pipeline or their original.
+	if j.pipeline == "" && j.tenant != "" && !j.isPart() { // Other jobs expire with the work that they belong to.
 		s.setEnded(jobRows+id, &j.work, atUs)
 	}
 	j.endedUs = atUs
@@ -72,7 +72,9 @@ func (s state) applyJob(id string, fact events.Fact, used []use, atUs int64) {
 	for _, u := range used {
 		switch {
 		case slices.Contains(j.blobs, u.sum) || slices.Contains(j.unverified, u.sum):
-		case submitted || j.tenant == "":
+		case j.role == chainRole && isState(fact, u.sum):
+			s.holdState(id, &j, u)
+		case !j.isPart() && (submitted || j.tenant == ""):
 			s.holdForJob(id, &j, u)
 		default:
 			j.unverified = append(j.unverified, u.sum)
@@ -95,6 +97,10 @@ func (s state) applyJob(id string, fact events.Fact, used []use, atUs int64) {
 		s.deleteJob(id, &j)
 		return
 	}
+	if j.role != ordinaryRole {
+		s.applySegmented(id, j, fact, atUs)
+		return
+	}
 	s.store(jobRows+id, &j)
 }
 
@@ -106,6 +112,7 @@ func (s state) newJob(id string, spec *eventv1.JobSpec) job {
 		p.jobs++
 		s.storePipeline(j.pipeline, &p)
 	}
+	s.assignRole(id, &j, spec)
 	return j
 }
 
@@ -125,7 +132,7 @@ func (s state) holdVerdict(id string, j *job, output string) {
 	if _, known := s.Get(blobRows + output); known {
 		j.verdict = output
 	}
-	if i := slices.Index(j.unverified, output); i >= 0 {
+	if i := slices.Index(j.unverified, output); i >= 0 && !j.isPart() {
 		j.unverified = slices.Delete(j.unverified, i, i+1)
 		s.changeBlob(use{sum: output}, func(b *blob) { b.refs-- })
 		s.holdForJob(id, j, use{sum: output})
@@ -157,8 +164,9 @@ func (s state) deleteJob(id string, j *job) {
 		s.storePipeline(j.pipeline, &p)
 	}
 	s.setJobEnded(id, j, 0)
+	s.deleteSegmented(id, j)
 	s.Delete(jobRows + id)
-	if j.tenant != "" {
+	if j.tenant != "" && !j.isPart() {
 		s.changeProgress(func(p *progress) { p.jobs++ })
 	}
 }
@@ -209,8 +217,14 @@ func (s state) applyPipeline(id string, fact events.Fact, used []use, atUs int64
 		if !p.deleted {
 			s.setEnded(pipelineRows+id, &p.work, atUs)
 		}
+		if _, completed := fact.(*eventv1.PipelineCompleted); completed {
+			s.finishChains(id, atUs)
+		}
 	case *eventv1.PipelineResumed:
 		s.setEnded(pipelineRows+id, &p.work, 0)
+		for _, chain := range s.keys(chainRows + id) {
+			s.setFinished(chain, false, atUs)
+		}
 	case *eventv1.ContentDeleted:
 		s.deletePipeline(id, &p)
 	}
@@ -227,6 +241,7 @@ func (s state) deletePipeline(id string, p *pipeline) {
 		s.release(p.tenant, sum)
 	}
 	s.deleteAll(pipelineBlobRows + id)
+	s.deleteOwner(id)
 	p.blobs = 0
 	p.deleted = true
 	s.setEnded(pipelineRows+id, &p.work, 0)
@@ -295,6 +310,9 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 	switch f := fact.(type) {
 	case *eventv1.DeletionRequested:
 		s.changeProgress(func(p *progress) { p.epoch++ })
+		if deletion.IsCleanup(f) {
+			s.beginCleanup(stream, f.BeforeUs)
+		}
 	case *eventv1.ErasureAnnounced:
 		if _, err := deletion.Evolve(deletion.State{}, f); err != nil {
 			return err
@@ -304,6 +322,10 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 	case *eventv1.ErasureDecided:
 		return s.applyDecision(stream, f)
 	case *eventv1.DeletionFinished:
+		if s.has(cleanupRows + stream) { // It has released no claims, so releasedRows must stay for the next deletion.
+			s.Delete(cleanupRows + stream)
+			return nil
+		}
 		s.deleteAll(releasedRows)
 		s.changeProgress(func(p *progress) { *p = progress{epoch: p.epoch} })
 	}

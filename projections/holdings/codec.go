@@ -92,3 +92,11 @@ func list[T any](c *codec, items *[]T, field func(*codec, *T)) {
 		field(c, &(*items)[i])
 	}
 }
+
+// trailing reports whether a row has its optional last fields. That is the value of present unless the codec is decoding.
+func (c *codec) trailing(present bool) bool {
+	if c.decoding {
+		return len(c.data) > 0
+	}
+	return present
+}

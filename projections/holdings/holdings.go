@@ -8,6 +8,7 @@
 //   - A pipeline holds the same for its stages, its manifests with their chunks, and the outputs that
 //     it has reused or that the referee has corrected. Its jobs hold only their results, and their inputs
 //     if a manifest cannot be read. Recomputations and discarded stages are held like all others.
+//   - A job in segments, its segments and their copies hold states only while they need them; see states.go.
 //   - An upload is held by its claim, which counts for each tenant of the token that sent it.
 //   - A module holds its source. A claim on the source lasts as long as one on the module would.
 //
@@ -48,7 +49,7 @@ type Blobs interface {
 var indexed = saved.WithAnchors(append(
 	deletion.UsingTypes(),
 	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobRequeued", "VerdictReused", "Pipeline",
-	"ContentDeleted", "ClaimReleased", "Deletion", "Erasure",
+	"ContentDeleted", "ClaimReleased", "Deletion", "Erasure", "RefereeRequested", "SegmentsDropped",
 )...)
 
 // An Index is safe for concurrent use. Each answer reflects everything that was in the log when it

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/deletion"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -38,11 +39,14 @@ func (x *Index) Plan(ctx context.Context, r *eventv1.DeletionRequested) (plan Pl
 	err = x.view(ctx, func(s state) {
 		p := planner{state: s, request: r, plan: Plan{Totals: new(eventv1.DeletionTotals)}, effects: map[string]*effect{}}
 		if r.Number != 0 {
-			p.resume()
+			p.selectObsolete()
 		}
-		p.selectWork()
-		p.selectCopies()
-		p.selectClaims()
+		if !deletion.IsCleanup(r) {
+			p.resume()
+			p.selectWork()
+			p.selectCopies()
+			p.selectClaims()
+		}
 		p.listErasures()
 		p.total()
 		plan = p.plan
@@ -115,16 +119,27 @@ func (p *planner) affected(yield func(string, *effect) bool) {
 	}
 }
 
+// selectObsolete adds the blobs and the parts that every deletion removes.
+func (p *planner) selectObsolete() {
+	for sum := range p.Scan(unheldRows) {
+		p.effectOn(sum)
+	}
+	for id := range p.Scan(obsoleteRows) {
+		j, _ := p.job(id)
+		p.dropJob(id, j)
+	}
+}
+
 // resume adds what the running deletion has done already, and the jobs of the pipelines that it has deleted.
 func (p *planner) resume() {
+	if p.request.Number == 0 {
+		return
+	}
 	for key, value := range p.Scan(releasedRows) {
 		var size amount
 		p.Fail(decode(value, &size))
 		sum, tenant := p.cut(key, sha256.Size)
 		p.touch(tenant, sum).size = size.bytes
-	}
-	for sum := range p.Scan(unheldRows) {
-		p.effectOn(sum)
 	}
 	done := p.progress()
 	p.plan.Totals.Jobs = done.jobs
@@ -180,7 +195,7 @@ func (p *planner) staysOpen(w work) bool { return w.endedUs == 0 && !p.request.C
 
 func (p *planner) selectJob(id string) {
 	switch j, _ := p.job(id); {
-	case j.tenant == "" || j.pipeline != "":
+	case j.tenant == "" || j.pipeline != "" || j.isPart():
 	case p.staysOpen(j.work):
 		p.plan.Totals.Open++
 	default:
@@ -199,13 +214,14 @@ func (p *planner) selectPipeline(id string) {
 		for _, sum := range p.Scan(pipelineBlobRows + id) {
 			p.drop(w.tenant, sum)
 		}
+		p.previewParts(id)
 		p.dropJobsOf(id)
 	}
 }
 
 func (p *planner) dropJobsOf(pipeline string) {
 	for id := range p.Scan(pipelineJobRows + pipeline) {
-		if j, _ := p.job(id); j.tenant != "" {
+		if j, _ := p.job(id); j.tenant != "" && !(j.isPart() && p.has(obsoleteRows+id)) {
 			p.dropJob(id, j)
 		}
 	}
@@ -213,13 +229,34 @@ func (p *planner) dropJobsOf(pipeline string) {
 
 func (p *planner) dropJob(id string, j job) {
 	p.plan.Jobs = append(p.plan.Jobs, Work{ID: id, Open: j.endedUs == 0})
-	if j.tenant != "" {
+	if j.tenant != "" && !j.isPart() {
 		p.plan.Totals.Jobs++
+	}
+	if j.role == chainRole {
+		for sum := range p.Scan(stateRows + id) {
+			p.drop(j.tenant, sum)
+		}
+		p.previewParts(id)
 	}
 	for _, sum := range j.blobs {
 		p.drop(j.tenant, sum)
 	}
 	for _, sum := range j.unverified {
+		p.effectOn(sum).refs++
+	}
+}
+
+// previewParts adds the parts and the unneeded states of an owner to the plan of a new deletion. A running one finds
+// them once the owner is deleted, so that the segments stay intact if the owner refuses.
+func (p *planner) previewParts(owner string) {
+	if p.request.Number != 0 {
+		return
+	}
+	for id := range p.Scan(partRows + owner) {
+		j, _ := p.job(id)
+		p.dropJob(id, j)
+	}
+	for sum := range p.Scan(unneededRows + owner) {
 		p.effectOn(sum).refs++
 	}
 }

@@ -2,6 +2,7 @@ package holdings
 
 import (
 	"context"
+	"iter"
 	"math"
 	"slices"
 )
@@ -105,6 +106,26 @@ func (x *Index) Oldest(ctx context.Context) (map[string]int64, error) {
 		}
 	})
 	return oldest, err
+}
+
+// Unneeded counts, up to a limit, the states and the jobs that a cleanup at the given time would remove.
+func (x *Index) Unneeded(ctx context.Context, atUs int64, limit int) (n int, err error) {
+	err = x.read(ctx, func(s state) {
+		n = countUpTo(s.Scan(unneededRows), limit)
+		n += countUpTo(s.Scan(obsoleteRows), limit-n)
+		n += countUpTo(s.before(expiryRows, "", atUs), limit-n)
+	})
+	return n, err
+}
+
+func countUpTo[K, V any](rows iter.Seq2[K, V], limit int) (n int) {
+	for range rows {
+		if n == limit {
+			break
+		}
+		n++
+	}
+	return n
 }
 
 const never = math.MaxInt64

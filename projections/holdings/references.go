@@ -51,19 +51,21 @@ func (s state) hold(tenant string, u use) {
 	s.replaceHolding(tenant, u.sum, b, h, holding{work: h.work + 1, claims: h.claims})
 }
 
-// release removes a reference that hold has added.
-func (s state) release(tenant, sum string) {
+// release removes a reference that hold has added, as a part of the running deletion.
+func (s state) release(tenant, sum string) { s.noteReleased(tenant, sum, s.unhold(tenant, sum)) }
+
+// unhold removes a reference that hold has added, and returns the blob.
+func (s state) unhold(tenant, sum string) blob {
 	if tenant == "" {
-		s.noteReleased(tenant, sum, s.changeBlob(use{sum: sum}, (*blob).unref))
-		return
+		return s.changeBlob(use{sum: sum}, (*blob).unref)
 	}
 	b := s.changeBlob(use{sum: sum}, func(b *blob) {
 		b.unref()
 		b.work--
 	})
-	s.noteReleased(tenant, sum, b)
 	h := s.holding(tenant, sum)
 	s.replaceHolding(tenant, sum, b, h, holding{work: h.work - 1, claims: h.claims})
+	return b
 }
 
 // noteReleased keeps the blob's size, because the totals of a deletion need it after the blob is erased.

@@ -34,6 +34,16 @@ const (
 	releasedRows  = "x" // sum, tenant whose holding the running deletion has reduced: the blob's size
 	unheldRows    = "n" // sum of a blob that is unheld: nothing
 
+	// These rows exist only for work in segments; see states.go.
+	stateRows    = "s" // chain job, sum of a state that it holds: nothing
+	chainRows    = "g" // pipeline, chain job: nothing
+	partRows     = "m" // owner, part that is not in pipelineJobRows: nothing
+	disputedRows = "i" // chain job, disputed segment: nothing
+	expiryRows   = "w" // 0, time, part that expires then: nothing
+	obsoleteRows = "o" // part that the next deletion must delete: nothing
+	unneededRows = "z" // owner, sum of a state that waits for a cleanup: nothing
+	cleanupRows  = "v" // stream of a cleanup that has not finished: nothing
+
 	holdingInfix = "h"
 	copyInfix    = "c"
 )
@@ -46,7 +56,7 @@ var emptySum = string(sha256.New().Sum(nil))
 
 type blob struct {
 	size     uint64
-	refs     uint64 // the number of references by work, claims and modules
+	refs     uint64 // the number of references by work, claims, modules and unneededRows
 	work     uint64 // of these, the number by which the work of tenants holds it
 	copies   uint64 // of these, the number by jobs without a tenant
 	manifest bool
@@ -117,9 +127,10 @@ type job struct {
 	work
 	pipeline   string
 	blobs      []string
-	unverified []string // the results of a tenant's job that are not the output of a verdict
+	unverified []string // the results of a tenant's job that are not the output of a verdict; all content of a part
 	verdict    string
 	reused     bool
+	segmented
 }
 
 func (j *job) fields(c *codec) {
@@ -129,6 +140,9 @@ func (j *job) fields(c *codec) {
 	list(c, &j.unverified, (*codec).text)
 	c.text(&j.verdict)
 	c.flag(&j.reused)
+	if c.trailing(j.segmented != segmented{}) {
+		j.segmented.fields(c)
+	}
 }
 
 type pipeline struct {
@@ -174,6 +188,11 @@ func (s state) load(key string, r row) (found bool) {
 }
 
 func (s state) store(key string, r row) { s.Set(key, encode(r)) }
+
+func (s state) has(key string) bool {
+	_, found := s.Get(key)
+	return found
+}
 
 // mark creates or deletes a row without a value.
 func (s state) mark(key string, exists bool) {
@@ -237,7 +256,7 @@ func (s state) storedBytes(tenant string) uint64 {
 
 func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
 
-// timeKey returns a key of endedRows or unusedRows.
+// timeKey returns a key of endedRows, unusedRows or expiryRows.
 func timeKey(prefix, tenant string, atUs int64, rest string) string {
 	return prefix + tenant + "\x00" + bigEndian(uint64(atUs)) + rest
 }

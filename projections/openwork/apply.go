@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -13,6 +14,7 @@ func (w *Work) apply(r *events.Record, fact events.Fact) {
 	if id, ok := entity(r.Stream, "job-"); ok {
 		w.applyJob(id, r, fact)
 		w.applyCorrection(id, r, fact)
+		w.applySegmented(id, r, fact)
 	} else if id, ok := entity(r.Stream, "worker-"); ok {
 		w.applyWorker(id, r, fact)
 	} else if id, ok := entity(r.Stream, "pipeline-"); ok {
@@ -62,6 +64,25 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.ContentDeleted:
 		w.jobs.remove(id)
 		w.chunks.remove(id)
+		w.segments.remove(id)
+	}
+}
+
+func (w *Work) applySegmented(id string, r *events.Record, fact events.Fact) {
+	switch f := fact.(type) {
+	case *eventv1.JobSubmitted:
+		if f.GetSpec().GetSegment() != nil {
+			w.segments.add(strings.Clone(id), uint64(r.Pos), struct{}{})
+		}
+		if !segment.Chained(f.GetSpec()) {
+			return
+		}
+		w.chains.add(strings.Clone(id), uint64(r.Pos), struct{}{})
+		if len(w.firstChain.rows) == 0 {
+			w.firstChain.add(strings.Clone(id), uint64(r.Pos), struct{}{})
+		}
+	case *eventv1.TaskVerified, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.ContentDeleted:
+		w.chains.remove(id)
 	}
 }
 

@@ -41,3 +41,31 @@ func TestCorrectionsAndDistrustSurviveARestart(t *testing.T) {
 		}
 	}
 }
+
+func TestJobInSegmentsCountsOnceAndAgesWithItsSegment(t *testing.T) {
+	l := memlog.New()
+	path := filepath.Join(t.TempDir(), "open")
+	w := openWork(t, path, l, Options{})
+	write(t, l, "job-short", &eventv1.JobSubmitted{}, &eventv1.TaskVerified{})
+	catchUp(t, w, l)
+	if w.UsesSegments() {
+		t.Error("an ordinary job has enabled cleanups")
+	}
+	write(t, l, "job-chain", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{SegmentFuel: 1}})
+	write(t, l, "job-segment", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Segment: &eventv1.SegmentOf{}}})
+	catchUp(t, w, l)
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	w = openWork(t, path, l, Options{})
+	defer w.Close()
+	if oldest, _ := w.Oldest(); oldest != "segment" || w.Counts().OpenJobs != 1 || len(w.OpenJobs()) != 2 {
+		t.Errorf("the oldest of %v is %q, and the counts are %+v", w.OpenJobs(), oldest, w.Counts())
+	}
+	write(t, l, "job-segment", &eventv1.TaskVerified{}, &eventv1.RefereeDecided{Again: true, Caught: [][]byte{{1}}})
+	write(t, l, "job-chain", &eventv1.TaskVerified{})
+	catchUp(t, w, l)
+	if caught, _ := w.Caught(0); len(caught) != 1 || w.Counts().OpenJobs != 0 || !w.UsesSegments() {
+		t.Errorf("caught: %x, counts: %+v, cleanups: %t", caught, w.Counts(), w.UsesSegments())
+	}
+}

@@ -39,6 +39,9 @@ func (w *Work) sets() map[byte]*table[struct{}] {
 		'b': &w.banned,
 		'w': &w.caught,
 		'f': &w.refuted,
+		'h': &w.chains,
+		's': &w.segments,
+		'i': &w.firstChain,
 	}
 }
 

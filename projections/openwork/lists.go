@@ -32,10 +32,14 @@ func (w *Work) Since() events.Position {
 }
 
 // Oldest returns the oldest open job and the log position at which it was opened. The ID is empty if no job is open.
+// A job in segments may rightly take days, so its current segment stands for it.
 func (w *Work) Oldest() (id string, at events.Position) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	w.jobs.oldest(func(job string, began uint64, _ struct{}) bool {
+		if _, chained := w.chains.get(job); chained {
+			return true
+		}
 		id, at = job, events.Position(began)
 		return false
 	})
@@ -102,11 +106,15 @@ func (w *Work) Caught(after events.Position) (workers [][]byte, until events.Pos
 // Counts holds the numbers of open jobs, open pipelines and admitted modules.
 type Counts struct{ OpenJobs, OpenPipelines, Modules int }
 
-// Counts returns the current counts.
+// Counts returns the current counts. A segment does not count as a further job.
 func (w *Work) Counts() Counts {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	return Counts{OpenJobs: len(w.jobs.rows), OpenPipelines: len(w.pipelines.rows), Modules: len(w.modules.rows)}
+	return Counts{
+		OpenJobs:      len(w.jobs.rows) - len(w.segments.rows),
+		OpenPipelines: len(w.pipelines.rows),
+		Modules:       len(w.modules.rows),
+	}
 }
 
 // ListModules returns one page of admitted modules, newest first. The limit is clamped to between 1
@@ -148,4 +156,11 @@ func (w *Work) UsedWithoutPool(module [32]byte) bool {
 	defer w.mu.RUnlock()
 	_, used := w.unrestricted.get(string(module[:]))
 	return used
+}
+
+// UsesSegments reports whether any job in the log runs or has run in segments.
+func (w *Work) UsesSegments() bool {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return len(w.firstChain.rows) > 0
 }

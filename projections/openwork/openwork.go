@@ -58,6 +58,9 @@ type Work struct {
 	banned       table[struct{}]                // by worker ID
 	caught       table[struct{}]                // by worker ID, at the position of its latest wrong result
 	refuted      table[struct{}]                // the same for the results that the referee has found wrong
+	chains       table[struct{}]                // the jobs in segments that are open or can be requeued
+	segments     table[struct{}]                // the open segments
+	firstChain   table[struct{}]                // the first job in segments, if there has been one
 }
 
 var (
@@ -103,6 +106,9 @@ func (w *Work) clear() {
 	w.banned = newTable[struct{}]()
 	w.caught = newTable[struct{}]()
 	w.refuted = newTable[struct{}]()
+	w.chains = newTable[struct{}]()
+	w.segments = newTable[struct{}]()
+	w.firstChain = newTable[struct{}]()
 }
 
 // Name returns "open-work".

@@ -36,7 +36,7 @@ type Host interface {
 	AwaitAppends(ctx context.Context) error
 }
 
-// Config configures a Deleter. All fields but Clustered are required.
+// Config configures a Deleter. All fields but Clustered and UsesSegments are required.
 type Config struct {
 	Host      Host
 	Gate      *Gate
@@ -47,7 +47,9 @@ type Config struct {
 	Retention func() time.Duration
 	// TenantPeriods returns the periods that tenants have set. They determine only how often retention is enforced.
 	TenantPeriods func() []time.Duration
-	Logger        *slog.Logger
+	// UsesSegments reports whether any job has run in segments. Until then, the index is not asked for unneeded states.
+	UsesSegments func() bool
+	Logger       *slog.Logger
 }
 
 // A Deleter requests deletions and carries them out. Its methods are safe for concurrent use.
@@ -56,7 +58,8 @@ type Deleter struct {
 	gate   *Gate
 	erased round // the latest round whose bytes this process has removed; owned by Execute
 
-	unannounced backlog // owned by Execute
+	unannounced backlog   // owned by Execute
+	cleanAt     time.Time // when no state was last waiting for a cleanup; owned by Execute
 }
 
 // A backlog holds the blobs of a deletion's latest plan that have not been in a round yet.
@@ -92,6 +95,12 @@ func (d *Deleter) Request(ctx context.Context, r *eventv1.DeletionRequested) (id
 		}
 		numbered := proto.CloneOf(r) // The host keeps the command if ctx ends first.
 		numbered.Number = last + 1
+		if deletion.IsCleanup(r) {
+			numbered.Follows, err = d.SkipCleanups(ctx, last)
+			if err != nil {
+				return "", err
+			}
+		}
 		at := deletion.Address(numbered.Number)
 		_, err = d.cfg.Host.Do(ctx, at, &eventv1.Command{
 			Kind: &eventv1.Command_RequestDeletion{RequestDeletion: &eventv1.RequestDeletion{Request: numbered}},

@@ -13,6 +13,8 @@
 //  3. The blobs that nothing holds any more (see package holdings) are erased, in rounds.
 //  4. When a new look at the log finds nothing to do for steps 1 to 3, DeletionFinished is recorded.
 //
+// A cleanup is a deletion that the deleter requests by itself, for the states that work in segments no longer needs.
+//
 // # Erasing while others write
 //
 // A writer first stores a blob, or finds it stored, and later appends a fact that uses it (see

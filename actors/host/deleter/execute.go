@@ -40,7 +40,7 @@ func (d *Deleter) Execute(ctx context.Context) {
 		number, s, changed := d.gate.snapshot()
 		var err error
 		if s.Phase == deletion.Absent {
-			err = d.enforceRetention(ctx, &retention)
+			err = errors.Join(d.enforceRetention(ctx, &retention), d.cleanUp(ctx))
 		} else if err = d.step(ctx, number, &s); err == nil {
 			if err = d.gate.catchUp(ctx); err == nil {
 				calm = time.Now()

@@ -35,6 +35,7 @@ type world struct {
 	store     *blobs.Store
 	clustered bool
 	retention time.Duration
+	segments  bool // the value of Config.UsesSegments
 	// turns, if set, receives a value before each command of a deleter. The command waits for that.
 	turns chan struct{}
 }
@@ -103,6 +104,7 @@ func (w *world) start(node string, executes bool) *member {
 	m.Deleter = New(Config{
 		Host: pacedHost{m.host, w}, Gate: gate, Holdings: holdings.New(w.log, w.store), Node: node, Clustered: w.clustered, Logger: quiet,
 		Retention: func() time.Duration { return w.retention }, TenantPeriods: func() []time.Duration { return nil },
+		UsesSegments: func() bool { return w.segments },
 	})
 	var running sync.WaitGroup
 	running.Go(func() { m.Follow(ctx) })

@@ -41,6 +41,8 @@ func DeletionTarget(r *eventv1.DeletionRequested) Sentence {
 		return Sentence{text("job "), job(r.Work)}
 	case eventv1.DeletionScope_DELETION_SCOPE_PIPELINE:
 		return Sentence{text("pipeline "), pipeline(r.Work)}
+	case eventv1.DeletionScope_DELETION_SCOPE_STATES:
+		return sentence("the states that are no longer needed")
 	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
 		return sentence("tenant %s before %s", r.Tenant, time.UnixMicro(r.BeforeUs).UTC().Format(time.RFC3339))
 	}

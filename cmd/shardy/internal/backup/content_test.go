@@ -124,3 +124,30 @@ func TestEarlierBackupDoesNotNeedTheOtherPacksOfLaterOnes(t *testing.T) {
 	w.forgetAllBut(kept)
 	w.restore(cfg)
 }
+
+func TestBackupEndsAlthoughStatesAreErasedAllTheTime(t *testing.T) {
+	w, to := newWorld(t), t.TempDir()
+	w.pageBytes = 1 << 20
+	input := w.work(1)[0]
+	chain := w.stream("job")
+	state := w.job(w.put(w.bytes(300)))
+	w.before = func() error {
+		if w.deletions > 100 {
+			return errors.New("the backup does not end")
+		}
+		next := w.put(w.bytes(300))
+		w.append(chain, &eventv1.SegmentsRecorded{Held: []*eventv1.BlobRef{next}, Released: []*eventv1.BlobRef{state}})
+		w.announce(input, state)()
+		w.lose(state)
+		state = next
+		return nil
+	}
+	if res := w.backup(to); res.Missing > 0 {
+		t.Errorf("%d released states count as missing", res.Missing)
+	}
+	w.before = func() error { return nil }
+	if res := w.backup(to); res.Missing > 0 {
+		t.Errorf("%d released states count as missing in the next backup", res.Missing)
+	}
+	w.restore(target(t, to))
+}

@@ -128,18 +128,32 @@ func (r *run) giveUp(ctx context.Context, cause error) error {
 	return errors.Join(r.archive.concurrentRun(), r.archive.tidy(ctx, m))
 }
 
-// complete copies what the destination lacks, and commits the backup.
-func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupResponse) (res Result, err error) {
-	for r.behind = true; r.behind; {
+// maxPasses limits how often a run reads up to the log's head. States are erased all the time, so a run that copies
+// them more slowly than workers produce them would never catch up.
+const maxPasses = 6
+
+// catchUp copies records until they explain all absent content. After maxPasses, the backup instead lacks content that
+// was deleted after its last record, as every earlier backup does.
+func (r *run) catchUp(ctx context.Context) error {
+	r.behind = true
+	for pass := 1; r.behind && pass <= maxPasses; pass++ {
 		r.behind = false
 		if err := r.copyToHead(ctx); err != nil {
-			return res, err
+			return err
 		}
-		if !r.behind {
+		if !r.behind || pass == maxPasses {
 			if err := r.retryMissing(ctx); err != nil {
-				return res, err
+				return err
 			}
 		}
+	}
+	return nil
+}
+
+// complete copies what the destination lacks, and commits the backup.
+func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupResponse) (res Result, err error) {
+	if err := r.catchUp(ctx); err != nil {
+		return res, err
 	}
 	res.Removed, err = r.replacePacks(ctx)
 	if err != nil {

@@ -30,6 +30,7 @@ const (
 	DeletionScope_DELETION_SCOPE_PIPELINE    DeletionScope = 2 // A pipeline with its jobs.
 	DeletionScope_DELETION_SCOPE_TENANT      DeletionScope = 3 // The work and the uploads that a tenant had when the deletion was requested.
 	DeletionScope_DELETION_SCOPE_RETENTION   DeletionScope = 4 // A tenant's work that ended before a given time, and its unused uploads from before that time.
+	DeletionScope_DELETION_SCOPE_STATES      DeletionScope = 5 // The states that jobs in segments no longer need. It has no tenant.
 )
 
 // Enum value maps for DeletionScope.
@@ -40,6 +41,7 @@ var (
 		2: "DELETION_SCOPE_PIPELINE",
 		3: "DELETION_SCOPE_TENANT",
 		4: "DELETION_SCOPE_RETENTION",
+		5: "DELETION_SCOPE_STATES",
 	}
 	DeletionScope_value = map[string]int32{
 		"DELETION_SCOPE_UNSPECIFIED": 0,
@@ -47,6 +49,7 @@ var (
 		"DELETION_SCOPE_PIPELINE":    2,
 		"DELETION_SCOPE_TENANT":      3,
 		"DELETION_SCOPE_RETENTION":   4,
+		"DELETION_SCOPE_STATES":      5,
 	}
 )
 
@@ -197,6 +200,7 @@ type DeletionRequested struct {
 	By            string                 `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`                              // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	AtUs          int64                  `protobuf:"varint,9,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	Follows       uint64                 `protobuf:"varint,10,opt,name=follows,proto3" json:"follows,omitempty"` // For the scope STATES, the number of the latest deletion of another scope, or 0.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -290,6 +294,13 @@ func (x *DeletionRequested) GetReason() string {
 func (x *DeletionRequested) GetAtUs() int64 {
 	if x != nil {
 		return x.AtUs
+	}
+	return 0
+}
+
+func (x *DeletionRequested) GetFollows() uint64 {
+	if x != nil {
+		return x.Follows
 	}
 	return 0
 }
@@ -1101,7 +1112,7 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\n" +
 	"kept_blobs\x18\b \x01(\x04R\tkeptBlobs\x12\x1d\n" +
 	"\n" +
-	"kept_bytes\x18\t \x01(\x04R\tkeptBytes\"\xff\x01\n" +
+	"kept_bytes\x18\t \x01(\x04R\tkeptBytes\"\x99\x02\n" +
 	"\x11DeletionRequested\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x124\n" +
 	"\x05scope\x18\x02 \x01(\x0e2\x1e.shardy.event.v1.DeletionScopeR\x05scope\x12\x16\n" +
@@ -1111,7 +1122,9 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x06cancel\x18\x06 \x01(\bR\x06cancel\x12\x0e\n" +
 	"\x02by\x18\a \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x13\n" +
-	"\x05at_us\x18\t \x01(\x03R\x04atUs\"%\n" +
+	"\x05at_us\x18\t \x01(\x03R\x04atUs\x12\x18\n" +
+	"\afollows\x18\n" +
+	" \x01(\x04R\afollows\"%\n" +
 	"\x0fDeletionStarted\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\">\n" +
 	"\x10ErasureAnnounced\x12\x16\n" +
@@ -1156,13 +1169,14 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x127\n" +
 	"\x06totals\x18\x02 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\"J\n" +
 	"\rDeleteContent\x129\n" +
-	"\adeleted\x18\x01 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted*\x9d\x01\n" +
+	"\adeleted\x18\x01 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted*\xb8\x01\n" +
 	"\rDeletionScope\x12\x1e\n" +
 	"\x1aDELETION_SCOPE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12DELETION_SCOPE_JOB\x10\x01\x12\x1b\n" +
 	"\x17DELETION_SCOPE_PIPELINE\x10\x02\x12\x19\n" +
 	"\x15DELETION_SCOPE_TENANT\x10\x03\x12\x1c\n" +
-	"\x18DELETION_SCOPE_RETENTION\x10\x04BFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
+	"\x18DELETION_SCOPE_RETENTION\x10\x04\x12\x19\n" +
+	"\x15DELETION_SCOPE_STATES\x10\x05BFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
 
 var (
 	file_shardy_event_v1_deletion_proto_rawDescOnce sync.Once
