@@ -106,6 +106,8 @@ func (svc *deletionService) resolveTarget(
 		case v.job.Spec.Pipeline != "":
 			return nil, invalidField("job",
 				"is a chunk of pipeline "+v.job.Spec.Pipeline+", which holds the same content: delete that pipeline")
+		case v.job.Spec.Segment != nil:
+			return nil, invalidField("job", "is a segment of job "+v.job.Spec.Segment.Job+": delete that job")
 		case v.job.Spec.Tenant == "":
 			return nil, invalidField("job", "is a ringer or a check: delete the job or the pipeline whose input it has")
 		case v.job.State == operatorv1.JobState_JOB_STATE_OPEN && !req.Cancel:
@@ -222,8 +224,14 @@ func (svc *deletionService) ListDeletions(
 		number = from
 	}
 	res := new(operatorv1.ListDeletionsResponse)
-	for scanned := 0; number > 0 && len(res.Deletions) < page.Limit &&
-		scanned < maxScannedDeletions; number, scanned = number-1, scanned+1 {
+	for scanned := 0; ; number, scanned = number-1, scanned+1 {
+		number, err = d.SkipCleanups(ctx, number)
+		if err != nil {
+			return nil, err
+		}
+		if number == 0 || len(res.Deletions) >= page.Limit || scanned >= maxScannedDeletions {
+			break
+		}
 		s, err := d.Get(ctx, deletion.Address(number).ID)
 		if err != nil {
 			return nil, err

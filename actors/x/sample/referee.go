@@ -1,7 +1,6 @@
 package sample
 
 import (
-	"context"
 	"time"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -50,29 +49,3 @@ type Answer struct {
 
 // Stored is the value of Answer.Store for an output that is stored already.
 func Stored() error { return nil }
-
-// Blobs is the content store.
-type Blobs interface {
-	Get(ctx context.Context, sum [32]byte) ([]byte, error)
-	Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error)
-}
-
-// ThroughStore answers with a function that reads its input from the store, and writes its output there. The answer
-// has no ruling if the function returns none, or the store fails.
-func (q Request) ThroughStore(ctx context.Context, blobs Blobs, run func() *eventv1.RecordReferee) Answer {
-	if q.Input == nil {
-		return Answer{Ruling: run(), Store: Stored}
-	}
-	if _, err := blobs.Put(ctx, q.Input); err != nil {
-		return Answer{}
-	}
-	a := Answer{Ruling: run(), Store: Stored}
-	if ref := a.Ruling.GetOutput(); ref.GetSize() > 0 {
-		output, err := blobs.Get(ctx, [32]byte(ref.Sha256))
-		if err != nil {
-			return Answer{}
-		}
-		a.Output = output
-	}
-	return a
-}

@@ -132,7 +132,7 @@ func (c Chain) Read(r Run) (s *eventv1.Segment, result []byte) {
 	ok = ok && out.Settings == in.Settings && out.Used >= in.Used && advance <= r.Fuel && r.Fuel-advance <= trailer.MaxOverhead
 	stopped := ok && advance >= in.Length()
 	switch {
-	case ok && out.Kind == trailer.Result:
+	case ok && out.Kind == trailer.Result && out.StateBytes == 0:
 		s.End = Result
 		s.Used = out.Used
 		s.Result = RefOf(body)

@@ -16,7 +16,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/host/x/stored"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -42,7 +42,7 @@ type Host interface {
 // Config holds the fields of host.Config that a Runner needs.
 type Config struct {
 	Log        events.Log
-	Blobs      sample.Blobs
+	Blobs      stored.Blobs
 	Logger     *slog.Logger
 	Clustered  bool
 	Distrusted func(worker []byte, since events.Position) bool

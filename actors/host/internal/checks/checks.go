@@ -24,7 +24,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/host/x/stored"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -70,7 +70,7 @@ type Config struct {
 	Agreed       func(ctx context.Context, worker []byte, most int) ([]string, error)
 	Caught       func(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error)
 	Paid         bool
-	Blobs        sample.Blobs
+	Blobs        stored.Blobs
 
 	// Confirmed receives the failures that the referee has confirmed. It must not block.
 	Confirmed func(actors.CountWork)

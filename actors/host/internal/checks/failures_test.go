@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/x/stored"
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // sizedBlobs is a blob store in which every blob has the same size. It counts the reads.
 type sizedBlobs struct {
-	sample.Blobs
+	stored.Blobs
 	size  int64
 	reads int
 }

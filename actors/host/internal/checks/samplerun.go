@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host/x/stored"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -83,7 +84,7 @@ func (r *Referees) answer(ctx, wanted context.Context, q sample.Request) sample.
 	if runner, ok := r.cfg.Referee.(SampleRunner); ok {
 		return runner.RunSample(ctx, wanted, q)
 	}
-	a := q.ThroughStore(wanted, r.cfg.Blobs, func() *eventv1.RecordReferee { return r.cfg.Referee.Run(wanted, q.Spec, true) })
+	a := stored.Answer(wanted, r.cfg.Blobs, q, func() *eventv1.RecordReferee { return r.cfg.Referee.Run(wanted, q.Spec, true) })
 	if a.Ruling == nil || a.Ruling.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
 		return sample.Answer{Wait: maxSamplerPause}
 	}

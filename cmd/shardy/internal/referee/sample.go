@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host/x/stored"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
@@ -34,7 +35,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	if r.jobs.hasTrustedWorker(q.Spec) {
 		r.announce(ctx, q)
 		run := func() *eventv1.RecordReferee { return r.jobs.runOnTrustedWorker(wanted, q.Spec) }
-		if a := q.ThroughStore(wanted, r.blobs, run); a.Ruling != nil {
+		if a := stored.Answer(wanted, r.blobs, q, run); a.Ruling != nil {
 			return a
 		}
 	}

@@ -138,6 +138,8 @@ func deletionTarget(r *eventv1.DeletionRequested) string {
 	switch r.GetScope() {
 	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
 		return "tenant " + r.Tenant
+	case eventv1.DeletionScope_DELETION_SCOPE_STATES:
+		return "unneeded states"
 	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
 		return "before " + core.FormatTime(r.BeforeUs)
 	}
