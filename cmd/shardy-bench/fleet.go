@@ -15,6 +15,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/cmd/internal/collusion"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -24,6 +26,7 @@ type fleetConfig struct {
 	workers  int
 	task     time.Duration
 	longTask time.Duration
+	segment  time.Duration
 	chunks   int
 	chunk    int
 	rtt      time.Duration
@@ -59,6 +62,7 @@ func (c *fleetConfig) flags(f *flag.FlagSet) {
 	f.UintVar(&c.bound, "max-wrong-per-million", 0, "bound on wrong chunks that the pipeline requests; 0 requests none (mode fleet)")
 	f.DurationVar(&c.longTask, "long-task", 0, "duration of the tasks of a second pipeline, which has half of the work; 0 runs none (mode fleet)")
 	f.IntVar(&c.chunks, "chunks", 0, "number of chunks; 0 derives it from -dur (mode fleet, without -long-task)")
+	f.DurationVar(&c.segment, "segment", 0, "duration of a segment on the median worker; 0 runs whole chunks (mode fleet, with -admit or -stay, without -liars)")
 	c.attack.flags(f)
 	c.crowd.flags(f)
 }
@@ -77,6 +81,7 @@ func (c *fleetConfig) validate() error {
 		"limit":   c.limit > 0,
 
 		"long-task":             c.longTask == 0 || c.longTask > c.task && c.longTask <= time.Hour && c.liars == 0,
+		"segment":               c.segment == 0 || c.segment >= time.Millisecond && c.segment <= c.task && c.crowd.benchmarked() && c.liars == 0,
 		"chunks":                c.chunks == 0 || c.chunks > 0 && c.longTask == 0,
 		"redundancy":            c.redundancy == replicas || c.redundancy == 1 && c.bound > 0,
 		"max-wrong-per-million": c.bound <= sample.Unbounded,
@@ -110,6 +115,7 @@ func (c fleetConfig) workload(all []traits, d time.Duration) workload {
 	chunks := max(int(speed*d.Seconds()/c.task.Seconds())/c.redundancy, 1)
 	w := workload{
 		chunks: cmp.Or(c.chunks, chunks), size: c.chunk, task: c.task, redundancy: c.redundancy, bound: uint32(c.bound), fuelScale: c.fuelScale(),
+		segment: c.segment,
 	}
 	if len(c.crowd.stays) > 0 { // The run continues, so that all dead letters are counted.
 		w.maxFailures = uint32(w.chunks - 1)
@@ -151,10 +157,16 @@ func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 	if err != nil {
 		return nil, err
 	}
+	pool, err := agent.NewSandboxPool(1, sandbox.Config{Nice: -1}) // It starts no process unless there are segments.
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, pool.Close()) }()
 	ctx, cancel := context.WithCancel(ctx)
 	begun, cpu := time.Now(), d.meter.usage()[serverGroup].cpu
 	work := cfg.fleet.workloads(all, cfg.dur)
 	workers := newFleet(cfg.fleet, d.run, work[0], key)
+	workers.segments = &segmentRunner{SandboxPool: pool, results: map[string]*segmentResult{}}
 	err = workers.start(ctx, all, d.addrs())
 	defer workers.running.Wait()
 	defer cancel()
@@ -183,7 +195,7 @@ func (d *deployment) addrs() []string {
 // feedFleet runs the pipelines, and adds the measurements to f. They include the upload.
 func (d *deployment) feedFleet(ctx context.Context, workers *fleet, work []workload, f metrics) error {
 	var pipelines []*pipelineClient
-	chunks := 0
+	var chunks, tasks int
 	for _, w := range work {
 		p, err := newPipelineClient(ctx, d.client, d.addr, w)
 		if err != nil {
@@ -191,6 +203,7 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, work []workl
 		}
 		pipelines = append(pipelines, p)
 		chunks += w.chunks
+		tasks += w.redundancy * w.chunks * int(w.task/cmp.Or(w.segment, w.task))
 	}
 	if err := d.startProfile(ctx); err != nil {
 		return err
@@ -203,7 +216,7 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, work []workl
 	running, stop := context.WithTimeout(ctx, d.cfg.fleet.limit)
 	defer stop()
 	shares := make(chan metrics, 1)
-	go func() { shares <- workers.watchBusy(running, d.cfg.fleet.redundancy*chunks, d.cfg.dur/10) }()
+	go func() { shares <- workers.watchBusy(running, tasks, d.cfg.dur/10) }()
 	err = workers.runPipelines(running, pipelines)
 	seconds, finished := time.Since(before.at).Seconds(), err == nil
 	if !finished && seconds < d.cfg.fleet.limit.Seconds() && !errors.Is(err, errAllLeft) {
@@ -222,7 +235,9 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, work []workl
 	f["chunks"], f["verified"], f["finished"] = chunks, jobs, finished
 	f["upload_s"], f["run_s"] = round(pipelines[0].uploaded.Sub(before.at).Seconds(), 1), round(seconds, 1)
 	f["chunks_per_s"] = round(float64(jobs)/seconds, 1)
-	f["extra_replicas"] = max(workers.finished.Load()-int64(d.cfg.fleet.redundancy*jobs), 0)
+	if d.cfg.fleet.segment == 0 {
+		f["extra_replicas"] = max(workers.finished.Load()-int64(d.cfg.fleet.redundancy*jobs), 0)
+	}
 	f["departures"], f["benchmark_requests"] = workers.left.Load(), workers.benchmarks.Load()
 	f.fleetCosts(before, after, jobs)
 	f["peak_rss_mib"] = d.meter.memory("status", "VmHWM:")
@@ -260,7 +275,8 @@ func (f *fleet) runPipelines(ctx context.Context, pipelines []*pipelineClient) e
 }
 
 // fleetOutcomes adds what became of the workers and their work, and returns the number of verified chunks. All work
-// beyond the replicas of those chunks counts as wasted, including ringers.
+// beyond the replicas of those chunks counts as wasted, including ringers. The third replicas of segments are
+// reported separately.
 func (f metrics) fleetOutcomes(workers *fleet, pipelines []*pipelineClient) (verified int) {
 	var dead uint32
 	var useful float64
@@ -272,6 +288,12 @@ func (f metrics) fleetOutcomes(workers *fleet, pipelines []*pipelineClient) (ver
 	}
 	interrupted := float64(workers.interruptedFuel.Load())
 	total := interrupted + float64(workers.finishedFuel.Load())
+	if workers.cfg.segment > 0 {
+		third := float64(workers.thirdFuel.Load())
+		f["third_replica_work"] = round(ratio(third, total), 3)
+		f["work_per_chunk"] = round(ratio(total*float64(workers.cfg.redundancy), useful), 2)
+		useful += min(third, useful/replicas)
+	}
 	f["dead_letters"] = dead
 	f["wasted_work"] = round(ratio(total-useful, total), 3)
 	f["interrupted_work"] = round(ratio(interrupted, total), 3)
@@ -285,7 +307,9 @@ func (f metrics) fleetChecks(workers *fleet, r *eventv1.SampleReport, wrong int)
 	f["worse_than_stated"] = collusion.Refutes(r, wrong)
 	f["sampled"] = r.GetSampled()
 	f["caught_workers"] = r.GetCaughtWorkers()
-	f["computations_per_chunk"] = round(ratio(float64(workers.finished.Load())+float64(r.GetChecked()), float64(r.GetChunks())), 3)
+	if workers.cfg.segment == 0 {
+		f["computations_per_chunk"] = round(ratio(float64(workers.finished.Load())+float64(r.GetChecked()), float64(r.GetChunks())), 3)
+	}
 	f["held_share"] = round(ratio(float64(workers.liars.party.HeldJobs()), float64(r.GetChunks()+r.GetRecomputed())), 4)
 	f["lies"] = workers.liars.lies.Load()
 	f["new_keys"] = workers.liars.newKeys.Load()

@@ -57,6 +57,16 @@ func TestFleetWithstandsColluders(t *testing.T) {
 	}
 }
 
+func TestFleetRunsChunksInSegments(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	// No worker stays for a whole chunk.
+	f := runBench(t, strings.Fields("-mode fleet -workers 8 -spread 1 -rtt 10ms -stay 7s,9s -task 10s -segment 1s -chunks 2 -limit 3m"))
+	if f["verified"] != 2.0 || f["wrong_accepted"] != 0.0 || f["caught_workers"] != 0.0 || f.number("work_per_chunk") < replicas {
+		t.Errorf("the chunks were not computed correctly: %v", f)
+	}
+}
+
 func TestWrongChunksAreCounted(t *testing.T) {
 	w := workload{chunks: 3, task: time.Second}
 	output := make([]byte, w.chunks*headSize)

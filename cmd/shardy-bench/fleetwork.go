@@ -31,7 +31,8 @@ const countdown = "\x00asm\x01\x00\x00\x00" +
 const (
 	countdownFuel = 15 // fuel of a run, apart from its iterations
 	iterationFuel = 9
-	maxChunkSize  = 4 << 20 // the largest input that fits into the module's memory
+	maxChunkSize  = 4 << 20  // the largest input that fits into the module's memory
+	programMemory = 16 << 20 // of countdownProgram
 
 	// medianFuelPerMs is the speed of the median worker. It is about a thousandth of a real
 	// machine's, so that the referee can recompute a task without taking a core from the server.
@@ -52,9 +53,8 @@ func scaledCountdown(scale uint64) []byte {
 		alloc = "\x02\x05\x00\x41\x80\x08\x0b" // the number of functions, and the first one
 		loop  = "\x03\x40"
 	)
-	sized := func(s string) string { return string(binary.AppendUvarint(nil, uint64(len(s)))) + s }
 	sections, run, _ := strings.Cut(countdown, "\x29"+alloc+"\x21")
-	run = strings.Replace(run, loop, loop+strings.Repeat("\x01", int(scale-1)*iterationFuel), 1)
+	run = strings.Replace(run, loop, loop+padding(scale), 1)
 	return []byte(sections + sized(alloc+sized(run)))
 }
 
@@ -68,9 +68,10 @@ func countdownResult(input []byte, scale uint64) agent.Result {
 
 // workload describes a pipeline of mode fleet.
 type workload struct {
-	chunks int
-	size   int           // of each chunk, in bytes
-	task   time.Duration // the time that the median worker needs for a chunk
+	chunks  int
+	size    int           // of each chunk, in bytes
+	task    time.Duration // the time that the median worker needs for a chunk
+	segment time.Duration // the same for a segment; 0 if chunks run whole
 
 	redundancy  int
 	bound       uint32 // the requested wrong chunks per million, or 0
@@ -106,7 +107,12 @@ type pipelineClient struct {
 
 // newPipelineClient returns a client for a workload, whose module it submits for validation.
 func newPipelineClient(ctx context.Context, c *client, addr string, w workload) (*pipelineClient, error) {
-	admitted, err := c.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: scaledCountdown(w.fuelScale), Canary: make([]byte, headSize)})
+	request := &operatorv1.AdmitModuleRequest{Module: scaledCountdown(w.fuelScale), Canary: make([]byte, headSize)}
+	if w.segment > 0 {
+		request.Module = countdownProgram(w.fuelScale)
+		request.Program = &operatorv1.Program{Resumable: true, MemoryBytes: programMemory}
+	}
+	admitted, err := c.modules.AdmitModule(ctx, request)
 	if err != nil {
 		return nil, fmt.Errorf("validate module: %w", err)
 	}
@@ -114,7 +120,11 @@ func newPipelineClient(ctx context.Context, c *client, addr string, w workload) 
 		workload:  w,
 		pipelines: operatorv1connect.NewPipelineServiceClient(c.web, "http://"+addr, noCompression),
 		inputs:    operatorv1connect.NewPipelineInputServiceClient(c.web, "http://"+addr, noCompression),
-		template:  &eventv1.JobSpec{Module: admitted.GetModule().GetName(), FuelLimit: fuelHeadroom * w.chunkFuel()},
+		template: &eventv1.JobSpec{
+			Module:      admitted.GetModule().GetName(),
+			FuelLimit:   fuelHeadroom * w.chunkFuel(),
+			SegmentFuel: uint64(w.segment.Milliseconds()) * medianFuelPerMs * w.fuelScale,
+		},
 	}, nil
 }
 

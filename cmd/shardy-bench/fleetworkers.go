@@ -64,6 +64,7 @@ type fleet struct {
 	web       *http.Client // downloads the module for all workers
 	liars     *liars
 	puzzleKey []byte
+	segments  *segmentRunner
 	workers   []*simWorker
 	running   sync.WaitGroup
 
@@ -80,6 +81,7 @@ type fleet struct {
 	visits        visitCounts
 
 	finishedFuel, interruptedFuel atomic.Uint64 // the work in tasks that were finished, and in the others
+	thirdFuel                     atomic.Uint64 // the part of finishedFuel in the third replicas of segments
 }
 
 // maxConnecting is the number of workers that connect at once. With more, the server would refuse
@@ -266,8 +268,20 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
-// Load accepts any module.
-func (w *simWorker) Load(context.Context, [32]byte, []byte) error { return nil }
+// Load compiles a module only if segments need it.
+func (w *simWorker) Load(ctx context.Context, name [32]byte, module []byte) error {
+	if w.fleet.cfg.segment == 0 {
+		return nil
+	}
+	return w.fleet.segments.Load(context.WithoutCancel(ctx), name, module)
+}
+
+func (f *fleet) result(ctx context.Context, t agent.Task) (agent.Result, error) {
+	if f.cfg.segment == 0 {
+		return countdownResult(t.Input, f.cfg.fuelScale()), nil
+	}
+	return f.segments.Run(ctx, t)
+}
 
 // Run sleeps for as long as the task's fuel takes at the worker's speed.
 func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
@@ -282,14 +296,20 @@ func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 	f.begun.Add(1)
 	f.busy.add(1)
 	defer f.busy.add(-1)
-	r := countdownResult(t.Input, f.cfg.fuelScale())
 	begun := time.Now()
-	if err := ctxtime.Sleep(ctx, w.duration(r)); err != nil {
+	r, err := f.result(ctx, t)
+	if err != nil {
+		return r, err
+	}
+	if err := ctxtime.Sleep(ctx, w.duration(r)-time.Since(begun)); err != nil {
 		f.interruptedFuel.Add(uint64(time.Since(begun).Milliseconds()) * w.fuelPerMs * f.cfg.fuelScale())
 		return agent.Result{}, err
 	}
 	f.finished.Add(1)
 	f.finishedFuel.Add(r.Fuel)
+	if f.cfg.segment > 0 && f.segments.finish(t) {
+		f.thirdFuel.Add(r.Fuel)
+	}
 	return r, nil
 }
 
