@@ -28,6 +28,12 @@ var pythonCalls = regexp.MustCompile(strings.Join([]string{
 	`^(map|filter|zip|enum|islice|chain|starmap|accumulate)_next$|^_collections__count_elements$`,
 	`^_?list_(extend|sort|__init__)|^_PyList_Extend$|^PySequence_(List|Tuple|Fast)$|^PyUnicode_Join$|^unicode_join$`,
 	`^(make_new_set|set_update_.*|dict_update_arg|PyDict_MergeFromSeq2)$`,
+	`^_?PyObject_(Generic)?GetAttr(WithDict)?$|^(property|slot_tp)_descr_get$|^_PyEval_UnpackIterable$`,
+	`^(math_fsum|tuple_new_impl|deque_init|deque_extend(_impl)?)$`,
+	// These are NumPy's fromiter and vectorize, and pandas' apply and map.
+	`^(array_fromiter|PyArray_FromIter|ufunc_generic_(fast|vector)call|generic_wrapped_legacy_loop|PyUFunc_On_Om)$`,
+	`^(PyUFunc_GenericFunctionInternal|try_trivial_single_output_loop|execute_ufunc_loop)$`,
+	`^__pyx_p[fw]_6pandas_5_libs_3lib_\d+map_infer$|^__Pyx_(CyFunction_Vectorcall_FASTCALL_KEYWORDS|PyObject_FastCallDict)$`,
 	`^PyImport_ImportModuleLevelObject$|^import_(name|find_and_load)$`,
 }, "|"))
 

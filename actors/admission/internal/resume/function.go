@@ -45,13 +45,19 @@ func (r *rewriter) rewriteFunction(index uint32) []byte {
 		nodes = append(append(nodes, n), n.slowPath...)
 	}
 	slices.Reverse(f.saves)
-	declared := c.Declared
-	for _, t := range f.locals[c.Locals:] {
-		declared = append(declared, wasmbin.Locals{Count: 1, Type: t})
-	}
-	body := encode(append(nodes, f.saves...), r.limits.Nesting).Body(declared...)
+	body := encode(append(nodes, f.saves...), r.limits.Nesting).Body(declare(f.locals[len(c.Params):])...)
 	require(len(body) <= r.limits.BodyBytes)
 	return body
+}
+
+func declare(types []byte) (list []wasmbin.Locals) {
+	for n, t := range types {
+		if n == 0 || t != types[n-1] {
+			list = append(list, wasmbin.Locals{Type: t})
+		}
+		list[len(list)-1].Count++
+	}
+	return list
 }
 
 // reserveStack checks that the slots fit on the engine's stack. The limit on the depth is that of the ordinary module,

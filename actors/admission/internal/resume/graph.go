@@ -101,6 +101,7 @@ func newGraph(r *rewriter, c *wasmbin.Code) *graph {
 		g.locals = append(g.locals, c.LocalType(local))
 	}
 	g.root = g.beginRegion()
+	g.findUnused()
 	g.blocks = []block{{Signature: wasmbin.Signature{Results: c.Results}, label: &node{}, region: g.root}}
 	for len(g.blocks) > 0 {
 		g.step(g.nextReachable())

@@ -13,7 +13,8 @@ type operandStack struct {
 	operands  []operand
 	spilled   int // So many operands at the bottom are in their slots.
 	types     [wasmbin.I32 - wasmbin.ExternRef + 1]slotList
-	peakBytes int // the most space that the other operands take in the engine's frame
+	unused    []uint32 // the locals that can become slots
+	peakBytes int      // the most space that the other operands take in the engine's frame
 }
 
 type operand struct {
@@ -29,11 +30,35 @@ type slotList struct {
 
 func (s *operandStack) slotsOf(t byte) *slotList { return &s.types[wasmbin.I32-t] }
 
+// findUnused gives the smallest type to those of metering's locals that the code does not mention. A function seldom
+// needs them all, and their space in the engine's frame usually suffices for the slots.
+func (g *graph) findUnused() {
+	used := make([]bool, len(g.locals))
+	start := g.code.At
+	for !g.code.Done() {
+		if i := g.code.Next(); i.Op == op.LocalGet || i.Op == op.LocalSet || i.Op == op.LocalTee {
+			used[i.Index] = true
+		}
+	}
+	g.code.At = start
+	for local := g.scratch + 1; int(local) < len(used); local++ {
+		if !used[local] {
+			g.locals[local] = wasmbin.I32
+			g.unused = append(g.unused, local)
+		}
+	}
+}
+
 func (g *graph) slot(o operand) uint32 {
 	list := g.slotsOf(o.valueType)
 	for len(list.locals) <= o.rank {
-		list.locals = append(list.locals, uint32(len(g.locals)))
-		g.locals = append(g.locals, o.valueType)
+		if len(g.unused) == 0 {
+			g.unused = append(g.unused, uint32(len(g.locals)))
+			g.locals = append(g.locals, 0)
+		}
+		g.locals[g.unused[0]] = o.valueType
+		list.locals = append(list.locals, g.unused[0])
+		g.unused = g.unused[1:]
 	}
 	return list.locals[o.rank]
 }

@@ -88,7 +88,7 @@ func (g *graph) findValues(function uint32) (frameBytes uint32) {
 			}
 			size += wasmbin.SizeOf(v.lanes)
 			place := wasm.VectorPlace{Ordinal: s.ordinal, Index: int(local)}
-			if int(local) >= g.code.Locals {
+			if local > g.scratch { // It is a slot, because metering's own locals are dead.
 				g.spend(len(s.operands))
 				place.OnStack = true
 				place.Index = slices.Index(s.operands, local)

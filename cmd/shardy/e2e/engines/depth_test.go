@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -42,8 +43,14 @@ func TestDepthLimitComesBeforeEveryEnginesOwn(t *testing.T) {
 			for _, place := range []string{"local", "param", "operand"} {
 				t.Run(fmt.Sprint(values, " ", valueType, " ", place), func(t *testing.T) {
 					module := assemble(t, endlessRecursion(valueType, values, place))
-					if r := f.compare(t, task{Module: module, Fuel: generatedFuel}); r.Status != sandbox.Trap {
+					r := f.compare(t, task{Module: module, Fuel: generatedFuel})
+					if r.Status != sandbox.Trap {
 						t.Errorf("the status is %s", r.Status)
+					}
+					resumable, err := link.Bind(module, link.Settings{Resumable: true})
+					check(t, err)
+					if text := difference(f.compare(t, task{Module: resumable, Fuel: generatedFuel}), r); text != "" {
+						t.Errorf("the resumable module differs: %s", text)
 					}
 				})
 			}

@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/x/resumetest"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -49,21 +53,21 @@ func assemble(t *testing.T, text string) []byte {
 
 func TestGeneratedModules(t *testing.T) { compareSeeds(t, *modules, generatedModule) }
 
-func TestCsmithPrograms(t *testing.T) {
+func csmithProgram(t *testing.T, seed uint64) task {
 	levels := [][]string{{"-O3"}, {"-O0"}, {"-O1"}, {"-O2", "-msimd128", "-mbulk-memory"}, {"-Oz"}}
-	compareSeeds(t, *programs, func(t *testing.T, seed uint64) task {
-		dir := t.ArtifactDir()
-		tool(t, dir, nil, "csmith", "--seed", fmt.Sprint(seed), "--no-argc", "--max-funcs", "5", "-o", "program.c")
-		flags := []string{
-			"--target=wasm32-wasi", "--sysroot=/usr", "-I/usr/include/csmith", "-w", "-s",
-			"-o", "program.wasm", "program.c",
-		}
-		tool(t, dir, nil, "clang-19", append(flags, levels[seed%uint64(len(levels))]...)...)
-		program, err := os.ReadFile(filepath.Join(dir, "program.wasm"))
-		check(t, err)
-		return task{Module: program, Fuel: generatedFuel}
-	})
+	dir := t.ArtifactDir()
+	tool(t, dir, nil, "csmith", "--seed", fmt.Sprint(seed), "--no-argc", "--max-funcs", "5", "-o", "program.c")
+	flags := []string{
+		"--target=wasm32-wasi", "--sysroot=/usr", "-I/usr/include/csmith", "-w", "-s",
+		"-o", "program.wasm", "program.c",
+	}
+	tool(t, dir, nil, "clang-19", append(flags, levels[seed%uint64(len(levels))]...)...)
+	program, err := os.ReadFile(filepath.Join(dir, "program.wasm"))
+	check(t, err)
+	return task{Module: program, Fuel: generatedFuel}
 }
+
+func TestCsmithPrograms(t *testing.T) { compareSeeds(t, *programs, csmithProgram) }
 
 func TestExamples(t *testing.T) {
 	f := newFleet(t)
@@ -88,6 +92,13 @@ func TestExamples(t *testing.T) {
 			r := f.compare(t, task{Module: program, Input: files[input], Fuel: 1e11})
 			if string(r.Output) != string(files[output]) {
 				t.Errorf("got %s with the output %.200q, want that in %s", r.Status, r.Output, output)
+			}
+			job := resumetest.NewJob(t, program, link.Settings{})
+			job.Chunk = files[input]
+			// The emulator would take a minute to compile the Go program again.
+			native := slices.DeleteFunc(slices.Clone(f), func(e engine) bool { return e.name == emulated })
+			if c := job.Compare(t, 12, native.engines(t)...); c.Stops < 4 {
+				t.Error(c)
 			}
 		})
 	}

@@ -82,7 +82,13 @@ func inV8(t *testing.T, name string, flags ...string) engine {
 	check(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
 	results := json.NewDecoder(out)
+	var loaded []byte
 	return engine{name: name, run: func(x task) (r sandbox.Result, err error) {
+		if bytes.Equal(x.Module, loaded) {
+			x.Module = nil
+		} else {
+			loaded = x.Module
+		}
 		if err := json.NewEncoder(tasks).Encode(x); err != nil {
 			return r, err
 		}
@@ -117,6 +123,8 @@ func needTools(t *testing.T) {
 	soaktest.NeedExtra(t, soaktest.Programs("node", "qemu-aarch64", "wat2wasm", "csmith"), soaktest.WASICompiler())
 }
 
+const emulated = "wazero on ARM64"
+
 // A fleet has one of each engine. The first is the reference.
 type fleet []engine
 
@@ -125,7 +133,7 @@ func newFleet(t *testing.T) fleet {
 	f := fleet{
 		inV8(t, "V8's Liftoff", "--liftoff", "--no-wasm-tier-up", "--no-wasm-dynamic-tiering"),
 		inV8(t, "V8's TurboFan", "--no-liftoff"),
-		inSandbox(t, "wazero on ARM64", sandbox.Config{Command: earlierChild(t, "arm64")}),
+		inSandbox(t, emulated, sandbox.Config{Command: earlierChild(t, "arm64")}),
 	}
 	for _, name := range sandbox.Engines() {
 		f = append(f, inSandbox(t, name, sandbox.Config{Engine: name}))

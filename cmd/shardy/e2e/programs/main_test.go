@@ -10,9 +10,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-func TestMain(m *testing.M) { site.Main(m) }
+func TestMain(m *testing.M) {
+	sandbox.ServeChild()
+	site.Main(m)
+}
 
 const cacheVariable = "PROGRAMS_CACHE"
 

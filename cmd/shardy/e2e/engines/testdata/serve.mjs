@@ -3,8 +3,10 @@ import { createInterface } from "node:readline";
 
 const [OK, TRAP, OUT_OF_FUEL] = [1, 2, 3]; // as in sandbox.Status
 
+let module; // A task without a module has that of the previous one.
+
 function run(task) {
-  const module = new WebAssembly.Module(Buffer.from(task.Module, "base64"));
+  if (task.Module) module = new WebAssembly.Module(Buffer.from(task.Module, "base64"));
   const input = Buffer.from(task.Input ?? "", "base64");
   const { memory, shardy_alloc, shardy_run, __shardy_fuel: fuel } = new WebAssembly.Instance(module).exports;
   fuel.value = BigInt(task.Fuel);

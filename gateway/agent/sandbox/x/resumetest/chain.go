@@ -19,11 +19,21 @@ import (
 // An Engine runs a module. The input includes the shared data.
 type Engine func(module, input []byte, fuel uint64) sandbox.Result
 
-// Sandbox returns an engine that lasts until the end of the test.
-func Sandbox(t testing.TB, name string) Engine {
-	box, err := sandbox.New(sandbox.Config{Engine: name, MaxPayload: maxBytes, CompileTimeout: time.Hour, RunTimeout: time.Hour, Nice: -1})
+// Open returns a sandbox that lasts until the end of the test.
+func Open(t testing.TB, engine string) *sandbox.Sandbox {
+	box, err := sandbox.New(sandbox.Config{
+		Engine: engine, MaxPayload: maxBytes, CompileTimeout: time.Hour, RunTimeout: time.Hour, CPUTime: true, Nice: -1,
+	})
 	check(t, err)
 	t.Cleanup(func() { _ = box.Close() })
+	return box
+}
+
+// Fastest returns the fastest engine of this build.
+func Fastest(t testing.TB) Engine { return EngineOf(t, Open(t, sandbox.Engines()[0])) }
+
+// EngineOf returns an engine that fails the test if the sandbox fails.
+func EngineOf(t testing.TB, box *sandbox.Sandbox) Engine {
 	ctx := t.Context()
 	var loaded []byte
 	var sum [32]byte
@@ -110,6 +120,11 @@ type Chain struct {
 	Stops      int
 	StateBytes int    // of the largest state
 	Delay      uint64 // the most fuel by which a segment has exceeded its length
+}
+
+func (c Chain) String() string {
+	return fmt.Sprintf("%s after %d units and %d stops, up to %d units late, with states of up to %d KiB",
+		c.Status, c.FuelUsed, c.Stops, c.Delay, c.StateBytes>>10)
 }
 
 // Compare runs a job whole, and in about so many segments of random lengths. Both must equal the ordinary run.

@@ -31,7 +31,7 @@ var seeds = flag.Uint64("seeds", 12, "the number of generated programs")
 
 func TestGeneratedPrograms(t *testing.T) {
 	soaktest.SkipRace(t)
-	run := Sandbox(t, "")
+	run := Fastest(t)
 	for seed := range *seeds {
 		t.Logf("seed %d", seed)
 		j := Generate(t, seed)
@@ -66,7 +66,7 @@ func pagesJob(t *testing.T, program []byte, memory uint64, shared uint32, chunk 
 }
 
 func TestMemoryIsRestored(t *testing.T) {
-	run := Sandbox(t, "")
+	run := Fastest(t)
 	for _, flag := range []string{"-O2", "-DIN_PLACE", "-Wl,--stack-first"} {
 		program := compilePages(t, flag)
 		for _, c := range []struct{ shared, heapKiB, padding int }{{1, 9000, 0}, {900_003, 10, 0}, {300_000, 2000, 700_001}} {
@@ -80,7 +80,7 @@ func TestMemoryIsRestored(t *testing.T) {
 }
 
 func TestLaterSegmentReportsFailure(t *testing.T) {
-	c := pagesJob(t, compilePages(t), 0, 1, "10 3").Compare(t, 4, Sandbox(t, ""))
+	c := pagesJob(t, compilePages(t), 0, 1, "10 3").Compare(t, 4, Fastest(t))
 	if c.Stops == 0 || c.Detail != "exit status 3" || !strings.HasPrefix(c.Errors, "begun\n") {
 		t.Errorf("%s after %d stops", describe(c.Result), c.Stops)
 	}
@@ -96,7 +96,7 @@ func TestVariantsShareCodeAndKeepTheirMemory(t *testing.T) {
 }
 
 func TestTrailerSettings(t *testing.T) {
-	run := Sandbox(t, "")
+	run := Fastest(t)
 	j := Generate(t, 0)
 	step := func(in trailer.Trailer, body []byte) ([]byte, trailer.Trailer) {
 		body, out, _ := trailer.Cut(j.Segment(t, in, body, run).Output)
@@ -138,7 +138,7 @@ func TestShortestSegments(t *testing.T) {
 	loop := asm{op.Loop, op.Void}.I32(1).I64(0).I32(8).Call(clockImport).Op(op.Drop)
 	code := countDown(asm{}.I32(3).SetGlobal(roundsGlobal).Op(loop...), roundsGlobal).Op(op.BrIf, 0, op.End)
 	code = code.I32(0).I64(16<<32).Store(wasmbin.I64, 0).I32(1).I32(0).I32(1).I32(0).Call(writeImport).Op(op.Drop)
-	if c := NewJob(t, programOf(newModule(), code), link.Settings{Memory: 5 << 20}).Compare(t, Fuel, Sandbox(t, "")); c.Stops < 5 {
+	if c := NewJob(t, programOf(newModule(), code), link.Settings{Memory: 5 << 20}).Compare(t, Fuel, Fastest(t)); c.Stops < 5 {
 		t.Errorf("%d stops", c.Stops)
 	}
 }
@@ -155,7 +155,7 @@ func TestStateMustFitIntoNewInstance(t *testing.T) {
 	m.Memory.Min = size >> 16
 	m.Data = []wasmbin.Segment{{Address: size - 1, Bytes: []byte{1}}}
 	code := asm{}.I32(0).I32(2).I32(size).Op(op.Misc, op.MemoryFill, 0, op.Loop, op.Void, op.Br, 0, op.End)
-	r := NewJob(t, programOf(m, code), link.Settings{Memory: 2 * size}).Segment(t, Start(1e6), nil, Sandbox(t, ""))
+	r := NewJob(t, programOf(m, code), link.Settings{Memory: 2 * size}).Segment(t, Start(1e6), nil, Fastest(t))
 	if _, out, _ := trailer.Cut(r.Output); out.Kind != trailer.TooLarge {
 		t.Errorf("got %+v", out)
 	}
@@ -199,7 +199,7 @@ func TestRefusals(t *testing.T) {
 
 func TestInvalidStatesAreNamed(t *testing.T) {
 	const footer = 16
-	run := Sandbox(t, "")
+	run := Fastest(t)
 	j := Generate(t, 0)
 	state, in, _ := trailer.Cut(j.Segment(t, Start(10_000), j.Chunk, run).Output)
 	end := len(state) - footer
@@ -220,7 +220,7 @@ func TestInvalidStatesAreNamed(t *testing.T) {
 // A damaged state may have any outcome, but that must not be a worker's failure or depend on the fuel limit.
 func FuzzDamagedState(f *testing.F) {
 	soaktest.SkipRace(f)
-	run := Sandbox(f, "")
+	run := Fastest(f)
 	j := Generate(f, 0)
 	state, in, _ := trailer.Cut(j.Segment(f, Start(20_000), j.Chunk, run).Output)
 	for n := range uint16(100) {

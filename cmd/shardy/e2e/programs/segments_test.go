@@ -1,0 +1,90 @@
+package programs
+
+import (
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/x/resumetest"
+)
+
+// resumable returns the job of runJob, with its files as shared data.
+func (w workload) resumable(t testing.TB) resumetest.Job {
+	s := link.Settings{Args: strings.Fields(w.args), Memory: 256 << 20, OKStatuses: []uint8{10, 20}, OutputFiles: w.result != ""}
+	var shared []byte
+	for name := range strings.FieldsSeq(output(t, w.dir, "", "ls")) {
+		content := readFile(t, w.dir, name)
+		s.Files = append(s.Files, link.File{Name: name, Shared: uint32(len(content))})
+		shared = append(shared, content...)
+	}
+	job := resumetest.NewJob(t, toolchain.WithoutLauncher([]byte(readFile(t, w.job[0]))), s)
+	job.Shared = shared
+	job.Chunk = []byte(w.input)
+	return job
+}
+
+func checkSegments(t *testing.T, job resumetest.Job, segments uint64) {
+	c := job.Compare(t, segments, resumetest.Fastest(t))
+	t.Logf("%v; the module grows from %d to %d KiB", c, len(job.Ordinary)>>10, len(job.Resumable)>>10)
+	if c.Status != sandbox.OK || c.Delay > c.FuelUsed/100 {
+		t.Error("the program has failed, or has stopped late")
+	}
+}
+
+func TestDebianProgramsInSegments(t *testing.T) {
+	needTools(t)
+	for _, p := range catalog() {
+		t.Run(p.name, func(t *testing.T) { checkSegments(t, p.workload(t).resumable(t), 10) })
+	}
+}
+
+func TestExceptionsInFlightSurviveStops(t *testing.T) {
+	needTools(t)
+	path := filepath.Join(t.TempDir(), "program.wasm")
+	for _, level := range []string{"-O0", "-O2"} {
+		output(t, "", "", site.Binary, "c++", level, "-o", path, "testdata/same/unwinding.cpp")
+		checkSegments(t, resumetest.NewJob(t, []byte(readFile(t, path)), link.Settings{Memory: 16 << 20}), 100)
+	}
+}
+
+// BenchmarkResumable reports the CPU time of each resumable module as a multiple of the ordinary module's. The two run
+// alternately, and the fastest run of each counts.
+func BenchmarkResumable(b *testing.B) {
+	needTools(b)
+	for _, engine := range sandbox.Engines() {
+		var logSum, count float64
+		for _, p := range catalog() {
+			b.Run(engine+"/"+p.name, func(b *testing.B) {
+				job := p.workload(b).resumable(b)
+				box := resumetest.Open(b, engine)
+				run := resumetest.EngineOf(b, box)
+				measure := func(module []byte, fuel uint64) float64 {
+					before := box.TimeUsed()
+					run(module, slices.Concat(job.Shared, job.Chunk), fuel)
+					return (box.TimeUsed() - before).Seconds()
+				}
+				compilation := measure(job.Resumable, 1) / measure(job.Ordinary, 1)
+				ordinary, resumable := math.Inf(1), math.Inf(1)
+				for b.Loop() {
+					ordinary = min(ordinary, measure(job.Ordinary, resumetest.Fuel))
+					resumable = min(resumable, measure(job.Resumable, resumetest.Fuel))
+				}
+				b.ReportMetric(0, "ns/op")
+				b.ReportMetric(resumable/ordinary, "times-ordinary")
+				b.ReportMetric(compilation, "times-to-compile")
+				logSum += math.Log(resumable / ordinary)
+				count++
+			})
+		}
+		if count > 0 {
+			fmt.Printf("%s: the geometric mean of %.0f programs is %.2f\n", engine, count, math.Exp(logSum/count))
+		}
+	}
+}
