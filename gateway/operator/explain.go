@@ -1,11 +1,17 @@
 package operator
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/allowance"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -14,8 +20,16 @@ func (v *jobView) explain(slots []*slotView) []string {
 	j := v.job
 	lines := []string{fmt.Sprintf("submitted %s by tenant %s: %s, %d replicas, margin %d",
 		formatTime(j.SubmittedUs), j.Spec.Tenant, enumName(j.Spec.Kind.String(), "JOB_KIND_"), j.Policy.GetRedundancy(), j.Policy.GetMargin())}
-	if j.Spec.Pipeline != "" {
+	if of := j.Spec.Segment; of != nil {
+		lines = append(lines, fmt.Sprintf("segment %d of job %s", of.Index+1, of.Job))
+	} else if j.Spec.Pipeline != "" {
 		lines = append(lines, fmt.Sprintf("chunk %d of stage %d of pipeline %s", j.Spec.Chunk, j.Spec.Stage, j.Spec.Pipeline))
+	}
+	if segment.Chained(j.Spec) {
+		lines = append(lines, "computed "+longchunk.Text(j.Progress))
+	}
+	if warning := j.Progress.GetWarning(); warning != "" {
+		lines = append(lines, "warning: "+warning)
 	}
 	if j.Round > 1 || j.Wave > 1 && !j.Policy.GetInTurn() || j.Wave > 2 {
 		lines = append(lines, fmt.Sprintf("round %d, wave %d: earlier replicas disagreed or returned no result", j.Round, j.Wave))
@@ -31,6 +45,9 @@ func (v *jobView) explain(slots []*slotView) []string {
 	case operatorv1.JobState_JOB_STATE_VERIFIED:
 		line := fmt.Sprintf("verified %s by %s: %d agree, %d contradicted", formatTime(j.DecidedUs),
 			enumName(j.Verdict.GetBasis().String(), "VERDICT_BASIS_"), len(j.Verdict.GetAgreeing()), len(j.Verdict.GetContradicted()))
+		if j.Verdict.GetBasis() == eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS {
+			line = fmt.Sprintf("verified %s by the verdicts of its segments", formatTime(j.DecidedUs))
+		}
 		if often := j.Verdict.GetCheckedPerMillion(); often > 0 {
 			line += fmt.Sprintf("; the referee checks %s such verdicts", allowance.Often(often))
 		}
@@ -51,7 +68,9 @@ func (v *jobView) explain(slots []*slotView) []string {
 			lines = append(lines, line)
 			break
 		}
-		lines = append(lines, "open: no verdict yet")
+		if !v.awaitsSegment() {
+			lines = append(lines, "open: no verdict yet")
+		}
 	default:
 		lines = append(lines, enumName(j.State.String(), "JOB_STATE_")+" "+formatTime(j.DecidedUs))
 	}
@@ -80,3 +99,20 @@ func (v *slotView) explain() string {
 }
 
 func formatTime(us int64) string { return time.UnixMicro(us).UTC().Format(time.RFC3339) }
+
+func (v *jobView) awaitsSegment() bool {
+	return segment.Chained(v.job.Spec) && v.job.State == operatorv1.JobState_JOB_STATE_OPEN && !v.awaitingReferee
+}
+
+// explainWait says why an open job waits. For one in segments, that is the explanation of its current segment.
+func (svc *jobService) explainWait(ctx context.Context, v *jobView) ([]string, error) {
+	if !v.awaitsSegment() {
+		return svc.orchestrator.Explain(ctx, v.job.Id)
+	}
+	id := v.chain.NextJob()
+	current, err := svc.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
+	if errors.Is(err, errNotFound) {
+		return []string{"open: its next segment is being submitted"}, nil
+	}
+	return append([]string{"its current segment is job " + id + ":"}, current.GetLines()...), err
+}

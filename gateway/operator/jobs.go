@@ -230,7 +230,7 @@ func (svc *jobService) ExplainJob(
 		lines = append(lines, warning)
 	}
 	if v.job.State == operatorv1.JobState_JOB_STATE_OPEN {
-		more, err := svc.orchestrator.Explain(ctx, req.Id)
+		more, err := svc.explainWait(ctx, v)
 		if err != nil {
 			return nil, fmt.Errorf("explain: %w", err)
 		}

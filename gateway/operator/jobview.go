@@ -10,7 +10,9 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -27,6 +29,7 @@ type jobView struct {
 	spares          []*eventv1.SpareOpened
 	rounds          []*operatorv1.DeadLetterRound
 	reusedBy        []string // the pipelines that have reused the verdict
+	chain           segment.Chain
 }
 
 func (v *jobView) apply(f events.Fact, atUs int64) {
@@ -35,8 +38,12 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 		atUs = timed.GetAtUs()
 	}
 	v.rounds = applyToRounds(v.rounds, f, atUs)
+	v.chain = v.chain.Apply(f)
+	longchunk.Apply(j.Progress, f)
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
+		v.chain = segment.Chain{Job: j.Id, Spec: f.Spec}
+		j.Progress = longchunk.Start(j.Id, f.Spec)
 		j.Spec = secrecy.WithoutAnswer(f.Spec)
 		j.Policy = f.Policy
 		j.State = operatorv1.JobState_JOB_STATE_OPEN

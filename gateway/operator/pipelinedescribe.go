@@ -24,6 +24,7 @@ type pipelineDescriber struct {
 	referees int
 	policies *policyCache
 	entities *entityReader
+	progress *progressReader
 	caught   func(context.Context, events.Position, bool) ([][]byte, events.Position, error) // may be nil
 }
 
@@ -33,6 +34,7 @@ func newPipelineDescriber(c *components) *pipelineDescriber {
 		referees: c.deps.Referees,
 		policies: c.policies,
 		entities: c.entities,
+		progress: newProgressReader(c),
 		caught:   c.deps.Caught,
 	}
 }
@@ -54,6 +56,7 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 			p.Detail = "waiting for the chunks of caught workers to be computed again"
 		}
 	}
+	pd.progress.addTo(ctx, p, v)
 	mark, err := pd.suspects(ctx, v, false)
 	if err != nil {
 		return nil, err
@@ -123,10 +126,15 @@ func (pd *pipelineDescriber) verdictWarning(ctx context.Context, v *jobView) (st
 		return "", nil
 	}
 	caught, _, err := pd.caught(ctx, v.submitted, false)
-	workers := 0
+	voters := v.chain.Voters()
 	for _, r := range j.Replicas {
-		isWorker := func(key []byte) bool { return bytes.Equal(key, r.Worker) }
-		if slices.Contains(j.Verdict.Agreeing, r.Slot) && slices.ContainsFunc(caught, isWorker) {
+		if slices.Contains(j.Verdict.Agreeing, r.Slot) {
+			voters = append(voters, r.Worker)
+		}
+	}
+	workers := 0
+	for _, voter := range voters {
+		if slices.ContainsFunc(caught, func(key []byte) bool { return bytes.Equal(key, voter) }) {
 			workers++
 		}
 	}

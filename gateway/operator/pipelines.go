@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
@@ -16,8 +17,11 @@ import (
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
+
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
@@ -296,6 +300,7 @@ func (svc *pipelineService) WatchPipeline(
 	v := newPipelineView(req.Id)
 	pause := time.NewTicker(50 * time.Millisecond)
 	defer pause.Stop()
+	var sent *operatorv1.Pipeline
 	for {
 		if err := svc.entities.foldPipeline(ctx, c, v); err != nil {
 			return err
@@ -304,8 +309,11 @@ func (svc *pipelineService) WatchPipeline(
 		if err != nil {
 			return err
 		}
-		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: p}); err != nil {
-			return err
+		if !proto.Equal(p, sent) {
+			if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: p}); err != nil {
+				return err
+			}
+			sent = p
 		}
 		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 			return nil
@@ -317,6 +325,7 @@ func (svc *pipelineService) WatchPipeline(
 		}
 		select {
 		case <-w.ch:
+		case <-v.progressDue():
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -33,6 +33,8 @@ type jobView struct {
 	UnavailableReason string // why Result is nil
 	History           history
 	Labels            []property
+	Segments          *table // replaces the votes and the timeline
+	SegmentWarning    string
 }
 
 // PageTitle returns a title with the job's ID.
@@ -79,7 +81,7 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 			Action: linkJob(j.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkJob(j.ID),
 			Confirm: "The job is cancelled permanently, and its workers are told to stop.",
 		}
-		v.WaitReasons = pg.explain(ctx, j.ID)
+		v.WaitReasons = pg.explain(ctx, awaitedJob(j))
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		v.Dead = linkDeadLetter(j.ID)
 	}
@@ -97,6 +99,9 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		if j.Pipeline == "" && j.Tenant != "" {
 			v.Delete = deleteForm("job", j.ID, v.Cancel != nil)
 		}
+	}
+	if err := pg.addSegments(ctx, j, v); err != nil {
+		return nil, err
 	}
 	v.Checks, err = pg.checkNotes(ctx, j)
 	if err != nil {
@@ -146,9 +151,15 @@ func jobProperties(ctx context.Context, modules *moduleCatalog, j *readmodel.Job
 	} else {
 		props = append(props, property{"Fuel limit", countCell(spec.GetFuelLimit())})
 	}
-	props = append(props, property{"Workers", textCell(fmt.Sprintf("tier %d", max(1, j.MinTier))).withDetail(fmt.Sprintf("priority %d", j.Priority))},
-		property{"Results", textCell(fmt.Sprintf("%d of %d", j.Returned, j.Slots)).withDetail(fmt.Sprintf("round %d, wave %d", j.Round, j.Wave))},
-		property{"Attempts", textCell(fmt.Sprintf("%d, at most %d per slot", j.Attempts, j.Policy.GetMaxAttempts()))})
+	props = append(props, property{"Workers", textCell(fmt.Sprintf("tier %d", max(1, j.MinTier))).withDetail(fmt.Sprintf("priority %d", j.Priority))})
+	if p := j.Progress; j.SegmentJobs != nil {
+		props = append(props, property{"Computed", computedCell(p)}, property{"Segments", countCell(p.GetSegments())},
+			property{"State size", bytesCell(p.GetStateBytes())})
+	} else {
+		props = append(props,
+			property{"Results", textCell(fmt.Sprintf("%d of %d", j.Returned, j.Slots)).withDetail(fmt.Sprintf("round %d, wave %d", j.Round, j.Wave))},
+			property{"Attempts", textCell(fmt.Sprintf("%d, at most %d per slot", j.Attempts, j.Policy.GetMaxAttempts()))})
+	}
 	if r := spec.GetReplaces(); r != "" {
 		props = append(props, property{"Replaces", idCell(r, jobSpan(r).Href).withDetail("a dead letter that was edited")})
 	}
@@ -176,6 +187,8 @@ func labelProperties(spec *eventv1.JobSpec) []property {
 // shown.
 func (pg *jobPages) outputPreview(ctx context.Context, q *pageRequest, j *readmodel.Job) (*preview, string) {
 	switch {
+	case j.SegmentOf != "":
+		return nil, "A segment returns the program's state. The job of its chunk has the result."
 	case j.State == operatorv1.JobState_JOB_STATE_OPEN:
 		return nil, "Outputs stay hidden until the job is decided, because another worker could copy them."
 	case j.Verdict == nil || j.State != operatorv1.JobState_JOB_STATE_VERIFIED:
@@ -202,7 +215,7 @@ func (pg *jobPages) verifiedJob(r *http.Request, q *pageRequest) (*readmodel.Job
 	if !q.Viewer.seesContent() {
 		return nil, errForbidden
 	}
-	if j.State != operatorv1.JobState_JOB_STATE_VERIFIED || j.Verdict == nil {
+	if j.State != operatorv1.JobState_JOB_STATE_VERIFIED || j.Verdict == nil || j.SegmentOf != "" {
 		return nil, errNotFound
 	}
 	return j, pg.log.refuseDeleted(r.Context(), actors.JobAddress(j.ID))

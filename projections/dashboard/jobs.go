@@ -348,6 +348,9 @@ func jobCells(j *readmodel.JobRow, now time.Time) []cell {
 	if j.Pipeline != "" {
 		id = id.withDetail(fmt.Sprintf("chunk %d of %s", j.Chunk, shortID(j.Pipeline)))
 	}
+	if j.SegmentOf != "" {
+		id = id.withDetail("segment of " + shortID(j.SegmentOf))
+	}
 	st := jobStateCell(j.State)
 	switch {
 	case j.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED && j.Reason != 0:
@@ -359,6 +362,9 @@ func jobCells(j *readmodel.JobRow, now time.Time) []cell {
 	}
 	results := countCell(j.Returned)
 	results.Text = fmt.Sprintf("%d of %d", j.Returned, j.Slots)
+	if j.Progress != nil && j.Slots == 0 {
+		results.Text = phrase.Count(int(j.Progress.Segments), "segment")
+	}
 	took := emptyCell()
 	if !j.Decided.IsZero() {
 		took = durationCell(j.Decided.Sub(j.Submitted))

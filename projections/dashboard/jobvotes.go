@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -140,6 +141,9 @@ func verdictSummary(j *readmodel.Job, staff bool) (richText, tone) {
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		if f := j.DeadLetter; f.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
 			s := richText{textf("The module failed: %s reported %q.", phrase.Count(len(f.Agreeing), "result"), narrate.RunStatus(f.Status, f.Misfit))}
+			if j.SegmentJobs != nil {
+				s = richText{textf("The module failed with %q.", narrate.RunStatus(f.Status, f.Misfit))}
+			}
 			if len(f.Contradicted) > 0 {
 				s = append(s, contradictedWorkers(j, f.Contradicted, staff)...)
 			}
@@ -156,6 +160,8 @@ func verdictSummary(j *readmodel.Job, staff bool) (richText, tone) {
 	switch {
 	case j.Refereeing:
 		return richText{textf("The referee is computing the chunk, because the results were inconclusive or the job was selected for a check.")}, toneMismatch
+	case j.SegmentJobs != nil:
+		return richText{textf("The chunk has computed %s.", longchunk.Text(j.Progress))}, toneRunning
 	case len(j.Votes) > 1:
 		return richText{textf("The results differ: one result must lead the next by %d. %s.", j.Policy.GetMargin(), openSlots(j))}, toneMismatch
 	case len(j.Votes) == 1:
@@ -191,6 +197,8 @@ func verdictBasis(j *readmodel.Job) string {
 		return "Accepted from one worker, because results of stress jobs are not compared"
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
 		return fmt.Sprintf("Accepted from one worker whose results the referee has often confirmed; the referee checks %s such results", allowance.Often(v.CheckedPerMillion))
+	case eventv1.VerdictBasis_VERDICT_BASIS_SEGMENTS:
+		return "Verified by the verdicts of its segments"
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
 		return "The worker returned the known answer; this job was a ringer that tested the worker"
 	}

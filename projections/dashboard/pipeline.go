@@ -44,6 +44,8 @@ type pipelineView struct {
 	NotResumable      string // why a pipeline that has stopped cannot be resumed
 	Jobs              string
 	Stream            string
+	LongChunks        table
+	SegmentWarning    string
 }
 
 // PageTitle returns the pipeline's name.
@@ -130,7 +132,7 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 		return nil, err
 	}
 	v.Failed = pg.failedChunks(ctx, q, p)
-	return v, nil
+	return v, pg.addLongChunks(ctx, v)
 }
 
 // addNextSteps offers the cancellation of a running pipeline, and says what can still be done with one

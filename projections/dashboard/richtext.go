@@ -69,7 +69,7 @@ func factTone(f events.Fact) tone {
 		return toneDead
 	case *eventv1.SpareOpened, *eventv1.ConsensusMismatch, *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.AssignmentStripped,
 		*eventv1.JobRequeued, *eventv1.WorkerDrained, *eventv1.JobCancelled, *eventv1.PipelineCancelled,
-		*eventv1.RecomputationStarted, *eventv1.PipelineRewound:
+		*eventv1.RecomputationStarted, *eventv1.PipelineRewound, *eventv1.SegmentsDropped:
 		return toneMismatch
 	case *eventv1.RefereeRequested:
 		if f.Sample == "" {

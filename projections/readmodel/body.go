@@ -21,6 +21,9 @@ type jobBody struct {
 	verdictPosition              int64
 	verdict                      []byte // encoded TaskVerified
 	reuseHash                    int64  // 0 if the job is not indexed for reuse, as in the shorter bodies of schema version 5
+	segmentOf                    string // for a segment, the job of its chunk
+	progress                     []byte // for that job, the encoded ChunkProgress
+	serial                       uint32 // and segment.Chain.Serial
 }
 
 func (b *jobBody) fields(c *coder) {
@@ -33,6 +36,9 @@ func (b *jobBody) fields(c *coder) {
 	c.int(&b.verdictPosition)
 	c.blob(&b.verdict)
 	c.int(&b.reuseHash)
+	c.text(&b.segmentOf)
+	c.blob(&b.progress)
+	c.u32(&b.serial)
 }
 
 // An attemptBody holds the fields of an attempt that no list filters or sorts by; see jobBody.

@@ -152,7 +152,11 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 	case *eventv1.RefereeDecided:
 		j.refereeing = false
 		b.keepFact(j)
+	case *eventv1.SegmentsRecorded, *eventv1.SegmentsDropped:
+		j.serial++
+		j.advance(fact)
 	case *eventv1.TaskVerified:
+		j.advance(fact)
 		j.verify(f, b)
 		if !f.GetCorrects() {
 			p.Verified++
@@ -160,8 +164,12 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 	case *eventv1.JobDeadLettered:
 		j.end(dead, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetDetail()))
 		j.reason = f.GetReason()
-		j.deadSeq = b.ordinal
-		p.DeadLettered++
+		if j.segmentOf != "" { // The chunk's job discards it, and becomes the dead letter if the failure stands.
+			j.state = discarded
+		} else {
+			j.deadSeq = b.ordinal
+			p.DeadLettered++
+		}
 		if f.GetCorrects() { // The earlier verdict is withdrawn.
 			j.basis = 0
 			j.contradicted = 0
@@ -183,11 +191,15 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		b.keepFact(j)
 	case *eventv1.JobDiscarded:
 		j.end(discarded, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetReason()))
-		p.Cancelled++
+		if j.segmentOf == "" {
+			p.Cancelled++
+		}
 		b.keepFact(j)
 	case *eventv1.JobCancelled:
 		j.end(cancelled, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetReason()))
-		p.Cancelled++
+		if j.segmentOf == "" {
+			p.Cancelled++
+		}
 		b.keepFact(j)
 	default:
 		return
@@ -199,7 +211,8 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 // and stays packed. That matters for the checks of a sample, which may reach every job.
 func changesJob(fact events.Fact) bool {
 	switch f := fact.(type) {
-	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted, *eventv1.JobRestricted:
+	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted, *eventv1.JobRestricted,
+		*eventv1.SegmentsConfirmed:
 		return false
 	case *eventv1.RefereeRequested:
 		return f.Sample == ""
@@ -255,6 +268,7 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 			tier: spec.GetMinTier(), round: 1, wave: 1, slots: f.GetSlots(),
 		},
 	}
+	j.noteSegments(spec)
 	if j.kind == eventv1.JobKind_JOB_KIND_UNSPECIFIED {
 		j.kind = eventv1.JobKind_JOB_KIND_STANDARD
 	}
@@ -263,7 +277,7 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 	}
 	// An edited copy is found through the job that it replaces. A recomputation becomes the
 	// job of its chunk only when the pipeline has taken its outcome.
-	if spec.GetResumption() > 0 && spec.GetReplaces() == "" && spec.GetRecomputation() == 0 {
+	if j.pipeline != "" && spec.GetResumption() > 0 && spec.GetReplaces() == "" && spec.GetRecomputation() == 0 {
 		if p := b.pipeline(j.pipeline); p != nil && spec.GetResumption() >= p.resumptions {
 			b.chunkJobs = append(b.chunkJobs, chunkJob{pipeline: p.seq, stage: j.stage, chunk: j.chunk, job: id})
 		}

@@ -39,7 +39,7 @@ type latencyDeltas map[latencyAt]int64
 // add records the time from a job's submission to its verdict. It counts only clients'
 // jobs, not the jobs that test workers.
 func (d latencyDeltas) add(j *job, appended time.Time) {
-	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD {
+	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD && j.segmentOf == "" {
 		d[latencyAt{second: appended.Unix(), bucket: bucketOf(j.decided - j.submitted)}]++
 	}
 }

@@ -67,6 +67,7 @@ func (r row) jobAndBody() (JobRow, *jobBody) {
 		MinTier: b.tier, Submitted: timeOf(r.int(7)), Round: b.round, Wave: b.wave, Slots: b.slots, Returned: b.returned,
 		Mismatches: b.mismatches, Attempts: b.attempts, Decided: timeOf(r.int(8)), Basis: b.basis,
 		Contradicted: r.u32(9), Reason: eventv1.DeadLetterReason(r.int(10)), Detail: b.detail,
+		SegmentOf: b.segmentOf, Progress: b.chunkProgress(),
 	}
 	if len(b.verdict) > 0 {
 		var f eventv1.TaskVerified
@@ -197,6 +198,10 @@ func (q *JobQuery) check() error {
 
 // Jobs returns a page of jobs and the cursor of the next page, which is empty after the last page.
 func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next string, err error) {
+	if q.Long != 0 {
+		rows, err = m.longChunks(ctx, q)
+		return rows, "", err
+	}
 	order := byte(orderCreated)
 	if len(q.Worker) > 0 {
 		order = orderDispatched

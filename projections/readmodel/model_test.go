@@ -79,7 +79,7 @@ func dump(t tb, s *store) map[string][]string {
 	}
 	for _, j := range checkedPackedJobs(t, s) {
 		tables["jobs"] = append(tables["jobs"], line[any](j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted,
-			j.decided, 0, 0, j.verdictSeq, nil, j.body, j.submitFact))
+			j.decided, 0, 0, j.verdictSeq, nil, j.body, j.submitFact, 0, 0))
 		for _, a := range j.attempts {
 			tables["attempts"] = append(tables["attempts"], line[any](j.seq, a.slot, a.attempt, a.seq, a.worker, uint8(OutcomeReturned), a.body))
 		}

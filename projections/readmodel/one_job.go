@@ -121,6 +121,7 @@ func (v *jobView) loadRow(r row) {
 	if proto.Unmarshal(r.blob(12), &submitted) == nil {
 		v.job.Spec, v.job.Policy = submitted.GetSpec(), submitted.GetPolicy()
 	}
+	v.job.SegmentJobs = segmentJobs(v.job.ID, v.job.Spec, b.serial)
 	v.failed, v.spares = map[uint32]eventv1.SlotFailure{}, map[uint32]*eventv1.SpareOpened{}
 	v.waves = []Wave{{Round: 1, Wave: 1, FirstSlot: submitted.GetFirstSlot(), Slots: submitted.GetSlots(), Opened: v.job.Submitted}}
 }

@@ -203,7 +203,8 @@ func decodePackedRow(data []byte) ([]packedJob, error) {
 
 // packable reports whether a job can be stored in a packed row.
 func (b *batch) packable(j *job) bool {
-	if j.seq <= b.s.checkpoint.ordinal || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing {
+	if j.seq <= b.s.checkpoint.ordinal || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing ||
+		len(j.progress) > 0 {
 		return false
 	}
 	size := len(j.id) + len(j.submitFact) + len(j.tenant) + len(j.pipeline) + len(j.module) + len(j.detail) +

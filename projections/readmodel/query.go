@@ -51,6 +51,8 @@ type JobQuery struct {
 	Worker   []byte    // matches jobs that were ever dispatched to this worker
 	Since    time.Time // matches jobs submitted at or after this time
 	Until    time.Time // matches jobs submitted before this time
+	// Long makes Model.Jobs return one page with the oldest such jobs of Pipeline. No other filter applies then.
+	Long LongChunks
 }
 
 // AttemptQuery filters the list of attempts. Zero fields do not filter. Model.Attempts describes

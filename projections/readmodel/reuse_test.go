@@ -16,8 +16,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// toVersion6 removes what schema version 7 added.
-const toVersion6 = `ALTER TABLE pipelines DROP COLUMN report; ALTER TABLE pipelines DROP COLUMN caught;
+// toVersion7 removes what schema version 8 added.
+const toVersion7 = `DROP INDEX jobs_advanced; DROP INDEX jobs_warned;
+	ALTER TABLE jobs DROP COLUMN advanced; ALTER TABLE jobs DROP COLUMN warned; PRAGMA user_version = 7;`
+
+// toVersion6 also removes what schema version 7 added.
+const toVersion6 = toVersion7 + `ALTER TABLE pipelines DROP COLUMN report; ALTER TABLE pipelines DROP COLUMN caught;
 	ALTER TABLE stages DROP COLUMN resumption; ALTER TABLE chunk_jobs DROP COLUMN corrected; PRAGMA user_version = 6;`
 
 // toVersion5 also removes what schema version 6 added.
@@ -100,6 +104,7 @@ func TestVerdictsArePrunedWithJobs(t *testing.T) {
 
 func TestUpgradeFromVersion5(t *testing.T) { testUpgrade(t, toVersion5) }
 func TestUpgradeFromVersion6(t *testing.T) { testUpgrade(t, toVersion6) }
+func TestUpgradeFromVersion7(t *testing.T) { testUpgrade(t, toVersion7) }
 
 func testUpgrade(t *testing.T, downgrade string) {
 	t.Parallel()

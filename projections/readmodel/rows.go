@@ -16,7 +16,7 @@ type JobRow struct {
 	State    operatorv1.JobState
 	Kind     eventv1.JobKind // never unspecified
 	Tenant   string
-	Pipeline string // empty if the job is not part of a pipeline
+	Pipeline string // empty if the job is not part of a pipeline, or is a segment
 	Stage    uint32
 	Chunk    uint32
 	Module   []byte // SHA-256 of the validated module
@@ -39,6 +39,9 @@ type JobRow struct {
 	Reason   eventv1.DeadLetterReason // set only if dead-lettered or discarded
 	Detail   string                   // reason why the job was dead-lettered, cancelled or discarded
 	Position events.Position          // log position of the job's first record
+
+	SegmentOf string                    // for a segment, the job of its chunk
+	Progress  *operatorv1.ChunkProgress // nil unless the job was meant to run in segments
 }
 
 // Job is a job with its full history.
@@ -58,6 +61,10 @@ type Job struct {
 	Votes       []Vote       // votes of the current round, by descending Groups and then by checksum
 	Waves       []Wave       // waves of all rounds, in order
 	Assignments []Assignment // slots of all rounds, in order
+
+	// SegmentJobs has the IDs of the latest segments that the job may have submitted, newest first. An open job waits for
+	// the first.
+	SegmentJobs []string
 }
 
 // Vote is a set of identical results.

@@ -2,7 +2,7 @@ package readmodel
 
 // version identifies the schema and the encoding of its contents. It is stored in the file. A file
 // with another version is upgraded or rebuilt.
-const version = 7
+const version = 8
 
 // application is the SQLite application ID that marks the file as a read model ("shrd" in ASCII).
 const application = 0x73687264
@@ -34,6 +34,7 @@ const application = 0x73687264
 //	begun            the encoded JobSubmitted or PipelineSubmitted fact, without a ringer's expected checksum
 //	verdict_seq      ordinal of the record with the job's verdict
 //	dead_seq         ordinal of the record that dead-lettered the job
+//	advanced, warned see LongChunks
 //	attempts_odd     index of the attempts whose outcome is not OutcomeReturned (3)
 //	party            a worker's identity group
 //	claim, proven    a worker's self-reported profile and its benchmark results
@@ -41,7 +42,13 @@ const application = 0x73687264
 //	workers_caught   index of the workers that have returned a wrong result
 //	counters.what    the counter family; see counters.go
 const (
-	schema       = schemaRows + schemaShelf + schemaReuse + schemaSample
+	schema         = schemaRows + schemaShelf + schemaReuse + schemaSample + schemaSegments
+	schemaSegments = `
+ALTER TABLE jobs ADD COLUMN advanced INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE jobs ADD COLUMN warned INTEGER NOT NULL DEFAULT 0;
+CREATE INDEX jobs_advanced ON jobs (pipeline) WHERE advanced;
+CREATE INDEX jobs_warned ON jobs (pipeline) WHERE warned;
+`
 	schemaSample = `
 ALTER TABLE pipelines ADD COLUMN report BLOB;
 ALTER TABLE pipelines ADD COLUMN caught BLOB NOT NULL DEFAULT x'';

@@ -14,13 +14,14 @@ const schemaShelfIDs = `CREATE TABLE shelf_ids (id TEXT PRIMARY KEY, seq INTEGER
 
 // upgrades maps an old version to its upgrade.
 var upgrades = map[int64]upgrade{
-	3: {schemaRows, schemaShelf + schemaReuse + schemaSample},
+	3: {schemaRows, schemaShelf + schemaReuse + schemaSample + schemaSegments},
 	4: {schemaRows + schemaShelf + schemaShelfIDs, fmt.Sprintf(`
 		INSERT OR IGNORE INTO shelf_marks (list, value, first)
 			SELECT %d, substr(CAST(id AS BLOB), 1, %d), (SELECT max(first) FROM shelf WHERE first <= seq) FROM shelf_ids;
-		DROP TABLE shelf_ids;`, markIDPrefix, idPrefixLen) + schemaReuse + schemaSample},
-	5: {schemaRows + schemaShelf, schemaReuse + schemaSample},
-	6: {schemaRows + schemaShelf + schemaReuse, schemaSample},
+		DROP TABLE shelf_ids;`, markIDPrefix, idPrefixLen) + schemaReuse + schemaSample + schemaSegments},
+	5: {schemaRows + schemaShelf, schemaReuse + schemaSample + schemaSegments},
+	6: {schemaRows + schemaShelf + schemaReuse, schemaSample + schemaSegments},
+	7: {schemaRows + schemaShelf + schemaReuse + schemaSample, schemaSegments},
 }
 
 // upgrade applies u and returns the resulting schema text. The argument found is the database's

@@ -106,6 +106,9 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	default:
 		err = w.run(ctx, updateJob, b.scratch, j.seq)
 	}
+	if err == nil {
+		err = b.indexProgress(ctx, j)
+	}
 	if err != nil {
 		return err
 	}

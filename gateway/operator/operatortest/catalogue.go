@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -54,13 +55,19 @@ func matchesFilter[T comparable](some []T, one T) bool {
 // Jobs lists jobs by id.
 func (c Catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv1.JobRow, string, error) {
 	rows := map[string]*operatorv1.JobRow{}
+	progress := map[string]*operatorv1.ChunkProgress{}
 	err := c.each(ctx, "job-", func(id string, f events.Fact, at int64) {
+		longchunk.Apply(progress[id], f)
 		switch f := f.(type) {
 		case *eventv1.JobSubmitted:
 			rows[id] = &operatorv1.JobRow{
 				Id: id, State: operatorv1.JobState_JOB_STATE_OPEN, Kind: f.Spec.Kind, Tenant: f.Spec.Tenant,
 				Pipeline: f.Spec.Pipeline, SubmittedUs: at,
 			}
+			if f.Spec.Segment != nil {
+				rows[id].Pipeline = ""
+			}
+			progress[id] = longchunk.Start(id, f.Spec)
 		case *eventv1.TaskVerified:
 			rows[id].State, rows[id].DecidedUs, rows[id].Basis = operatorv1.JobState_JOB_STATE_VERIFIED, at, f.Basis
 		case *eventv1.JobDeadLettered:
@@ -77,6 +84,10 @@ func (c Catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 		return nil, "", err
 	}
 	return pageOf(rows, q.Page, func(r *operatorv1.JobRow) bool {
+		advanced := r.State == operatorv1.JobState_JOB_STATE_OPEN && progress[r.Id].GetSegments() > 0
+		if q.Long == readmodel.Advanced && !advanced || q.Long == readmodel.Warned && progress[r.Id].GetWarning() == "" {
+			return false
+		}
 		return matchesFilter(q.States, r.State) && matchesFilter(q.Kinds, r.Kind) &&
 			(q.Pipeline == "" || r.Pipeline == q.Pipeline) && matchesFilter(q.Tenants, r.Tenant)
 	})

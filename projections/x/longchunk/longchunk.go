@@ -90,3 +90,11 @@ func Text(p *operatorv1.ChunkProgress) string {
 	}
 	return fmt.Sprintf("%s of at most %s, in %s", Time(p.Fuel), Time(p.FuelLimit), phrase.Count(int(p.Segments), "segment"))
 }
+
+// PipelineWarning returns a chunk's warning as its pipeline shows it, or "" if it has none.
+func PipelineWarning(p *operatorv1.ChunkProgress) string {
+	if p.GetWarning() == "" {
+		return ""
+	}
+	return fmt.Sprintf("chunk %d: %s", p.Chunk, p.Warning)
+}

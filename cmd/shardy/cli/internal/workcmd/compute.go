@@ -377,6 +377,9 @@ func watchPipeline(
 // explain tells the user which chunks have failed and, after an error, what has become of the pipeline.
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
+	if warning := c.ended.GetSegmentWarning(); warning != "" && a.JSON { // Otherwise the progress has shown it.
+		warn(a, warning)
+	}
 	if c.ended != nil {
 		report := failureReport{
 			app:      a,

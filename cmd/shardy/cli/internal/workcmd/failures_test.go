@@ -17,7 +17,7 @@ func TestTableOfResumedSweepKeepsRaisedLimits(t *testing.T) {
 		tasks:    4,
 		attach:   "shardy run p.wasm --request-id r1",
 	}
-	r.printSweepSteps(true, "")
+	r.printSweepSteps(true, raisedLimit{})
 	want := "shardy pipeline resume p1 --max-failures 4 --detach && " + r.attach
 	if !strings.Contains(got.String(), want) {
 		t.Errorf("%q lacks %q", got.String(), want)

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -62,6 +63,9 @@ func jobSubmit(a *core.App) *cobra.Command {
 			id, err := submitOne(ctx, api, job)
 			if err != nil {
 				return err
+			}
+			if job.Spec.SegmentFuel > 0 {
+				defer warnOfLargeState(ctx, a, api, id)
 			}
 			if wait {
 				return watchJobs(ctx, a, api, []string{id})
@@ -169,6 +173,7 @@ func describeJob(a *core.App, j *operatorv1.Job) error {
 		"input", fmt.Sprintf("%s, %x", core.FormatBytes(j.Spec.GetInput().GetSize()), j.Spec.GetInput().GetSha256()),
 		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs),
 		"decided", core.FormatTime(j.DecidedUs),
+		"segment of", j.Spec.GetSegment().GetJob(), "computed", longchunk.Text(j.Progress), "warning", j.Progress.GetWarning(),
 		"round and wave", fmt.Sprintf("%d, %d", j.Round, j.Wave),
 		"verdict", verdictText(j.State, j.Verdict, j.DeadLetter), "cause", j.Diagnosis.GetCause(),
 		"replaces", j.Spec.GetReplaces(),
@@ -178,6 +183,9 @@ func describeJob(a *core.App, j *operatorv1.Job) error {
 	}
 	if err := printStandardError(a, j.Diagnosis.GetStderr()); err != nil {
 		return err
+	}
+	if j.Spec.GetSegmentFuel() > 0 { // Only its segments have slots.
+		return nil
 	}
 	a.PrintBlankLine()
 	return a.PrintTable("SLOT STATE ATTEMPT WORKER DETAIL", func(row func(...any)) {
@@ -190,6 +198,9 @@ func describeJob(a *core.App, j *operatorv1.Job) error {
 func verdictText(state operatorv1.JobState, v *eventv1.TaskVerified, d *eventv1.JobDeadLettered) string {
 	switch state {
 	case operatorv1.JobState_JOB_STATE_VERIFIED:
+		if v.GetSegmented() {
+			return fmt.Sprintf("%s: %d fuel, %s", core.EnumName(v.Basis), v.Fuel, core.FormatBytes(v.Output.GetSize()))
+		}
 		return fmt.Sprintf("%s: slots %v agree, %v contradicted; %d fuel, %s", core.EnumName(v.GetBasis()), v.GetAgreeing(),
 			v.GetContradicted(), v.GetFuel(), core.FormatBytes(v.GetOutput().GetSize()))
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:

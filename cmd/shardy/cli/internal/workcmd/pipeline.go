@@ -70,10 +70,14 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintMessage(p)
 			}
-			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant, "pool", p.Pool,
+			err = a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant, "pool", p.Pool,
 				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
 				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail,
-				"bound", boundText(p), "estimate", p.Estimate, "statement", statementOf(p))
+				"bound", boundText(p), "estimate", p.Estimate, "statement", statementOf(p), "warning", p.SegmentWarning)
+			if err != nil {
+				return err
+			}
+			return printLongChunks(a, p)
 		}),
 	}
 }
@@ -93,12 +97,17 @@ func pipelineWatch(a *core.App) *cobra.Command {
 			advanced, stop := explainPipelineWaits(ctx, a, api, id)
 			defer stop()
 			previous := ""
+			warned := false
 			last, err := api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
 				if a.JSON {
 					return a.PrintMessage(p)
 				}
+				if p.SegmentWarning != "" && !warned {
+					warned = true
+					warn(a, p.SegmentWarning)
+				}
 				line := fmt.Sprintf("%s  stage %d/%d  chunk %d/%s  %d failed%s",
-					core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed, refereeProgress(p))
+					core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed, segmentProgress(p)+refereeProgress(p))
 				if line == previous {
 					return nil
 				}

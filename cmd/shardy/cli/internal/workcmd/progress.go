@@ -23,11 +23,12 @@ type progress struct {
 	// mu guards the fields below, because explainWaits calls idle and note from its own goroutine.
 	mu         sync.Mutex
 	estimate   string // the cost of the pipeline's bound, as it was last printed
+	warning    string // the warning about a state's size, once it has been printed
 	last       *operatorv1.Pipeline
 	first      *operatorv1.Pipeline // first update of the current stage, the baseline of the time estimate
 	firstAt    time.Time            // arrival time of the update stored in first
 	printedAt  time.Time
-	advancedAt time.Time // when a chunk last finished or the stage changed
+	advancedAt time.Time // when a chunk or a segment last finished or the stage changed
 	lineOpen   bool      // the progress line is on the terminal, without a final newline
 }
 
@@ -39,7 +40,7 @@ func newProgress(a *core.App) *progress {
 func (p *progress) update(s *operatorv1.Pipeline) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s.Stage != p.last.GetStage() || s.Settled != p.last.GetSettled() {
+	if s.Stage != p.last.GetStage() || s.Settled != p.last.GetSettled() || segmentsAdvanced(p.last, s) {
 		p.advancedAt = time.Now()
 	}
 	if s.Rewinds > p.last.GetRewinds() && p.last != nil {
@@ -49,6 +50,10 @@ func (p *progress) update(s *operatorv1.Pipeline) error {
 	if s.Estimate != "" && s.Estimate != p.estimate {
 		p.estimate = s.Estimate
 		p.noteLocked(s.Estimate)
+	}
+	if s.SegmentWarning != "" && p.warning == "" {
+		p.warning = s.SegmentWarning
+		p.noteLocked("warning: " + p.warning)
 	}
 	if s.MoreChunks && p.chunks > 0 {
 		s = proto.CloneOf(s)
@@ -81,7 +86,7 @@ func (p *progress) text() string {
 	if s.Chunks > 0 {
 		full = int(uint64(s.Settled) * width / uint64(s.Chunks))
 	}
-	estimate := refereeProgress(s)
+	estimate := segmentProgress(s) + refereeProgress(s)
 	if s.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && s.Settled > p.first.Settled && !s.MoreChunks {
 		estimate += estimateText(time.Since(p.firstAt), uint64(s.Settled-p.first.Settled), uint64(s.Chunks-min(s.Settled, s.Chunks)))
 	}

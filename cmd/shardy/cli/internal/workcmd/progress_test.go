@@ -1,10 +1,12 @@
 package workcmd
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -37,5 +39,18 @@ func TestEstimateText(t *testing.T) {
 		if got := estimateText(c.took, c.done, c.left); got != c.want {
 			t.Errorf("%d of %d in %s: %q, want %q", c.done, c.done+c.left, c.took, got, c.want)
 		}
+	}
+}
+
+func TestSegmentsCountAsProgress(t *testing.T) {
+	var printed strings.Builder
+	p := &progress{app: &core.App{Err: &printed}}
+	s := &operatorv1.Pipeline{Chunks: 2, SegmentWarning: "too large", Progress: []*operatorv1.ChunkProgress{{Fuel: 24e11}, {Fuel: 12e11}}}
+	if err := errors.Join(p.update(s), p.update(s)); err != nil {
+		t.Fatal(err)
+	}
+	text := printed.String()
+	if p.advancedAt.IsZero() || !strings.Contains(text, "2 chunks at 2m0s to 4m0s") || strings.Count(text, "warning: too large") != 1 {
+		t.Errorf("the last progress was at %s, and the output is:\n%s", p.advancedAt, text)
 	}
 }

@@ -94,6 +94,12 @@ func (w waitTarget) explain(ctx context.Context, a *core.App, api *core.Client) 
 	}
 	res, _ := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id}) // The command's watch reports errors.
 	lines := []string{waitLine(res.GetLines())}
+	if computed := lineAfter(res.GetLines(), "computed "); computed != "" && strings.HasPrefix(lines[0], "being computed") {
+		if w.withoutJob != nil { // A segment takes minutes, and the pipeline's progress shows each.
+			return []string{"being computed in segments"}
+		}
+		return []string{"being computed: " + computed}
+	}
 	if strings.HasSuffix(lines[0], "worker is connected") { // This matches both "no worker" and "no tier N worker".
 		lines = append(lines, "  "+workerHint(ctx, a, api))
 	}
@@ -191,10 +197,8 @@ func waitLine(lines []string) string {
 			return "being computed: " + slot + " is assigned to worker " + worker
 		}
 	}
-	for _, l := range lines {
-		if state, ok := strings.CutPrefix(l, "open: "); ok {
-			return "waiting for a job: " + state
-		}
+	if state := lineAfter(lines, "open: "); state != "" {
+		return "waiting for a job: " + state
 	}
 	return ""
 }
