@@ -127,6 +127,7 @@ func TestUnbindInvertsBind(t *testing.T) {
 		{OKStatuses: []uint8{1, 255}},
 		{ChunkEnv: true},
 		{OutputFiles: true},
+		{Resumable: true},
 	} {
 		bound, err := Bind(echo, want)
 		if err != nil {

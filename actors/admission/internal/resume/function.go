@@ -18,22 +18,25 @@ const (
 // A function adds the paths that save and restore frames to a graph.
 type function struct {
 	*graph
+	restores bool    // It can be resumed, and not only stopped.
 	numbered uint32  // the sites so far
 	saves    []*node // each after the node that it leads to; the first one completes the frame
 	check    asm     // validates a frame
 }
 
-// rewriteFunction returns the resumable body of a function, or fails if there can be none.
-func (r *rewriter) rewriteFunction(index uint32) []byte {
+// rewriteFunction returns a body that can stop, or fails if there can be none. Its frames do not depend on restores.
+func (r *rewriter) rewriteFunction(index uint32, restores bool) []byte {
 	c := r.Code(int(index))
 	require(max(len(c.Params), len(c.Results)) <= maxArity)
 	for _, t := range []byte(c.Results) {
 		require(wasmbin.IsNumeric(t))
 	}
-	f := &function{graph: newGraph(r, c)}
+	f := &function{graph: newGraph(r, c), restores: restores}
 	size := f.findValues(index)
 	require(size <= maxFrameBytes && len(f.locals) <= r.limits.Locals)
-	f.reserveStack(index)
+	if restores {
+		f.reserveStack(index)
+	}
 
 	end := asm{}.I32(uint32(len(r.resumable))).Get(f.scratch).I32(size).Call(r.endFrame)
 	f.saves = []*node{{code: appendZeros(end, c.Results)}}
@@ -77,6 +80,9 @@ func (f *function) reserveStack(index uint32) {
 // the way from the function's start to the region's slow path.
 func (f *function) connect(r *region, charged int64) {
 	resume := f.resumeSites(r, charged)
+	if !f.restores {
+		resume = nil
+	}
 	if len(resume) == 0 && !f.hasBarrier {
 		r.header.code = r.header.code.GetGlobal(f.stop).Op(op.I64LessS)
 		r.header.exit = op.BrIf

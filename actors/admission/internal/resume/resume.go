@@ -187,6 +187,19 @@ func (r *rewriter) frame(f uint32) Frame {
 	return r.Frames[f]
 }
 
+// makesCopies reports whether frames are resumed in copies of their functions. The paths that restore a frame join the
+// fast path after every call, where engines then move and spill all live values. With copies, only the calls that
+// were open at the last stop pay for that. A large program would compile too slowly, and an interpreter spends its
+// time in one long call.
+func (r *rewriter) makesCopies(functions []uint32) bool {
+	const maxCodeBytes = 2 << 20
+	size := 0
+	for _, f := range functions {
+		size += len(r.Functions[f].Body)
+	}
+	return !r.isSelective() && size <= maxCodeBytes
+}
+
 // rewriteFunctions makes as many of the functions resumable as it can. If that needs a barrier and there is none, it
 // leaves them unchanged and reports false.
 func (r *rewriter) rewriteFunctions(functions []uint32) bool {
@@ -194,9 +207,16 @@ func (r *rewriter) rewriteFunctions(functions []uint32) bool {
 	r.spareStack = spareStackBytes
 	rewritten := slices.Clone(r.Functions)
 	unsaved := make([]bool, len(r.Functions))
+	copies := r.makesCopies(functions)
 	size := 0
 	for _, f := range functions {
-		body, err := wasmbin.Catch(func() []byte { return r.rewriteFunction(f) })
+		var restoring, called []byte
+		err := wasmbin.Try(func() {
+			restoring = r.rewriteFunction(f, true)
+			if copies && f != r.run {
+				called = r.rewriteFunction(f, false)
+			}
+		})
 		if err != nil {
 			unsaved[f] = slices.ContainsFunc(r.calls.Graph[f], func(callee uint32) bool { return r.leadsToStop[callee] })
 			if unsaved[f] && !r.hasBarrier {
@@ -204,9 +224,15 @@ func (r *rewriter) rewriteFunctions(functions []uint32) bool {
 			}
 			continue
 		}
-		rewritten[f].Body = body
-		r.resumable = append(r.resumable, f)
-		size += len(body)
+		if called == nil {
+			rewritten[f].Body = restoring
+			r.resumable = append(r.resumable, f)
+		} else {
+			rewritten[f].Body = called
+			r.resumable = append(r.resumable, uint32(len(rewritten)))
+			rewritten = append(rewritten, wasmbin.Function{Type: rewritten[f].Type, Body: restoring})
+		}
+		size += len(restoring) + len(called)
 		r.checkSize(size)
 	}
 	r.Functions = rewritten

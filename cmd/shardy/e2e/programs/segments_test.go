@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
+
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
@@ -55,8 +57,10 @@ func TestExceptionsInFlightSurviveStops(t *testing.T) {
 }
 
 // BenchmarkResumable reports the CPU time of each resumable module as a multiple of the ordinary module's. The two run
-// alternately, and the fastest run of each counts.
+// alternately, and the fastest run of each counts. Resumed calls are slower than new ones, so most of the run continues
+// from a state. The time for saving that state is left out, because real segments are a hundred times as long.
 func BenchmarkResumable(b *testing.B) {
+	const firstSegment = 500_000_000
 	needTools(b)
 	for _, engine := range sandbox.Engines() {
 		var logSum, count float64
@@ -65,20 +69,25 @@ func BenchmarkResumable(b *testing.B) {
 				job := p.workload(b).resumable(b)
 				box := resumetest.Open(b, engine)
 				run := resumetest.EngineOf(b, box)
-				measure := func(module []byte, fuel uint64) float64 {
+				measure := func(module, input []byte, fuel uint64) float64 {
 					before := box.TimeUsed()
-					run(module, slices.Concat(job.Shared, job.Chunk), fuel)
+					run(module, slices.Concat(job.Shared, input), fuel)
 					return (box.TimeUsed() - before).Seconds()
 				}
-				compilation := measure(job.Resumable, 1) / measure(job.Ordinary, 1)
+				compileOrdinary := measure(job.Ordinary, nil, 1)
+				compileResumable := measure(job.Resumable, nil, 1)
+				state, in, _ := trailer.Cut(job.Segment(b, resumetest.Start(firstSegment), job.Chunk, run).Output)
+				in.MinLength = trailer.Endless
 				ordinary, resumable := math.Inf(1), math.Inf(1)
 				for b.Loop() {
-					ordinary = min(ordinary, measure(job.Ordinary, resumetest.Fuel))
-					resumable = min(resumable, measure(job.Resumable, resumetest.Fuel))
+					ordinary = min(ordinary, measure(job.Ordinary, job.Chunk, resumetest.Fuel))
+					first := measure(job.Resumable, job.Chunk, in.Used)
+					resumable = min(resumable, first+measure(job.Resumable, in.After(state), resumetest.Fuel))
 				}
 				b.ReportMetric(0, "ns/op")
 				b.ReportMetric(resumable/ordinary, "times-ordinary")
-				b.ReportMetric(compilation, "times-to-compile")
+				b.ReportMetric(compileOrdinary, "s-compile-ordinary")
+				b.ReportMetric(compileResumable, "s-compile-resumable")
 				logSum += math.Log(resumable / ordinary)
 				count++
 			})
