@@ -377,7 +377,12 @@ func computeInSandbox(t *testing.T) operatortest.Answer {
 			t.Error(err)
 			return
 		}
-		w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size})
+		output := &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size}
+		if task.Spec.Segment != nil { // Its fuel must match its output.
+			returnResult(w, task, &eventv1.ReturnResult{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: res.FuelUsed, Output: output})
+			return
+		}
+		w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, output)
 	}
 }
 
@@ -421,10 +426,13 @@ func returnExitStatus(w *operatortest.World, t actors.Task) {
 }
 
 func returnTrap(w *operatortest.World, t actors.Task, d *eventv1.Diagnosis) {
-	w.Host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
-		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Attestation: bytes.Repeat([]byte{1}, 64),
-		Diagnosis: d,
-	}}}, nil)
+	returnResult(w, t, &eventv1.ReturnResult{Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Diagnosis: d})
+}
+
+func returnResult(w *operatortest.World, t actors.Task, r *eventv1.ReturnResult) {
+	r.Token = t.Token
+	r.Attestation = bytes.Repeat([]byte{1}, 64)
+	w.Host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}, nil)
 }
 
 // check is like expect but takes a command line, which it splits at spaces.
