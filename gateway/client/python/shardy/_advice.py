@@ -4,6 +4,7 @@ import dataclasses
 import re
 
 from ._errors import Failure
+from ._options import FUEL_PER_SECOND
 from ._runtime import LARGE_MEMORY
 from ._wire import Message
 
@@ -35,6 +36,8 @@ def failure_advice(failure: Failure, template: Message) -> str:
     if failure.status == "out_of_fuel":
         fuel = int(template["fuelLimit"])
         more = f", or pass Executor(options=shardy.Options(fuel={MAX_FUEL:g}))" if fuel < MAX_FUEL else ""
+        if "segmentFuel" in template:  # MAX_FUEL does not apply, and the option fuel would not imply segments.
+            more = f", or raise Options(time_limit=) above {fuel / FUEL_PER_SECOND:g}"
         return f"; divide the work into smaller calls{more}"
     if lacked_memory(failure):
         return f"; {memory_advice(template)}"

@@ -14,6 +14,7 @@ from ._inputs import Input, Parts, chunks_of, variables
 from ._options import Options, pipeline_spec
 from ._pipeline import Pipeline
 from ._progress import Progress
+from ._segments import obstacle, with_segments
 from ._stop import Stop
 from ._text import escape
 from ._wire import BlobRef, Message, from_base64, to_base64
@@ -32,6 +33,9 @@ class Program:
     _output_files: bool = field(default=False, repr=False, compare=False)
     _keep_stderr: bool = field(default=False, repr=False, compare=False)
     _data_names: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    # The resumable form is admitted from these when a submission needs it.
+    _code: bytes = field(default=b"", repr=False, compare=False)
+    _settings: Message = field(default_factory=dict, repr=False, compare=False)
 
 
 class Client:
@@ -92,7 +96,7 @@ class Client:
             settings["keepStderr"] = True
         admitted = self._admit(code, {"program": settings} if any(settings.values()) else {})
         names = tuple(name.partition("/")[0] for name in data or ())
-        return Program(from_base64(admitted["module"]["name"]).hex(), chunk_env, tuple(shared), output_files, keep_stderr, names)
+        return Program(from_base64(admitted["module"]["name"]).hex(), chunk_env, tuple(shared), output_files, keep_stderr, names, code, settings)
 
     def submit(self, program: Program, input: Input, options: Options | None = None, *, max_failures: int = 0, request_id: str = "") -> Pipeline:
         """Start a pipeline with one job for each chunk. A background thread reads and uploads the input after its first part.
@@ -103,8 +107,9 @@ class Client:
         if not parts.more:
             raise ValueError("the input has no chunks: pass at least one")
         first = parts.take_part()
-        template = {"module": to_base64(bytes.fromhex(program.name)), "shared": [ref.message() for ref in program._shared]}
-        spec = pipeline_spec(options or Options(), template)
+        options = options or Options()
+        template = with_segments(self._channel, options, lambda resumable: self._template(program, resumable), Stop())
+        spec = pipeline_spec(options, template)
         spec.update(requestId=request_id, moreChunks=parts.more, maxFailures=max_failures if parts.more else min(max_failures, len(first)))
         channel = self._channel.operation()
         response = _submit.submit(channel, spec, first, Stop())
@@ -160,6 +165,15 @@ class Client:
         pipeline = Pipeline(self._channel.operation(), id, owned=False)
         pipeline.status()
         return pipeline
+
+    def _template(self, program: Program, resumable: bool) -> Message:
+        template = {"module": to_base64(bytes.fromhex(program.name)), "shared": [ref.message() for ref in program._shared]}
+        if not resumable:
+            return template
+        if not program._code:
+            raise obstacle("the program was not returned by Client.admit")
+        admitted = self._admit(program._code, {"program": {**program._settings, "resumable": True}})
+        return {**template, "module": admitted["module"]["name"]}
 
     def _store_data(self, data: Mapping[str, bytes | os.PathLike[str]]) -> tuple[list[Message], list[BlobRef]]:
         files: list[Message] = []

@@ -1,6 +1,7 @@
 """Asks the orchestrator why a pipeline makes no progress."""
 
 from ._channel import Channel
+from ._progress import read_progress
 from ._stop import Stop
 from ._text import escape
 from ._waiting import Wait
@@ -18,7 +19,11 @@ def _cause(channel: Channel, pipeline: str) -> str:
     request = {"pipeline": pipeline, "state": "JOB_STATE_OPEN", "pageSize": 1}
     jobs = channel.call("JobService/ListJobs", request, stop=stop).get("jobs")
     if jobs:
-        return _job_cause(channel.call("JobService/ExplainJob", {"id": jobs[0]["id"]}, stop=stop).get("lines", []))
+        lines = channel.call("JobService/ExplainJob", {"id": jobs[0]["id"]}, stop=stop).get("lines", [])
+        if computed := next((line for line in lines if line.startswith("computed ")), ""):
+            read_progress(channel, pipeline, stop)  # This warns of a state that is too large.
+            return f"a chunk has {computed}; {_job_cause(lines)}"
+        return _job_cause(lines)
     state = channel.call("PipelineService/GetPipeline", {"id": pipeline}, stop=stop)["pipeline"]
     if "sample" in state and state.get("settled") == state.get("chunks") and not state.get("moreChunks"):
         return f"the referee is checking a sample, and has computed {state['sample'].get('checked', 0)} chunks"

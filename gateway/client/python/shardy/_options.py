@@ -19,6 +19,7 @@ class Options:
     priority: int = 0
     fuel: int | float = 0  # for each chunk; a whole number, which may be written as 1e12
     time_limit: float = 0  # sets fuel in seconds, at 1e10 a second
+    segment: float | None = None  # seconds between saved states, or 0 for none; by default 120 if time_limit exceeds 300
     max_output_bytes: int = 0  # for each chunk
     min_tier: int = 0
     reuse: bool = True  # A chunk takes the tenant's earlier verdict for the same computation.
@@ -31,6 +32,8 @@ class Options:
 
     def __post_init__(self) -> None:
         fuel_limit(self.fuel, self.time_limit)
+        if self.segment is not None and not 0 <= self.segment < 1e9:
+            raise ValueError(f"segment is {self.segment}: want a number of seconds, or 0 for no segments")
 
 
 def fuel_limit(fuel: int | float, time_limit: float) -> int:

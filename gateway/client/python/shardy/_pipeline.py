@@ -16,7 +16,7 @@ from ._explain import pipeline_wait
 from ._hold import HOLD_SECONDS, Hold, check_hold
 from ._inputs import Parts
 from ._notices import user_level
-from ._options import whole_fuel
+from ._options import fuel_limit
 from ._order import Reorderer
 from ._process import PerProcess
 from ._progress import Progress, parse_progress, read_progress
@@ -121,9 +121,11 @@ class Pipeline:
             self._upload_stop.set()
         return _submit.cancel(self._channel, self.id, reason, Stop())
 
-    def resume(self, *, fuel: int | float = 0, memory_bytes: int = 0, max_output_bytes: int = 0, max_failures: int | None = None) -> None:
-        """Continue a pipeline that has failed or was cancelled, optionally with other limits."""
-        limits = {"fuelLimit": str(whole_fuel(fuel)), "memoryBytes": memory_bytes, "maxOutputBytes": max_output_bytes, "maxFailures": max_failures}
+    def resume(
+        self, *, fuel: int | float = 0, time_limit: float = 0, memory_bytes: int = 0, max_output_bytes: int = 0, max_failures: int | None = None
+    ) -> None:
+        """Continue a pipeline that has failed or was cancelled, optionally with other limits. Chunks in segments keep their states."""
+        limits = {"fuelLimit": str(fuel_limit(fuel, time_limit)), "memoryBytes": memory_bytes, "maxOutputBytes": max_output_bytes, "maxFailures": max_failures}
         self._channel.call("PipelineOutcomeService/ResumePipeline", {"id": self.id, **limits}, Kind.COMMAND)
 
     def finish_upload(self) -> None:

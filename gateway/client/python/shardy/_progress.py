@@ -3,7 +3,9 @@
 from dataclasses import dataclass
 
 from ._channel import Channel
+from ._options import FUEL_PER_SECOND
 from ._report import VOTES_ALONE, Report, parse_report
+from ._segments import warn_once
 from ._stop import Stop
 from ._text import escape
 from ._wire import Message, enum_name
@@ -25,9 +27,14 @@ class Progress:
     statement: str = ""  # the report in words, once the pipeline has ended
     max_wrong_per_million: int = 0  # the bound that the sample must establish, if any
     estimate: str = ""  # the approximate cost of that bound
+    computed: tuple[tuple[int, float], ...] = ()  # up to 100 open chunks in segments, each with its seconds so far
+    segment_warning: str = ""  # set if a chunk's state was too large to save
 
 
 def parse_progress(pipeline: Message) -> Progress:
+    """Convert a Pipeline message. Every way to follow a pipeline calls this, so it also logs the warning."""
+    if warning := escape(pipeline.get("segmentWarning", "")):
+        warn_once(f"pipeline {escape(pipeline['id'])}: {warning}")
     state = enum_name(pipeline.get("state"), "PIPELINE_STATE_")
     return Progress(
         state=state,
@@ -42,6 +49,8 @@ def parse_progress(pipeline: Message) -> Progress:
         statement=escape(pipeline.get("statement", VOTES_ALONE if state == "completed" else "")),
         max_wrong_per_million=pipeline.get("requestedMaxWrongPerMillion", 0),
         estimate=escape(pipeline.get("estimate", "")),
+        computed=tuple((chunk.get("chunk", 0), int(chunk.get("fuel", 0)) / FUEL_PER_SECOND) for chunk in pipeline.get("progress", ())),
+        segment_warning=warning,
     )
 
 

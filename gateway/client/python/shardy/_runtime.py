@@ -24,6 +24,7 @@ from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
 from ._report import Totals
 from ._seeds import Seeds, has_seeded_numpy
+from ._segments import with_segments
 from ._stop import Stop
 from ._waiting import Wait
 from ._wire import BlobRef, Message
@@ -114,7 +115,7 @@ class Runtime:
         self._options = options
         self._memory_bytes = memory_bytes
         # These two need no lock: a race costs one further request.
-        self._resolved: dict[tuple[str, int], _Resolved] = {}  # by name and memory
+        self._resolved: dict[tuple[str, int, bool], _Resolved] = {}  # by the arguments of _resolve
         self._catalog: Catalog = {}
         base = self._resolve(BASE, 0, Stop())
         self.provides = base.provides
@@ -178,8 +179,11 @@ class Runtime:
         return max(min(int(policy.get("maxOutputBytes", PAGE_BYTES)), PAGE_BYTES) - PAGE_MARGIN, PAGE_MARGIN)
 
     def _template_with(self, runtime: _Resolved, memory: int, stop: Stop) -> Message:
+        def template(resumable: bool) -> Message:
+            return self._resolve(runtime.name, 0 if memory == runtime.memory_bytes else memory, stop, resumable).template
+
         try:
-            return self._resolve(runtime.name, 0 if memory == runtime.memory_bytes else memory, stop).template
+            return with_segments(self._channel, self._options, template, stop)
         except InvalidArgumentError as error:
             remedy = "change Executor(memory_bytes=)" if self._memory_bytes else "give each call only its own data"
             error.args = (f"the deployment refuses jobs with {memory >> 20} MiB of memory ({error}): {remedy}",)
@@ -240,13 +244,15 @@ class Runtime:
                 raise
         return submit(0)  # A deployment without a referee refuses every bound. Any other refusal recurs.
 
-    def _resolve(self, name: str, memory_bytes: int, stop: Stop) -> _Resolved:
-        if known := self._resolved.get((name, memory_bytes)):
+    def _resolve(self, name: str, memory_bytes: int, stop: Stop, resumable: bool = False) -> _Resolved:
+        if known := self._resolved.get((name, memory_bytes, resumable)):
             return known
         request: Message = {"name": name, "tenant": self._options.tenant}
         if memory_bytes:
             request["program"] = {"memoryBytes": memory_bytes}
-        kind = Kind.ADMISSION if memory_bytes else Kind.READ
+        if resumable:
+            request.setdefault("program", {})["resumable"] = True
+        kind = Kind.ADMISSION if "program" in request else Kind.READ
         with Wait("the orchestrator to prepare the Python runtime"):
             while True:
                 try:
@@ -265,7 +271,7 @@ class Runtime:
             memory_bytes=int(response["runtime"]["memoryBytes"]),
             template=response["template"],
         )
-        self._resolved[name, memory_bytes] = resolved
+        self._resolved[name, memory_bytes, resumable] = resolved
         return resolved
 
 
