@@ -21,7 +21,7 @@ func demoCommand() *cobra.Command {
 			"network. Two workers compute each chunk. The demo kills one worker, detects the dishonest ones, and compares every\n" +
 			"output with a reference. It exits with status 0 only if every output is correct.\n\n" +
 			"Before that, two colluders agree on wrong counts of primes. The referee's sample catches them, and the other workers\n" +
-			"compute their chunks again.\n\n" +
+			"compute their chunks again. At the end, a program runs in segments while all its workers are replaced.\n\n" +
 			"With --processes 3, the orchestrator runs as three processes that share one log. One is killed during the run and\n" +
 			"another is paused for five seconds; the others take over.\n\n" +
 			"With --orchestrators 4, there are four operators who do not trust each other, each with its own orchestrator, workers\n" +

@@ -18,6 +18,7 @@ import (
 // client bundles the clients of the operator API's services.
 type client struct {
 	address   string
+	jobs      operatorv1connect.JobServiceClient
 	pipelines operatorv1connect.PipelineServiceClient
 	inputs    operatorv1connect.PipelineInputServiceClient
 	modules   operatorv1connect.ModuleServiceClient
@@ -30,6 +31,7 @@ type client struct {
 func newClient(address string) *client {
 	return &client{
 		address:   address,
+		jobs:      operatorv1connect.NewJobServiceClient(http.DefaultClient, address),
 		pipelines: operatorv1connect.NewPipelineServiceClient(http.DefaultClient, address),
 		inputs:    operatorv1connect.NewPipelineInputServiceClient(http.DefaultClient, address),
 		modules:   operatorv1connect.NewModuleServiceClient(http.DefaultClient, address),

@@ -124,6 +124,10 @@ func (d *session) report() error {
 	}
 	fmt.Fprintf(&b, "%d tasks were interrupted and reassigned (dropped connections, %s killed during a task, %d acknowledgement timeouts).\n",
 		s.Reassigned, s.Killed, s.AckTimeouts)
+	if l := s.LongTask; l != nil {
+		fmt.Fprintf(&b, "A program ran in %d segments on %d workers, which were replaced after each. Its output equals that of an uninterrupted run.\n",
+			l.Segments, l.Workers)
+	}
 	if c := s.ClusterSummary; c != nil {
 		fmt.Fprintf(&b, "Of %d processes, one was killed and one suspended. %d shards were taken over within %.1f s, and %d stale writes were refused.\n",
 			c.Processes, c.Takeovers, float64(c.TakeoverMs)/1000, c.Refused)

@@ -2,9 +2,10 @@
 // separate processes.
 //
 // [Run] renders an image and evaluates a neural network on workers that return wrong results,
-// disconnect and crash, after it has counted primes on workers that collude. [RunFederation] runs
-// several operators that share a ledger, compares their blocks and verifies their balances. Both
-// compare every output with a reference and return an error unless all are correct.
+// disconnect and crash, after it has counted primes on workers that collude. It ends with a program
+// that outlives all its workers. [RunFederation] runs several operators that share a ledger, compares
+// their blocks and verifies their balances. Both compare every output with a reference and return an
+// error unless all are correct.
 //
 // The demo has no privileged access to the running orchestrator. It is an ordinary client of the
 // operator API.
@@ -116,6 +117,7 @@ type Summary struct {
 	DataDir            string     `json:"data_dir"`
 	Killed             string     `json:"killed"`              // name of the worker that was killed during a task
 	Collusion          *Collusion `json:"collusion,omitempty"` // nil without colluders
+	LongTask           *LongTask  `json:"long_task,omitempty"`
 	*ClusterSummary               // nil with a single process
 }
 
@@ -144,6 +146,8 @@ type worker struct {
 	kind kind
 	proc *process.Process
 	key  string // public key in hexadecimal
+
+	server string // the default is gatewayAddress
 }
 
 type kind string
@@ -235,7 +239,8 @@ func (d *session) run(ctx context.Context) error {
 	if err := d.startWorkers(); err != nil {
 		return err
 	}
-	defer d.openTab(ctx)()
+	closeTab := d.openTab(ctx)
+	defer closeTab()
 	if err := d.awaitWorkers(ctx); err != nil {
 		return err
 	}
@@ -260,6 +265,10 @@ func (d *session) run(ctx context.Context) error {
 		if err := d.collectClusterStats(ctx); err != nil {
 			return err
 		}
+	}
+	closeTab()
+	if err := d.runLongTask(ctx); err != nil {
+		return fmt.Errorf("long task: %w", err)
 	}
 	return d.verify(ctx, append(attacked, workloads...))
 }
@@ -347,7 +356,7 @@ func (d *session) startWorker(w *worker) error {
 	}
 	w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
 	args := []string{
-		"worker", "--server", d.gatewayAddress(len(d.workers)), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
+		"worker", "--server", cmp.Or(w.server, d.gatewayAddress(len(d.workers))), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
 		"--on-battery", "--state-dir", "none", "--no-display",
 		// Claiming little speed and memory keeps the benchmarks short. That suffices, because
 		// the jobs accept the lowest tier, and all workers share this machine.

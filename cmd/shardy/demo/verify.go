@@ -143,13 +143,21 @@ func newEventCounts(workers []*worker) *eventCounts {
 	return c
 }
 
-func (c *eventCounts) add(e *operatorv1.Event) error {
+func decodeFact(e *operatorv1.Event) (events.Fact, error) {
 	f, err := events.NewFact(e.Type)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := proto.Unmarshal(e.Data, f); err != nil {
-		return fmt.Errorf("%s/%d: %w", e.Stream, e.Revision, err)
+		return nil, fmt.Errorf("%s/%d: %w", e.Stream, e.Revision, err)
+	}
+	return f, nil
+}
+
+func (c *eventCounts) add(e *operatorv1.Event) error {
+	f, err := decodeFact(e)
+	if err != nil {
+		return err
 	}
 	if f, ok := f.(*eventv1.JobSubmitted); ok && f.Spec.GetPipeline() != "" && f.Spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD {
 		c.own[e.Stream] = chunkID{pipeline: f.Spec.Pipeline, index: f.Spec.Chunk}

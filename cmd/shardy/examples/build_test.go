@@ -22,6 +22,7 @@ var buildArgs = map[string][]string{
 	"raytrace": {"16777216"},
 	"cnn8":     {"16777216", "-msimd128"},
 	"primes":   {"1048576"},
+	"collatz":  {"131072", "-Wl,--stack-first"},
 	"mc":       {"1048576"},
 	"xf":       {"67108864", "-msimd128"},
 	"matmul8":  {"67108864", "-msimd128"},
@@ -52,7 +53,8 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	var lines []string
-	for _, name := range Names() {
+	names := append(Names(), "collatz") // That is a WASI program, which only the demo runs.
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			want, err := lockedHash(moduleLock, name)
 			if !*rewrite && (err != nil || sha256.Sum256(Module(name)) != want) {
@@ -69,7 +71,7 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 			}
 		})
 	}
-	if *rewrite && len(lines) == len(Names()) {
+	if *rewrite && len(lines) == len(names) {
 		if err := os.WriteFile("modules.lock", []byte(strings.Join(lines, "")), 0o644); err != nil {
 			t.Fatal(err)
 		}

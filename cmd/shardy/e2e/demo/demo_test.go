@@ -61,6 +61,9 @@ func TestQuickDemo(t *testing.T) {
 	if c := typed.Collusion; c == nil || c.Caught != 2 || c.Recomputed == 0 || c.Replaced == 0 || !strings.Contains(c.Statement, "caught 2 workers") {
 		t.Errorf("the colluders were not caught, or their chunks not recomputed: %+v", c)
 	}
+	if l := typed.LongTask; l == nil || l.Segments < 2 || l.Workers < 4 {
+		t.Errorf("the long task has not outlived its workers: %+v", l)
+	}
 	imageData, err := os.ReadFile(fmt.Sprint(sum["picture"]))
 	if err != nil {
 		t.Fatal(err)
