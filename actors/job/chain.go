@@ -46,6 +46,11 @@ func (s *State) decideChain(cmd *eventv1.Command) (facts []events.Fact, ok bool,
 		if last.GetEnd() == segment.State && c.Length > s.chain.Confirmed && proto.Equal(last.Output, c.State) && s.Deleted == nil {
 			facts = append(facts, s.chain.Confirm(c.Length))
 		}
+	case *eventv1.Command_DeleteContent:
+		if s.chain == nil || s.undelivered != nil || !s.owesCorrection() {
+			return nil, false, nil
+		}
+		facts = s.withdrawForDeletion(cmd.AtUs)
 	default:
 		return nil, false, nil
 	}
@@ -105,6 +110,16 @@ func (s *State) dropSegments(c *eventv1.DropSegments) []events.Fact {
 		return []events.Fact{&eventv1.RefereeRequested{Why: "a segment was wrong", Again: true}}
 	}
 	return nil
+}
+
+// withdrawForDeletion ends the review of a wrong verdict that other pipelines have reused. It could take days, and all
+// deletions would wait for it. The deleter repeats its command until it finds the job deleted.
+func (s *State) withdrawForDeletion(atUs int64) []events.Fact {
+	const why = "a segment was wrong, and the job was deleted before the referee had its result"
+	withdrawal := noQuorum(why, atUs)
+	withdrawal.Corrects = true
+	withdrawal.AwaitsDelivery = true
+	return []events.Fact{&eventv1.RefereeDecided{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: why, Again: true}, withdrawal}
 }
 
 // requeuedSegments returns the number of segments that a new round keeps. It computes at least the last one again.

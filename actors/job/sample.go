@@ -49,6 +49,12 @@ func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decisi
 	return d, nil
 }
 
+// RecordsRuling reports whether the job would record the result of a check for a sample.
+func (s *State) RecordsRuling(r *eventv1.RecordReferee) bool {
+	votedFailure := s.DeadLetter.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && !s.referee.reviewed
+	return s.Deleted == nil && (s.Phase == Verified && !s.Checked() || votedFailure && succeeds(r))
+}
+
 // reviewFailure counts a false failure against the workers that have voted for it. The job stays a dead letter, because
 // the pipeline takes the output from its own record of the check.
 func (s State) reviewFailure(c *eventv1.ReviewJob) (actors.Decision, error) {
@@ -56,8 +62,7 @@ func (s State) reviewFailure(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if err := checkReferee(r); err != nil {
 		return actors.Decision{}, err
 	}
-	voted := s.DeadLetter.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && !s.referee.reviewed
-	if !voted || r.Status != eventv1.ResultStatus_RESULT_STATUS_OK || r.Misfit != 0 {
+	if !s.RecordsRuling(r) {
 		return actors.Decision{}, nil
 	}
 	request := &eventv1.RefereeRequested{Why: whySampled, Again: true, Sample: c.Sample}

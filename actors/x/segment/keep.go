@@ -65,7 +65,7 @@ func (c Chain) Drop(n uint32) *eventv1.SegmentsDropped {
 func (c Chain) Confirm(n uint32) *eventv1.SegmentsConfirmed {
 	f := &eventv1.SegmentsConfirmed{Length: n}
 	after := c.Apply(f)
-	f.Held = after.keptOnly(c, n-1, n)
+	f.Held = after.keptOnly(Chain{}, n-1, n) // The work may have ended, and released all its states.
 	f.Released = c.keptOnly(after, max(c.Confirmed, 1)-1, c.Confirmed)
 	return f
 }

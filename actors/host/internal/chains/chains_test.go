@@ -133,6 +133,27 @@ func TestCorrectedSegmentCorrectsItsJob(t *testing.T) {
 	}
 }
 
+func TestDeletionDoesNotWaitForTheReviewOfAReusedChunk(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		w.refereeTime = time.Hour
+		s := w.awaitJob(w.submitJob("chunk"))
+		to := actors.JobAddress(s.ID)
+		reuse := &eventv1.ReuseVerdict{Spec: proto.CloneOf(s.Spec), Policy: s.Policy}
+		reuse.Spec.Pipeline = s.ID
+		w.do(to, &eventv1.Command{Kind: &eventv1.Command_ReuseVerdict{ReuseVerdict: reuse}})
+		drop := &eventv1.DropSegments{Job: s.Chain().Segments[0].Job}
+		w.do(to, &eventv1.Command{Kind: &eventv1.Command_DropSegments{DropSegments: drop}})
+		deletion := &eventv1.DeleteContent{Deleted: new(eventv1.ContentDeleted)}
+		s = await(w, to, func(s job.State) bool {
+			w.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_DeleteContent{DeleteContent: deletion}}, nil)
+			return s.Deleted != nil
+		})
+		if !s.DeadLetter.GetCorrects() {
+			t.Errorf("the wrong verdict stands: %v", s.Verdict)
+		}
+	})
+}
+
 func TestRestartRepeatsNoFinishedSegment(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
 		w.refereeTime = 3 * segmentTime / 2

@@ -129,7 +129,8 @@ func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*event
 	return segments[:n], nil
 }
 
-// trusts reports whether a segment's verdict stands, and depends on no worker that is barred, banned or caught.
+// trusts reports whether a segment's verdict stands, is not under review, and depends on no worker that is barred,
+// banned or caught.
 func (r *Runner) trusts(ctx context.Context, spec *eventv1.JobSpec, s *eventv1.Segment) (bool, error) {
 	submission, _, err := logread.Required(r.cfg.Log, actors.JobAddress(s.Job).Stream()).First(ctx)
 	if err != nil {
@@ -142,5 +143,6 @@ func (r *Runner) trusts(ctx context.Context, spec *eventv1.JobSpec, s *eventv1.S
 	if !s.Checked && slices.ContainsFunc(s.Workers, distrusted) {
 		return false, nil
 	}
-	return r.stands(ctx, s)
+	j, err := r.inspect(ctx, s.Job)
+	return proto.Equal(j.Verdict.GetOutput(), s.Output) && !j.Refereeing, err
 }

@@ -54,6 +54,10 @@ type chainCheck struct {
 // runChain is like runSample for a job that runs in segments, and also returns the workers that it has caught.
 func (r *Referees) runChain(ctx, wanted context.Context, id string, q sample.Request) (sample.Answer, [][]byte) {
 	c := &chainCheck{referees: r, job: id, request: q}
+	if !q.Early {
+		r.chains.Store(id, c)
+		defer r.chains.CompareAndDelete(id, c)
+	}
 	a, err := c.run(ctx, wanted)
 	if err != nil {
 		a = unavailableOrFailed(q, err)
@@ -213,13 +217,33 @@ func (c *chainCheck) confirm(ctx context.Context, n uint32) {
 	})
 }
 
-// blame gives the referee's result to the job of the first wrong segment.
+// blame has the first wrong segment corrected, and removes it from the chain.
 func (c *chainCheck) blame(ctx context.Context, wrong *eventv1.Segment, a sample.Answer) error {
+	if err := c.review(ctx, wrong, a); err != nil {
+		return err
+	}
+	for _, w := range wrong.Workers {
+		c.caught = append(c.caught, w.Worker)
+	}
+	// The segment tells only the job that has submitted it, and only if it had a verdict.
+	drop := &eventv1.DropSegments{Index: c.own.Len() - 1, Job: wrong.Job}
+	_, err := c.referees.host.Perform(ctx, actors.JobAddress(c.job), &eventv1.Command{
+		Kind: &eventv1.Command_DropSegments{DropSegments: drop},
+	})
+	return err
+}
+
+// review gives the referee's result to the job of the first wrong segment.
+func (c *chainCheck) review(ctx context.Context, wrong *eventv1.Segment, a sample.Answer) error {
 	state, _, err := c.referees.host.Inspect(ctx, actors.JobAddress(wrong.Job))
 	if err != nil {
 		return err
 	}
-	if spec := state.(job.State).Spec; a.Ruling.Fuel > spec.FuelLimit { // The workers had a lower limit.
+	j := state.(job.State)
+	if !j.RecordsRuling(a.Ruling) { // No fact would refer to the stored output.
+		return nil
+	}
+	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit { // The workers had a lower limit.
 		a = c.referees.runSample(ctx, ctx, sample.Request{Spec: spec, Input: c.input, Early: true, Long: true, Overdraws: true})
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			return events.ErrUnavailable
@@ -235,13 +259,5 @@ func (c *chainCheck) blame(ctx context.Context, wrong *eventv1.Segment, a sample
 	if err != nil && !errors.Is(err, actors.ErrDeleted) {
 		return err
 	}
-	for _, w := range wrong.Workers {
-		c.caught = append(c.caught, w.Worker)
-	}
-	// The segment tells only the job that has submitted it, and only if it had a verdict.
-	drop := &eventv1.DropSegments{Index: c.own.Len() - 1, Job: wrong.Job}
-	_, err = c.referees.host.Perform(ctx, actors.JobAddress(c.job), &eventv1.Command{
-		Kind: &eventv1.Command_DropSegments{DropSegments: drop},
-	})
-	return err
+	return nil
 }

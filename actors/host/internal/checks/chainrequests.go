@@ -81,6 +81,9 @@ func (c *chainRequests) answer(x actors.Referee) bool {
 	if obsolete(c.ctx) {
 		return true
 	}
+	if _, running := r.chains.Load(x.Job); running { // A sample has found the wrong segment, and computes the rest.
+		return false
+	}
 	ruling := notInTime()
 	if r.machines() > 0 && !r.isBrief(&x) {
 		wanted, stop := until(c.ctx, obsolete)

@@ -37,6 +37,8 @@ type Referees struct {
 
 	longSample atomic.Pointer[context.CancelFunc] // stops the latest long run for a sample
 
+	chains sync.Map // by job ID, the running *chainCheck that will correct the job if it is wrong
+
 	failing *lru.Cache[string, struct{}] // the pipelines in which the referee has seen the module fail
 }
 

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
+
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -82,6 +85,8 @@ func (c *runningCheck) early() sample.Early {
 func (s *sampler) ask(ctx context.Context, c *runningCheck) {
 	c.ran = true
 	if spec := c.request.Spec; segment.Chained(spec) && segment.Fits(spec) {
+		c.request.Spec = proto.CloneOf(spec)
+		c.request.Spec.Pipeline = s.pipeline.ID // The pipeline of a reused job may have been deleted.
 		c.answer, c.caught = s.samples.referees.runChain(s.samples.ctx, c.draw, c.Jobs[0], c.request)
 		return
 	}
