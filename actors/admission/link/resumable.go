@@ -33,7 +33,8 @@ var pythonCalls = regexp.MustCompile(strings.Join([]string{
 	// These are NumPy's fromiter and vectorize, and pandas' apply and map.
 	`^(array_fromiter|PyArray_FromIter|ufunc_generic_(fast|vector)call|generic_wrapped_legacy_loop|PyUFunc_On_Om)$`,
 	`^(PyUFunc_GenericFunctionInternal|try_trivial_single_output_loop|execute_ufunc_loop)$`,
-	`^__pyx_p[fw]_6pandas_5_libs_3lib_\d+map_infer$|^__Pyx_(CyFunction_Vectorcall_FASTCALL_KEYWORDS|PyObject_FastCallDict)$`,
+	`^__pyx_p[fw]_6pandas_5_libs_3lib_\d+map_infer$`,
+	`^__Pyx_(CyFunction_Vectorcall_FASTCALL_KEYWORDS|PyObject_FastCallDict)$`,
 	`^PyImport_ImportModuleLevelObject$|^import_(name|find_and_load)$`,
 }, "|"))
 
@@ -89,7 +90,7 @@ func (l *linker) setCause(text string) (b asm) {
 
 func makeResumable(f Form, p resume.Program) Form {
 	if f.Info.Class != wasm.Integer && !f.Canonical {
-		resume.Refuse(wasm.ErrComplex, "it is admitted with --reviewed, so the NaNs in its states would depend on the machine")
+		resume.Refuse(wasm.ErrComplex, "it is admitted with --reviewed, so its NaNs would depend on the machine")
 	}
 	f.Metered = resume.Rewrite(f.Metered, p, Metering.Limits)
 	f.Plain = f.Metered

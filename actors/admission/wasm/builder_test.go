@@ -79,9 +79,9 @@ func shipped(t testing.TB) map[string][]byte {
 		if err != nil {
 			t.Fatal(err)
 		}
-if _, isProgram := wasmbin.Decode(b, wasmbin.Dialect{}).Export("_start"); !isProgram {
-all[filepath.Base(f)] = b
-}
+		if _, isProgram := wasmbin.Decode(b, wasmbin.Dialect{}).Export("_start"); !isProgram {
+			all[filepath.Base(f)] = b
+		}
 	}
 	return all
 }

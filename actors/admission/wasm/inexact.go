@@ -14,9 +14,9 @@ type VectorPlace struct {
 	Index   int // that of the local, or of the operand from the bottom
 }
 
-// InexactVectors returns the places at which, after [Rewrite], a vector of function f may hold NaNs whose bits depend on
-// the machine. For each, it gives the type of lanes as which the vector can be canonicalised without any effect on the
-// results, or 0 if the vector has no effect at all. It reports its work to spend, in about the bytes that it allocates.
+// InexactVectors returns the places at which, after [Rewrite], a vector of function f may hold NaNs whose bits depend
+// on the machine. For each, it gives the type of lanes as which the vector can be canonicalised without any effect on
+// the results, or 0 if the vector has no effect at all. It reports its work to spend, in about the bytes allocated.
 func InexactVectors(m *wasmbin.Module, f int, spend func(int)) map[VectorPlace]byte {
 	type snapshot struct {
 		ordinal int

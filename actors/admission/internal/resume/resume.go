@@ -9,8 +9,8 @@
 // The added code uses no fuel, so a program cannot notice a stop. A state is the same on every engine, and for every
 // fuel limit. A forged state can make a program compute anything, but it does so equally on every engine.
 //
-// Time and memory are linear in the size of the program. A function that is too complex for that, holds a reference at a
-// site, or would outgrow its share of the engine's stack, postpones a stop until it has returned.
+// Time and memory are linear in the size of the program. A function that is too complex for that, holds a reference at
+// a site, or would outgrow its share of the engine's stack, postpones a stop until it has returned.
 package resume
 
 import (
@@ -125,7 +125,10 @@ func Refuse(kind error, reason string) {
 
 // findState sets r.saved, and refuses a program that has state outside its memory and its numeric globals.
 func (r *rewriter) findState() {
-	if r.Contains(func(i *wasmbin.Instruction) bool { return i.ChangesTable() || i.Op == op.Misc && i.Sub == op.DataDrop }) {
+	hasLastingEffect := func(i *wasmbin.Instruction) bool {
+		return i.ChangesTable() || i.Op == op.Misc && i.Sub == op.DataDrop
+	}
+	if r.Contains(hasLastingEffect) {
 		Refuse(wasm.ErrTable, "it can change a table or drop its data")
 	}
 	for n, g := range r.Globals {
@@ -167,7 +170,9 @@ func (r *rewriter) selectFunctions() (functions []uint32) {
 			functions = append(functions, uint32(node))
 		}
 	}
-	slices.SortStableFunc(functions, func(a, b uint32) int { return cmp.Compare(r.Functions[a].Type, r.Functions[b].Type) })
+	slices.SortStableFunc(functions, func(a, b uint32) int {
+		return cmp.Compare(r.Functions[a].Type, r.Functions[b].Type)
+	})
 	return functions
 }
 

@@ -131,7 +131,7 @@ func (r *rewriter) addWrapper() {
 		"alloc":          asm{}.Call(r.exported("shardy_alloc")),
 		"run":            asm{}.Call(r.run),
 		"run_number":     asm{}.I32(uint32(slices.Index(r.resumable, r.run))),
-		"alloc_fuel":     asm{}.GetGlobal(r.realStop), // It is free until then, and wazero compiles more slowly with each global.
+		"alloc_fuel":     asm{}.GetGlobal(r.realStop), // It is still free, and each global slows wazero's compiler.
 		"set_alloc_fuel": asm{}.SetGlobal(r.realStop),
 		"data_end":       asm{}.I32(r.DataEnd),
 		"workspace":      asm{}.GetGlobal(r.Workspace),

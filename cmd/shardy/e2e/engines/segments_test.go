@@ -61,7 +61,8 @@ func TestCsmithProgramsInSegments(t *testing.T) {
 func TestDeepGoProgramInSegments(t *testing.T) {
 	needTools(t)
 	path := filepath.Join(t.TempDir(), "deep.wasm")
-	tool(t, "../../../../gateway/agent/sandbox", nil, "env", "GOOS=wasip1", "GOARCH=wasm", "go", "build", "-o", path, "./testdata/deep")
+	tool(t, "../../../../gateway/agent/sandbox", nil,
+		"env", "GOOS=wasip1", "GOARCH=wasm", "go", "build", "-o", path, "./testdata/deep")
 	program, err := os.ReadFile(path)
 	check(t, err)
 	job := resumetest.NewJob(t, program, link.Settings{})

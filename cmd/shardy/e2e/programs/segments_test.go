@@ -19,7 +19,8 @@ import (
 
 // resumable returns the job of runJob, with its files as shared data.
 func (w workload) resumable(t testing.TB) resumetest.Job {
-	s := link.Settings{Args: strings.Fields(w.args), Memory: 256 << 20, OKStatuses: []uint8{10, 20}, OutputFiles: w.result != ""}
+	s := link.Settings{Args: strings.Fields(w.args), Memory: 256 << 20, OKStatuses: []uint8{10, 20}}
+	s.OutputFiles = w.result != ""
 	var shared []byte
 	for name := range strings.FieldsSeq(output(t, w.dir, "", "ls")) {
 		content := readFile(t, w.dir, name)

@@ -43,7 +43,8 @@ func EngineOf(t testing.TB, box *sandbox.Sandbox) Engine {
 			sum = wasm.Name(module)
 			check(t, box.Load(ctx, sum, module))
 		}
-		r, err := box.Run(ctx, sandbox.Task{Module: sum, Input: input, FuelLimit: fuel, MaxOutput: maxBytes, KeepErrors: true})
+		task := sandbox.Task{Module: sum, Input: input, FuelLimit: fuel, MaxOutput: maxBytes, KeepErrors: true}
+		r, err := box.Run(ctx, task)
 		check(t, err)
 		return r
 	}
@@ -96,7 +97,8 @@ func (j Job) Segment(t testing.TB, in trailer.Trailer, body []byte, engines ...E
 	input := slices.Concat(j.Shared, in.After(body))
 	want := engines[0](j.Resumable, input, Fuel)
 	for n, run := range engines[1:] {
-		Equal(t, fmt.Sprintf("engine %d after %d units", n+1, in.Used), run(j.Resumable, input, want.FuelUsed+uint64(n)), want)
+		got := run(j.Resumable, input, want.FuelUsed+uint64(n))
+		Equal(t, fmt.Sprintf("engine %d after %d units", n+1, in.Used), got, want)
 	}
 	return want
 }

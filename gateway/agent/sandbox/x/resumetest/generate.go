@@ -176,11 +176,13 @@ func address(b asm) asm   { return draw(b, 1<<16-4) }
 
 // operations has binary operations of each type. Those of floats are add, mul and div.
 var operations = map[byte][]asm{
-	wasmbin.I32:  {{op.I32Sub}, {op.I32Xor}, asm{}.I32(1).Op(op.I32Or, op.I32RemU)},
-	wasmbin.I64:  {{op.I64Sub}, {op.I64Mul}},
-	wasmbin.F32:  {{0x92}, {0x94}, {0x95}},
-	wasmbin.F64:  {{0xa0}, {0xa2}, {0xa3}},
-	wasmbin.V128: {{op.Vector, 0xe4, 1}, {op.Vector, 0xe6, 1}, {op.Vector, 0xe7, 1}, {op.Vector, 0xf0, 1}, {op.Vector, 0xf3, 1}},
+	wasmbin.I32: {{op.I32Sub}, {op.I32Xor}, asm{}.I32(1).Op(op.I32Or, op.I32RemU)},
+	wasmbin.I64: {{op.I64Sub}, {op.I64Mul}},
+	wasmbin.F32: {{0x92}, {0x94}, {0x95}},
+	wasmbin.F64: {{0xa0}, {0xa2}, {0xa3}},
+	wasmbin.V128: {
+		{op.Vector, 0xe4, 1}, {op.Vector, 0xe6, 1}, {op.Vector, 0xe7, 1}, {op.Vector, 0xf0, 1}, {op.Vector, 0xf3, 1},
+	},
 }
 
 // values appends code that pushes values of some types.

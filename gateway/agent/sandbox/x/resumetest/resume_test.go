@@ -48,7 +48,8 @@ func compilePages(t *testing.T, flags ...string) []byte {
 	soaktest.SkipRace(t)
 	soaktest.Need(t, soaktest.WASICompiler())
 	path := filepath.Join(t.TempDir(), "pages.wasm")
-	flags = append(flags, "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-mbulk-memory", "-o", path, "testdata/pages.c")
+	flags = append(flags, "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-mbulk-memory",
+		"-o", path, "testdata/pages.c")
 	if text, err := exec.CommandContext(t.Context(), "clang-19", flags...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
@@ -69,10 +70,13 @@ func TestMemoryIsRestored(t *testing.T) {
 	run := Fastest(t)
 	for _, flag := range []string{"-O2", "-DIN_PLACE", "-Wl,--stack-first"} {
 		program := compilePages(t, flag)
-		for _, c := range []struct{ shared, heapKiB, padding int }{{1, 9000, 0}, {900_003, 10, 0}, {300_000, 2000, 700_001}} {
+		for _, c := range []struct{ shared, heapKiB, padding int }{
+			{1, 9000, 0}, {900_003, 10, 0}, {300_000, 2000, 700_001},
+		} {
 			chunk := fmt.Sprint(c.heapKiB, " 0 ", strings.Repeat("x", c.padding))
 			got := pagesJob(t, program, 16<<20, uint32(c.shared), chunk).Compare(t, 10, run)
-			if limit := (c.heapKiB+200)<<10 + 2*c.padding; got.Status != sandbox.OK || got.Stops < 5 || got.StateBytes > limit {
+			limit := (c.heapKiB+200)<<10 + 2*c.padding
+			if got.Status != sandbox.OK || got.Stops < 5 || got.StateBytes > limit {
 				t.Errorf("%s, %+v: %s; %d stops with up to %d bytes", flag, c, describe(got.Result), got.Stops, got.StateBytes)
 			}
 		}
@@ -117,7 +121,8 @@ func TestTrailerSettings(t *testing.T) {
 
 	first.FuelPerByte = 1
 	later, second := step(first, state)
-	if direct, _ := step(Start(first.Used+first.Length()), j.Chunk); second.Kind != trailer.State || !bytes.Equal(later, direct) {
+	direct, _ := step(Start(first.Used+first.Length()), j.Chunk)
+	if second.Kind != trailer.State || !bytes.Equal(later, direct) {
 		t.Errorf("the state at %+v depends on the earlier stop", second)
 	}
 	first.MinLength = trailer.Endless
@@ -138,7 +143,8 @@ func TestShortestSegments(t *testing.T) {
 	loop := asm{op.Loop, op.Void}.I32(1).I64(0).I32(8).Call(clockImport).Op(op.Drop)
 	code := countDown(asm{}.I32(3).SetGlobal(roundsGlobal).Op(loop...), roundsGlobal).Op(op.BrIf, 0, op.End)
 	code = code.I32(0).I64(16<<32).Store(wasmbin.I64, 0).I32(1).I32(0).I32(1).I32(0).Call(writeImport).Op(op.Drop)
-	if c := NewJob(t, programOf(newModule(), code), link.Settings{Memory: 5 << 20}).Compare(t, Fuel, Fastest(t)); c.Stops < 5 {
+	j := NewJob(t, programOf(newModule(), code), link.Settings{Memory: 5 << 20})
+	if c := j.Compare(t, Fuel, Fastest(t)); c.Stops < 5 {
 		t.Errorf("%d stops", c.Stops)
 	}
 }
