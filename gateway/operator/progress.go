@@ -83,7 +83,9 @@ func (pr *progressReader) addTo(ctx context.Context, p *operatorv1.Pipeline, v *
 			pr.recent.Add(run, found)
 		}
 	}
-	p.Progress = found.chunks
+	if p.Settled < p.Chunks { // Otherwise the chunks have ended since they were read.
+		p.Progress = found.chunks
+	}
 	p.SegmentWarning = found.warning
 }
 
