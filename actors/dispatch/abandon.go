@@ -62,7 +62,7 @@ func (ab *abandonment) due(timeout time.Duration) []Slot {
 	ab.sweep++
 	ab.timeoutUs = timeout.Microseconds()
 	ab.updateDependences()
-	if ab.roster.onlyQuarantined() {
+	if ab.roster.onlyQuarantined() && len(ab.servedElsewhere) == 0 {
 		return nil
 	}
 	var due []*job
@@ -133,6 +133,9 @@ func (ab *abandonment) setServedElsewhere(pool string, served bool) {
 // worker for the whole timeout. It starts the timeout for jobs that are newly without one.
 func (ab *abandonment) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
 	anyResult := slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned })
+	if f.key.continues && len(f.excluded.keys) >= 2 {
+		paused = nil // The user may not have asked for a third replica, so one paused worker must not stop the chunk.
+	}
 	if !anyResult || q.hasEligibleWorker(&f.excluded, paused) {
 		return due
 	}
@@ -172,10 +175,11 @@ func (m *Matcher) Abandon(s Slot) {
 		return
 	}
 	sl := j.findSlot(s.Number)
-	if sl == nil || sl.state != slotWaiting {
+	if sl == nil || sl.state != slotWaiting && sl.state != slotReserved {
 		return
 	}
 	m.backlog.dequeue(j)
+	m.endContinuation(sl)
 	sl.state = slotIdle
 	m.backlog.addWaiting(j, -1)
 	m.backlog.enqueue(j)

@@ -13,7 +13,7 @@ type backlog struct {
 	shares      *shares
 	preferences *preferences
 
-	waiting int // the sum of job.waiting over all jobs
+	waiting int // the sum of job.waiting over all jobs, plus the continuations
 }
 
 // addWaiting changes the number of a job's waiting slots by n, which may be negative.
@@ -51,8 +51,7 @@ func (bl *backlog) enqueue(j *job) {
 			q.discardSavings()
 		}
 	}
-	priority := int8(min(max(j.terms.priority, MinPriority), MaxPriority))
-	key := flowKey{tenant: j.terms.tenant, exclusions: b.key(), priority: priority}
+	key := flowKey{tenant: j.terms.tenant, exclusions: b.key(), priority: j.priority(), continues: j.terms.continues}
 	f := q.flows[key]
 	if f == nil {
 		f = &flow{key: key, queue: q, lane: q.lane(bl.shares.account(key.tenant, bl.clock.nowUs)), excluded: b}
@@ -113,14 +112,21 @@ func (bl *backlog) leaveFlow(j *job) {
 func (bl *backlog) reserve(j *job, c *workerGroup) {
 	bl.leaveFlow(j)
 	q := bl.index.queue(j.preferring(j.traits))
-	r := &reservation{job: j, group: c, queue: q, account: bl.shares.account(j.terms.tenant, bl.clock.nowUs)}
-	r.dueUs = bl.clock.nowUs + max(minReservationUs, 2*r.account.meanUs)
+	r := new(bl.newReservation(j))
+	r.group = c
+	r.queue = q
+	r.patient = j.terms.segment && (j.returned || !j.terms.continues)
 	q.reserved.push(queuedReservation{r})
 	r.account.jobs++
 	q.jobs++
 	j.reservation = r
 	c.reserved.push(r)
 	c.refresh()
+}
+
+func (bl *backlog) newReservation(j *job) reservation {
+	a := bl.shares.account(j.terms.tenant, bl.clock.nowUs)
+	return reservation{job: j, account: a, dueUs: bl.clock.nowUs + max(minReservationUs, 2*a.meanUs)}
 }
 
 // unreserve ends the job's reservation, if it has one. It does not queue the job.
@@ -139,9 +145,15 @@ func (bl *backlog) unreserve(j *job) {
 
 // next returns the flow (one tenant's waiting jobs with the same requirements and exclusions) to
 // serve next, or nil if no waiting slot can be placed. inflight is the number of slots that workers hold.
-func (bl *backlog) next(inflight int) *flow {
+// The continuations in ready compete with the queued flows.
+func (bl *backlog) next(inflight int, ready []*continuation) *flow {
 	s := bl.shares
 	s.beginContest()
+	for _, c := range ready {
+		if !c.isSuspended() {
+			s.offer(&c.flow)
+		}
+	}
 	for _, q := range bl.index.order {
 		if q.idle == 0 || len(q.lanes) == 0 || !bl.index.census(q).permits(q) {
 			continue

@@ -121,6 +121,9 @@ func (m *Matcher) Classes() (classes []Class) {
 
 // SetClassesElsewhere records the number of other members in the cluster, and their results of [Matcher.Classes].
 func (m *Matcher) SetClassesElsewhere(peers int, classes []Class) {
+	if peers < m.index.peers {
+		m.continuations.movingUntilUs = m.clock.nowUs + moveUs
+	}
 	m.index.setElsewhere(peers, classes)
 }
 

@@ -34,13 +34,17 @@ type cohortKey struct {
 	stage, tier                    uint32
 	fuel, memory                   uint64
 	data                           dataset
-	bypass                         bool
+	bypass, segment                bool
 }
 
 func (t *terms) cohortKey() cohortKey {
+	fuel := t.fuel
+	if t.segment { // Its limit varies with the size of its state.
+		fuel = maxSizeOf(sizeClassFloor(fuel))
+	}
 	return cohortKey{
 		tenant: t.tenant, pool: t.pool, module: t.module, pipeline: t.pipeline, stage: t.stage, tier: t.tier,
-		fuel: t.fuel, memory: t.memory, data: t.data, bypass: t.bypass,
+		fuel: fuel, memory: t.memory, data: t.data, bypass: t.bypass, segment: t.segment,
 	}
 }
 

@@ -11,7 +11,7 @@ type Demand struct {
 // Demand returns the demand for a worker, whatever its credits are. It visits each class of jobs, and ignores the
 // workers that single jobs exclude.
 func (m *Matcher) Demand(r Worker) Demand {
-	d := Demand{Current: m.InFlight(r.Key) >= max(r.Cores, 1)}
+	d := Demand{Current: m.InFlight(r.Key) >= max(r.Cores, 1) || m.continuations.byWorker[string(r.Key)] != nil}
 	current := capacityOf(r)
 	for _, q := range m.index.order {
 		enlarged := current

@@ -109,13 +109,16 @@ func (m *Matcher) Explain(id string) []string {
 		case slotHeld:
 			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s",
 				sl.number, shortKey(sl.holder.key), sl.heldFor(m.clock.nowUs)))
+		case slotReserved:
+			why := cmp.Or(m.shares.paused, m.shares.suspended[j.terms.tenant], "it has computed the previous segment")
+			lines = append(lines, fmt.Sprintf("waiting for worker %s: %s", shortKey(sl.holder.key), why))
 		case slotReleased:
 			lines = append(lines, fmt.Sprintf("slot %d was released by worker %s", sl.number, shortKey(sl.holder.key)))
 		}
 	}
 	if len(lines) == 0 {
 		lines = append(lines, "no slot is waiting: all slots were released, and the verdict is pending")
-	} else if text := m.stays.explainDepartures(m.watch.lengthMs(j.terms)); text != "" {
+	} else if text := m.stays.explainDepartures(m.watch.lengthMs(j.terms), j.terms.segment); text != "" {
 		lines = append(lines, text)
 	}
 	return lines
@@ -125,7 +128,7 @@ func (m *Matcher) Explain(id string) []string {
 // it is waiting for.
 func (j *job) replicas() int {
 	used := j.history().used
-	n := int(j.waiting+j.held) + len(used)
+	n := int(j.waiting+j.held) + j.history().reserved + len(used)
 	for i := range j.slots {
 		if sl := &j.slots[i]; sl.state == slotReleased && !slices.Contains(used, sl.holder) {
 			n++

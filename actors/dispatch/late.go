@@ -14,10 +14,8 @@ func (m *Matcher) BeginLateResult(id string, h actors.Holder) bool {
 	if j == nil || !j.hasSpec { // Without a Seek, the workers that have returned results are unknown.
 		return false
 	}
-	others := job{terms: j.terms, hist: j.hist}
-	others.slots = slices.DeleteFunc(slices.Clone(j.slots), func(s slot) bool { return s.number == h.Slot })
 	late := identity{key: string(h.Worker), group: h.Group}
-	if b := others.exclusions(); b.excludesGroup(late.group) || b.excludesKey(late.key, false) {
+	if b := j.exclusionsFor(h.Slot); b.excludesGroup(late.group) || b.excludesKey(late.key, false) {
 		return false
 	}
 	m.backlog.dequeue(j)

@@ -25,6 +25,9 @@ type reservation struct {
 	dueUs   int64
 	groupAt int // index in group.reserved
 	queueAt int // index in queue.reserved
+	// patient keeps it from becoming overdue. It is set for a chunk's first segment and for one that has a result, where
+	// colluders gain most by being free. Setting it for all segments would leave too many chunks with slow workers.
+	patient bool
 }
 
 func (r *reservation) setIndex(i int)             { r.groupAt = i }
@@ -33,13 +36,20 @@ func (r *reservation) before(o *reservation) bool { return r.dueUs < o.dueUs }
 // A queuedReservation is a reservation as an element of queue.reserved.
 type queuedReservation struct{ *reservation }
 
-func (r queuedReservation) setIndex(i int)                  { r.queueAt = i }
-func (r queuedReservation) before(o queuedReservation) bool { return r.dueUs < o.dueUs }
+func (r queuedReservation) setIndex(i int) { r.queueAt = i }
+
+func (r queuedReservation) before(o queuedReservation) bool {
+	if r.patient != o.patient {
+		return o.patient
+	}
+	return r.dueUs < o.dueUs
+}
 
 // isFull reports whether so many slots wait for the group that the lottery may pass it over. A member may
 // have borrowed only one eligible worker, and must ask for another instead of queueing its slots there.
 func (c *workerGroup) isFull() bool {
-	return int64(len(c.reserved)) >= c.credits && (c.bucket.cap.borrowed || len(c.reserved) >= minReservations)
+	n := len(c.reserved) + c.continuations
+	return int64(n) >= c.credits && (c.bucket.cap.borrowed || n >= minReservations)
 }
 
 // An entryRule says which busy groups take part in a draw.
@@ -53,10 +63,11 @@ const (
 
 // entryRule returns the rule for the next draw. Passing over busy groups saves a wait, but favours colluders,
 // who answer instantly and are always free. Groups are therefore passed over only while enough others remain.
-func (s census) entryRule() entryRule {
+func (s census) entryRule(j *job) entryRule {
 	switch {
 	case s.mostFree():
 		return enterIfFree
+	case j.terms.segment: // Honest workers are often full with their chunks, and colluders who drop out never are.
 	case 2*s.full <= s.networks || s.manyFree():
 		return enterUnlessFull
 	}
@@ -155,9 +166,14 @@ func (m *Matcher) placeReserved(placed []Placement, head uint64, limit int) []Pl
 			break
 		}
 		r := c.reserved[0]
-		m.backlog.unreserve(r.job)
 		b := r.job.exclusions()
-		if w := c.nextCandidate(&b, b.appliesSoft(r.queue)); w != nil {
+		w := c.nextCandidate(&b, b.appliesSoft(r.queue))
+		if first := m.continuationBefore(r, w); first != nil {
+			placed = m.placeContinuation(placed, first, head)
+			continue
+		}
+		m.backlog.unreserve(r.job)
+		if w != nil {
 			p, _ := m.place(r.job, []*worker{w}, head)
 			placed = append(placed, p)
 		}
@@ -171,7 +187,7 @@ func (m *Matcher) placeOverdue(placed []Placement, q *queue, head uint64, limit 
 	for len(q.reserved) > 0 && len(placed) < limit {
 		r := q.reserved[0]
 		s := m.index.census(q)
-		overdue := m.clock.nowUs >= r.dueUs
+		overdue := m.clock.nowUs >= r.dueUs && !r.patient
 		mayRedraw := s.mostFree() || overdue && s.manyFree()
 		if s.limited && !mayRedraw {
 			break

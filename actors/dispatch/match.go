@@ -23,6 +23,7 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.fleet.calibrate()
 	m.reviewStays()
 	m.fleet.grantFirstTokens(m.clock.nowUs)
+	m.reviewContinuations()
 	if m.shares.paused != "" {
 		return nil
 	}
@@ -36,11 +37,13 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 		placed = m.placeOverdue(placed, q, head, limit)
 	}
 	for len(placed) < limit {
-		f := m.backlog.next(m.roster.inflight)
+		f := m.backlog.next(m.roster.inflight, m.readyContinuations())
 		if f == nil {
 			break
 		}
-		if !m.backlog.requeueIfOutdated(f) {
+		if f.continuation != nil {
+			placed = m.placeContinuation(placed, f.continuation, head)
+		} else if !m.backlog.requeueIfOutdated(f) {
 			placed = m.placeJob(placed, f, head, limit)
 		}
 	}
@@ -85,8 +88,10 @@ func (m *Matcher) placeNext(j *job, q *queue, b *exclusions, head uint64) (p Pla
 			p, _ = m.place(j, list[:n], head)
 		}
 		return p, n > 0
-	case j.started():
-		return m.placeByLottery(j, q, b, s, s.entryRule(), head)
+		// A chunk's replacements distribute many tokens, which colluders could save for first slots. These are therefore
+		// drawn too, unless the fleet is so busy that turns must limit the number of started jobs.
+	case j.started(), j.terms.segment && s.manyFree():
+		return m.placeByLottery(j, q, b, s, s.entryRule(j), head)
 	}
 	return m.placeFirst(j, q, b, s, head)
 }
@@ -94,7 +99,11 @@ func (m *Matcher) placeNext(j *job, q *queue, b *exclusions, head uint64) (p Pla
 // place assigns the first waiting slot of a job to one of the candidates, which the seed selects.
 func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker) {
 	m.backlog.leaveFlow(j)
-	sl := j.waitingSlot()
+	return m.placeSlot(j, j.waitingSlot(), list, head)
+}
+
+// placeSlot is like place for a given waiting slot of a dequeued job.
+func (m *Matcher) placeSlot(j *job, sl *slot, list []*worker, head uint64) (Placement, *worker) {
 	seed := m.random.seed(head, j.id, sl.number, sl.placed)
 	m.random.mix(seed)
 	w := list[Pick(seed, len(list))]
@@ -116,7 +125,9 @@ func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker
 	m.backlog.addWaiting(j, -1)
 	m.placed++
 	lengthMatters := j.traits&(lengthTraits|traitWithinShare) != 0
-	if lengthMatters && m.index.usesWeights() && !w.cap.independent {
+	if j.terms.segment {
+		m.preferences.bookSegments(j, w, 1)
+	} else if lengthMatters && m.index.usesWeights() && !w.cap.independent {
 		m.preferences.book(j, w)
 	}
 	m.assign(j, sl, w, w.group, m.clock.nowUs)

@@ -5,6 +5,7 @@
 //   - A network's share of the slots follows from its measured weight (weights.go). A job's first slot needs a turn
 //     (quota.go), and its other slots are drawn among all networks, busy or not (lottery.go). The page
 //     docs/explanation/placement.md states the bound and its exceptions.
+//   - The slots of a segment wait for the workers that its spec names, while those are available (continuation.go).
 //   - Apart from that, a slot does not wait while an eligible worker is idle, unless its tenant is suspended or the
 //     matcher is paused.
 //   - The same calls in the same order produce the same placements, and each placement contains the
@@ -56,6 +57,7 @@
 // two thirds of the groups with such a task have finished one, and also eight groups or two thirds of the fleet. A
 // task is late after three times the usual time, with allowances for a slow benchmark, a large input and downloads.
 // In a stage with too few tasks for that, the time of the fuel limit stands in once the job has another result.
+// For a segment, a quarter of that time does, which is its usual length.
 // Workers do not report when a task starts, so a worker's oldest tasks, one for each core, count as running.
 //
 // A late task that is queued is taken back if its worker has stalled or two thirds of the groups have a free core,
@@ -134,6 +136,8 @@ type Matcher struct {
 	terms     termsTable
 	random    randomSource
 
+	continuations *continuations
+
 	// Each of these parts uses only parts above it. None of them refers to the matcher.
 	timeouts    timeouts
 	shortlister shortlister
@@ -155,24 +159,26 @@ func New(cfg Config) *Matcher {
 		clock:     new(clock),
 		fleet:     newFleet(),
 		shares:    newShares(),
-		stays:     new(stays),
+		stays:     newStays(),
 		watch:     &watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},
 		dataCache: newDataCache(),
 		terms:     newTermsTable(),
 	}
 	m.timeouts = timeouts{bytesPerMs: cfg.TransferBytesPerMs, dataCache: m.dataCache}
 	m.shortlister = shortlister{length: cfg.Candidates, dataCache: m.dataCache}
+	m.continuations = newContinuations()
 	m.index = newClassIndex(m.fleet)
 	m.preferences = &preferences{clock: m.clock, stays: m.stays, watch: m.watch, index: m.index, fleet: m.fleet}
 	m.backlog = &backlog{clock: m.clock, index: m.index, shares: m.shares, preferences: m.preferences}
 	m.roster = &roster{
-		clock:      m.clock,
-		index:      m.index,
-		fleet:      m.fleet,
-		stays:      m.stays,
-		backlog:    m.backlog,
-		maxCredits: cfg.MaxCredits,
-		workers:    make(map[string]*worker),
+		clock:         m.clock,
+		index:         m.index,
+		fleet:         m.fleet,
+		stays:         m.stays,
+		backlog:       m.backlog,
+		continuations: m.continuations,
+		maxCredits:    cfg.MaxCredits,
+		workers:       make(map[string]*worker),
 	}
 	m.abandonment = abandonment{clock: m.clock, index: m.index, roster: m.roster}
 	return m
@@ -211,6 +217,8 @@ type jobHistory struct {
 	avoided  []string   // see Matcher.Avoid; shared with other jobs
 	excluded []string   // keys of workers that lost a slot, most recent last
 	excused  []string   // see Matcher.Excuse
+	givenUp  []string   // keys of workers for which a slot was reserved in vain
+	reserved int        // number of slots in the state slotReserved, which job.waiting does not count
 	// strandedSinceUs is when the job was first found to have no eligible worker; valid if
 	// strandedSweep equals abandonment.sweep.
 	strandedSinceUs int64
@@ -242,6 +250,7 @@ const (
 	slotWaiting                   // requested, and waiting for a worker
 	slotHeld                      // held by a worker
 	slotReleased                  // returned, or lost and not yet requested again
+	slotReserved                  // requested, and waiting for the worker of an earlier segment
 )
 
 type slot struct {
@@ -252,7 +261,7 @@ type slot struct {
 	*lease
 }
 
-// A lease records a slot's assignment to a worker. Held and released slots have one; waiting slots
+// A lease records a slot's assignment to a worker. Held, released and reserved slots have one; waiting slots
 // do not.
 type lease struct {
 	holder identity
@@ -261,6 +270,8 @@ type lease struct {
 	fromUs int64   // time of the placement; 0 if it was before a restart
 	task   task
 	usage  usage
+
+	continuation *continuation // of a reserved slot
 }
 
 // An identity is a worker's key together with its identity group.
@@ -331,7 +342,7 @@ func (m *Matcher) Seek(s actors.Seek) {
 	j.slots = slices.Grow(j.slots, len(s.Slots))
 	for _, number := range s.Slots {
 		sl := j.slot(number)
-		if sl.state == slotWaiting || sl.state == slotHeld || sl.done { // The request may be a late duplicate.
+		if sl.state == slotWaiting || sl.state == slotReserved || sl.state == slotHeld || sl.done { // The request may be a late duplicate.
 			continue
 		}
 		// A released slot that is requested again was lost, not returned. Its last holder is no
@@ -340,6 +351,7 @@ func (m *Matcher) Seek(s actors.Seek) {
 		sl.lease = nil
 		m.backlog.addWaiting(j, 1)
 	}
+	m.reserveFor(j, s.Spec.GetSegment().GetWorkers())
 	m.backlog.enqueue(j)
 }
 
@@ -362,6 +374,7 @@ func (m *Matcher) Hold(h actors.Hold) {
 	}
 	sl := j.slot(h.Holder.Slot)
 	key := string(h.Holder.Worker)
+	m.endContinuation(sl)
 	switch sl.state {
 	case slotHeld:
 		if sl.holder.key == key {
@@ -432,6 +445,9 @@ func (m *Matcher) Release(r actors.Release) {
 	recalled := j.decided && !r.Returned
 	if l := sl.lease; !l.worker.gone && !recalled {
 		m.stays.noteRelease(l, r.Returned, m.clock.nowUs)
+		if j.terms.segment && !r.Returned && !l.task.asked {
+			m.preferences.bookSegments(j, l.worker, handBackSegments)
+		}
 		defer m.roster.updateTraits(l.worker)
 	}
 	if !r.Returned {
@@ -452,13 +468,14 @@ func (m *Matcher) Forget(id string) {
 	}
 	m.backlog.dequeue(j)
 	m.backlog.unreserve(j)
-	m.backlog.addWaiting(j, -j.waiting)
 	for i := range j.slots {
+		m.endContinuation(&j.slots[i])
 		if j.slots[i].state == slotWaiting {
 			j.slots[i].state = slotIdle
 		}
 		j.slots[i].done = false
 	}
+	m.backlog.addWaiting(j, -j.waiting)
 	j.hist = nil
 	j.hasSpec = false
 	j.decided = true

@@ -40,14 +40,16 @@ func requirementOf(j *job) requirement {
 	}
 }
 
-// started reports whether a worker holds a slot of the job or has returned one. Only the first slot of a job
+// started reports whether a worker holds a slot of the job, has returned one or is awaited. Only the first slot of a job
 // needs a token. A later one excludes the earlier workers, which may be all those that can earn a token.
 //
 // The placeholder for another member's slot has no other slots here, so only its barred workers show that its
 // job has started.
 func (j *job) started() bool {
-	return j.held > 0 || j.returned || j.foreign && len(j.history().used) > 0
+	return j.held > 0 || j.returned || j.hist != nil && (j.hist.reserved > 0 || j.foreign && len(j.hist.used) > 0)
 }
+
+func (j *job) priority() int8 { return int8(min(max(j.terms.priority, MinPriority), MaxPriority)) }
 
 func sizeClassCeil(n uint64) uint8 {
 	if n == 0 {
@@ -100,11 +102,14 @@ type flow struct {
 
 	losing   bool  // it has lost a contest since one of its jobs was last placed
 	losingUs int64 // the time of the first such contest
+
+	continuation *continuation // set if the flow only stands for that in contests, and is in no queue
 }
 
 type flowKey struct {
 	tenant, exclusions string
 	priority           int8
+	continues          bool // see terms.continues
 }
 
 func (f *flow) setIndex(i int) { f.at = i }
@@ -113,6 +118,9 @@ func (f *flow) setIndex(i int) { f.at = i }
 func (f *flow) before(o *flow) bool {
 	if f.key.priority != o.key.priority {
 		return f.key.priority > o.key.priority
+	}
+	if f.key.continues != o.key.continues { // The longer a chunk takes, the more of its workers leave.
+		return f.key.continues
 	}
 	return f.jobs[0].before(o.jobs[0])
 }
@@ -143,7 +151,7 @@ func (j *job) exclusions() exclusions {
 		}
 	}
 	for i := range j.slots {
-		if s := j.slots[i].state; s == slotHeld || s == slotReleased {
+		if s := j.slots[i].state; s == slotHeld || s == slotReleased || s == slotReserved {
 			add(j.slots[i].holder)
 		}
 	}
@@ -154,6 +162,13 @@ func (j *job) exclusions() exclusions {
 	b.soft = distinct(slices.Concat(j.history().excluded, j.history().avoided))
 	b.only = j.terms.only
 	return b
+}
+
+// exclusionsFor returns the exclusions without the one that follows from the given slot.
+func (j *job) exclusionsFor(number uint32) exclusions {
+	others := job{terms: j.terms, hist: j.hist}
+	others.slots = slices.DeleteFunc(slices.Clone(j.slots), func(s slot) bool { return s.number == number })
+	return others.exclusions()
 }
 
 func distinct(s []string) []string {

@@ -12,6 +12,8 @@ type roster struct {
 	backlog    *backlog // takes back the jobs that were reserved for a group which has gone
 	maxCredits uint32   // see Config
 
+	continuations *continuations
+
 	workers map[string]*worker // by key; includes disconnected workers that hold a slot from before a restart
 	freed   []*workerGroup     // groups that may have both a reservation and a free credit
 
@@ -37,6 +39,12 @@ func (ro *roster) connectedWorker(key []byte) *worker {
 		return nil
 	}
 	return w
+}
+
+// isLocal reports whether a worker is connected to this process.
+func (ro *roster) isLocal(key string) bool {
+	w := ro.workers[key]
+	return w != nil && w.connected && !w.cap.borrowed
 }
 
 // connect marks a worker as connected, and gives it the properties that the gateway has reported.
@@ -101,6 +109,10 @@ func (ro *roster) disconnect(w *worker) {
 	ro.inflight -= int(w.inflight)
 	w.connected = false
 	w.gone = true
+	ro.continuations.noteChange(w.key)
+	if !w.cap.borrowed {
+		ro.continuations.departed.Add(w.key, struct{}{})
+	}
 }
 
 // drain sets whether a connected worker is draining.
@@ -206,6 +218,7 @@ func (ro *roster) updateAvailability(w *worker) {
 	}
 	if idle {
 		w.peers.markIdle(w)
+		ro.continuations.noteChange(w.key)
 		if c := w.peers; len(c.reserved) > 0 && !c.freed {
 			c.freed = true
 			ro.freed = append(ro.freed, c)
@@ -246,6 +259,7 @@ func (ro *roster) addToBucket(w *worker) {
 	c.members = append(c.members, w)
 	c.claimedCores += w.claimedCores
 	c.credits += int64(w.credits)
+	c.continuations += len(ro.continuations.byWorker[w.key])
 	ro.fleet.include(w)
 }
 
@@ -263,6 +277,7 @@ func (ro *roster) removeFromBucket(w *worker) {
 	w.peers = nil
 	c.claimedCores -= w.claimedCores
 	c.credits -= int64(w.credits)
+	c.continuations -= len(ro.continuations.byWorker[w.key])
 	ro.fleet.changes++
 	p := c.bucket
 	// A worker that lost a slot of a job becomes eligible for it again if no other worker is, so

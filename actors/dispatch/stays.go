@@ -8,6 +8,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // This file observes how long workers stay, and gives them the traits for which jobs wait (see preference.go).
@@ -45,19 +47,19 @@ type stay struct {
 	countedUs int64 // the time up to which the life table includes it
 	// pausedUs is when its credits last fell to zero, as they do while the gateway waits for it to reconnect.
 	pausedUs int64
-	bookedUs int64 // when its weight would have computed its long tasks; see preferences.book
-	aheadUs  int64 // how far bookedUs may be in the future
+	booking        // of its long tasks; see preferences.book
 	taskUs   int64 // when it last received or returned a task
 	proven   bool  // it has returned a result, and lost no task since except as a straggler
 }
-
-func (s *stay) overbooked(nowUs int64) bool { return s.bookedUs-s.aheadUs > nowUs }
 
 // stays is the matcher's knowledge of how long workers stay.
 type stays struct {
 	table            lifeTable
 	lastUs, nextUs   int64 // the times of the last review and of the next one
 	establishUntilUs int64 // the time until which traitEstablished is in use
+
+	segments   *simplelru.LRU[identity, booking] // by network; see bookSegments
+	forgivenUs int64                             // how far the clock of those bookings is ahead
 
 	// A review computes the following fields.
 	ages       ageHistogram     // of the available workers
@@ -124,7 +126,7 @@ func (s *stays) lacks(w *worker, nowUs int64) traits {
 	if s.needsProof && !w.stay.proven {
 		lacking |= traitEstablished
 	}
-	if s.fewOverbooked && w.stay.overbooked(nowUs) {
+	if s.fewOverbooked && w.stay.overbooked(nowUs) || s.hasTooManySegments(w, nowUs) {
 		lacking |= lengthTraits | traitWithinShare
 	}
 	return lacking & s.inUse
@@ -144,6 +146,7 @@ func (m *Matcher) reviewStays() {
 	}
 	workers := slices.Collect(membersOf(slices.SortedFunc(maps.Values(m.index.buckets), compareCapacity)))
 	proven, untested := s.survey(workers, m.clock.nowUs)
+	s.forgiveSegments(m.fleet.all, m.clock.nowUs)
 	before := s.inUse
 	s.inUse = 0
 	clear(s.lacking[:])
@@ -208,10 +211,13 @@ func (s *stays) survey(workers []*worker, nowUs int64) (proven, untested ageHist
 // jobs.
 func (s *stays) classifyLengths(cohorts map[cohortKey]*cohort, usedBefore traits) (visited int) {
 	var done traits
-	for _, c := range cohorts {
+	for key, c := range cohorts {
 		visited += len(c.groups)
 		c.estimateLength()
 		trait, lengthUs := lengthTrait(c.lengthMs)
+		if key.segment && trait != 0 { // A chunk has many draws, so even a moderate excess of colluders spoils it.
+			s.inUse |= trait | traitWithinShare
+		}
 		if trait&^done == 0 {
 			continue
 		}
@@ -296,7 +302,7 @@ func (s *stays) taskTarget() time.Duration {
 
 // explainDepartures names the remedy if even the suited workers rarely stay for a task of the given length.
 // Otherwise it returns "". Clients recognise the line by its first four words.
-func (s *stays) explainDepartures(lengthMs uint64) string {
+func (s *stays) explainDepartures(lengthMs uint64, segment bool) string {
 	if s.table.stable() {
 		return ""
 	}
@@ -311,7 +317,10 @@ func (s *stays) explainDepartures(lengthMs uint64) string {
 		return ""
 	}
 	length := time.Duration(math.Ceil(float64(lengthMs)/1000)) * time.Second
-	return fmt.Sprintf("workers leave too early: most do not stay for the %v or more that such a task takes; use chunks of at most %v "+
-		"(--chunk-size, --split lines=N or --chunk-samples), or connect workers that stay", length,
-		cmp.Or(s.taskTarget(), maxTaskTarget))
+	parts, flags := "chunks", "--chunk-size, --split lines=N or --chunk-samples"
+	if segment {
+		parts, flags = "segments", "--segment"
+	}
+	return fmt.Sprintf("workers leave too early: most do not stay for the %v or more that such a task takes; use %s of at most %v "+
+		"(%s), or connect workers that stay", length, parts, cmp.Or(s.taskTarget(), maxTaskTarget), flags)
 }

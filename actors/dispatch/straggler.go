@@ -60,7 +60,7 @@ type stragglerCheck struct {
 	dataCache  *dataCache
 	bytesPerMs uint64 // see Config.TransferBytesPerMs
 	nowUs      int64
-	waiting    int             // the number of waiting slots
+	waiting    int             // the number of slots that wait for any worker
 	elsewhere  func(Slot) bool // see Matcher.Stragglers
 
 	loads map[*queue]*load // caches loadOf
@@ -104,7 +104,7 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 		dataCache:  m.dataCache,
 		bytesPerMs: m.timeouts.bytesPerMs,
 		nowUs:      m.clock.nowUs,
-		waiting:    m.backlog.waiting,
+		waiting:    m.backlog.waiting - m.continuations.count,
 		elsewhere:  elsewhere,
 		loads:      make(map[*queue]*load),
 	}
@@ -233,12 +233,16 @@ func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
 			t.cohort.recalled = true
 			c.watch.unmeasured = append(c.watch.unmeasured, t.job.id)
 		}
-		small := t.job.terms.pipeline != "" && t.cohort.placed < minGroups
+		// However many segments a chunk has, they give the times of only a few groups.
+		small := t.job.terms.segment || t.job.terms.pipeline != "" && t.cohort.placed < minGroups
 		if !small || !t.started || !t.job.returned || p.fuelPerMs == 0 {
 			return late, false
 		}
 		// A run of a few chunks never has enough results. No worker can shorten the time of the whole fuel limit.
 		u = usualTime{ms: runMs(t.job.terms.fuel, p.fuelPerMs), groups: 1}
+		if t.job.terms.segment {
+			u.ms /= limitPerSegment
+		}
 	}
 	usualMs, elapsedMs := u.ms, t.elapsedMs(c.nowUs)
 	if elapsedMs < policy.LateAfterMs(usualMs) || t.job.decided { // Most tasks end here, before their job is read.

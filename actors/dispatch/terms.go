@@ -33,6 +33,8 @@ type termsKey struct {
 	module, pipeline string
 	stage            uint32
 	bypass           bool // see policy.BypassesStragglers
+	continues        bool // it is a segment, but not the first
+	segment          bool
 
 	maxAttempts, ackTimeoutMs, minExecutionMs, maxExecutionMs, slack uint32
 	knownAlone, neverRefereed                                        bool
@@ -68,6 +70,8 @@ func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *term
 		pipeline:       spec.GetPipeline(),
 		stage:          spec.GetStage(),
 		bypass:         policy.BypassesStragglers(spec.GetKind(), p),
+		segment:        spec.GetSegment() != nil,
+		continues:      spec.GetSegment().GetIndex() > 0,
 		memory:         spec.GetMinMemoryBytes(),
 		fuel:           spec.GetFuelLimit(),
 		maxAttempts:    p.GetMaxAttempts(),

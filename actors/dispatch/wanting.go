@@ -93,7 +93,7 @@ func firstJobs(flows []*flow, limit int) (jobs []*job) {
 func (j *job) appendWants(wants []Want, limit int) []Want {
 	var barred []actors.Holder
 	for i := range j.slots {
-		if s := &j.slots[i]; s.state == slotHeld || s.state == slotReleased {
+		if s := &j.slots[i]; s.state == slotHeld || s.state == slotReleased || s.state == slotReserved {
 			barred = append(barred, actors.Holder{Slot: s.number, Worker: []byte(s.holder.key), Group: s.holder.group})
 		}
 	}

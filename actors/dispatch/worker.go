@@ -160,6 +160,7 @@ type workerGroup struct {
 	turn                  turnState
 	turnAt                int // index in the list that turn names
 	reserved              heap[*reservation]
+	continuations         int  // the number of those that wait for its members
 	freed                 bool // it is in roster.freed
 }
 

@@ -197,6 +197,9 @@ func (d *dispatcher) place() {
 		return
 	}
 	h := d.host
+	if d.matcher.HasContinuations() {
+		d.matcher.ExpectWorkers(h.workersExcused() || h.loansDelayed())
+	}
 	for {
 		placements := d.matcher.Match(h.head.Load(), h.monotonicUs(), matchBatch)
 		for _, p := range placements {

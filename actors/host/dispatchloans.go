@@ -25,7 +25,7 @@ func (l lendingHost) Send(to string, message any) {
 	send := func() {
 		l.h.system.Root.RequestWithCustomSender(actor.NewPID(to, dispatcherActor), message, l.h.dispatch)
 	}
-	if m, ok := message.(*clusterv1.Borrow); !ok || len(m.Wants) == 0 {
+	if m, ok := message.(*clusterv1.Borrow); !ok || len(m.Wants)+len(m.Continuations) == 0 {
 		send()
 	} else if !l.h.health.inOutage() { // The message names jobs, whose facts may not be durable yet.
 		l.h.borrowWaiting.CompareAndSwap(nil, new(time.Now()))

@@ -275,7 +275,7 @@ func (f *fleet) runPipelines(ctx context.Context, pipelines []*pipelineClient) e
 }
 
 // fleetOutcomes adds what became of the workers and their work, and returns the number of verified chunks. All work
-// beyond the replicas of those chunks counts as wasted, including ringers. The third replicas of segments are
+// beyond the replicas of those chunks counts as wasted, including ringers. The added replicas of segments are
 // reported separately.
 func (f metrics) fleetOutcomes(workers *fleet, pipelines []*pipelineClient) (verified int) {
 	var dead uint32
@@ -289,10 +289,10 @@ func (f metrics) fleetOutcomes(workers *fleet, pipelines []*pipelineClient) (ver
 	interrupted := float64(workers.interruptedFuel.Load())
 	total := interrupted + float64(workers.finishedFuel.Load())
 	if workers.cfg.segment > 0 {
-		third := float64(workers.thirdFuel.Load())
-		f["third_replica_work"] = round(ratio(third, total), 3)
+		added := float64(workers.addedFuel.Load())
+		f["added_replica_work"] = round(ratio(added, total), 3)
 		f["work_per_chunk"] = round(ratio(total*float64(workers.cfg.redundancy), useful), 2)
-		useful += min(third, useful/replicas)
+		useful += min(added, useful)
 	}
 	f["dead_letters"] = dead
 	f["wasted_work"] = round(ratio(total-useful, total), 3)

@@ -65,8 +65,8 @@ func (s *segmentRunner) Run(ctx context.Context, t agent.Task) (agent.Result, er
 	return r, err
 }
 
-// finish records that a worker has finished a task, and reports whether that was the third replica of a segment.
-func (s *segmentRunner) finish(t agent.Task) (third bool) {
+// finish records that a worker has finished a task, and reports whether that was a segment's third or fourth replica.
+func (s *segmentRunner) finish(t agent.Task) (added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.results[string(t.Input)]
@@ -74,5 +74,5 @@ func (s *segmentRunner) finish(t agent.Task) (third bool) {
 		return false
 	}
 	r.finished++
-	return r.finished == replicas+1
+	return r.finished > replicas && r.finished <= 2*replicas
 }

@@ -81,7 +81,7 @@ type fleet struct {
 	visits        visitCounts
 
 	finishedFuel, interruptedFuel atomic.Uint64 // the work in tasks that were finished, and in the others
-	thirdFuel                     atomic.Uint64 // the part of finishedFuel in the third replicas of segments
+	addedFuel                     atomic.Uint64 // the part of finishedFuel in the added replicas of segments
 }
 
 // maxConnecting is the number of workers that connect at once. With more, the server would refuse
@@ -308,7 +308,7 @@ func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 	f.finished.Add(1)
 	f.finishedFuel.Add(r.Fuel)
 	if f.cfg.segment > 0 && f.segments.finish(t) {
-		f.thirdFuel.Add(r.Fuel)
+		f.addedFuel.Add(r.Fuel)
 	}
 	return r, nil
 }

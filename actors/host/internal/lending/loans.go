@@ -6,6 +6,9 @@
 // than it is (localPreference), and every loan ends after maxLoanAge. Only the lender knows how the tenants have shared
 // its workers, so the borrower uses a loan for its own slots until then, whatever the other members have announced.
 //
+// A segment's slot may wait for one particular worker. Only the member that has this worker queues the slot, and it
+// confirms after each announcement that the wait is still worthwhile.
+//
 // Messages between members can be lost, and members can disagree about the membership. A loan is therefore a lease. The
 // borrower lists its loans in every announcement. The lender ends the loans that are not listed in time, and replies
 // with the IDs of any listed loans that have ended.
@@ -105,6 +108,8 @@ const (
 	// reverse the imbalance that caused it, and members would then take turns borrowing.
 	maxLoanAge   = 2 * time.Second
 	maxAnnounced = 64
+	// maxContinuations is higher, because a loan for one such slot is of no use to the others.
+	maxContinuations = 1024
 	// localPreference is how much longer than a local slot another member's slot must have waited to
 	// come first.
 	localPreference = 3 * time.Second
@@ -134,7 +139,7 @@ func (l *Loans) Tick(now time.Time) {
 	l.expire(now)
 	l.orphans.release()
 	l.updateClasses()
-	l.announce(now, wants)
+	l.announce(now, append(wants, l.matcher.AskElsewhere(maxContinuations)...))
 }
 
 // announce sends the slots that wait here to the other members, and renews the loans that this
@@ -159,13 +164,17 @@ func (l *Loans) announce(now time.Time, wants []dispatch.Want) {
 	}
 	l.wanted = since
 	l.announcedAt = now
-	var announced []*clusterv1.Want
+	var announced, continuations []*clusterv1.Want
 	for _, w := range wants {
 		x := &clusterv1.Want{Job: w.Job, Slot: w.Number, Spec: w.Spec, SinceUs: w.SinceUs, Module: w.Module}
 		for _, b := range w.Barred {
 			x.Barred = append(x.Barred, &clusterv1.Party{Worker: b.Worker, Group: b.Group})
 		}
-		announced = append(announced, x)
+		if w.Spec.Segment != nil {
+			continuations = append(continuations, x)
+		} else {
+			announced = append(announced, x)
+		}
 	}
 	held := map[string][]uint64{}
 	for _, b := range l.borrowed {
@@ -173,7 +182,7 @@ func (l *Loans) announce(now time.Time, wants []dispatch.Want) {
 	}
 	classes := l.localClasses()
 	for _, p := range l.peers {
-		l.host.Send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p], Classes: classes})
+		l.host.Send(p, &clusterv1.Borrow{Wants: announced, Continuations: continuations, Loans: held[p], Classes: classes})
 	}
 }
 
@@ -249,6 +258,9 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 	now := time.Now()
 	for _, job := range m.May {
 		l.eligibleAt[job] = now
+	}
+	for _, w := range m.Continued {
+		l.matcher.FoundElsewhere(dispatch.Slot{Job: w.Job, Number: w.Slot})
 	}
 	for _, pool := range m.ServedPools {
 		l.servedAt[pool] = now
@@ -345,6 +357,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 			answer.May = append(answer.May, w.Job)
 		}
 	}
+	answer.Continued = l.queueContinuations(from, m.Continuations, before, barred)
 	answer.ServedPools = slices.DeleteFunc(slices.Sorted(maps.Keys(lacking)), func(pool string) bool {
 		return !l.matcher.Serves(pool)
 	})
@@ -354,9 +367,31 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 		}
 	}
 	l.announced[from] = &announcement{barred: barred, classes: m.Classes, expires: expires, named: named}
-	if len(answer.May)+len(answer.Ended)+len(answer.ServedPools) > 0 {
+	if len(answer.May)+len(answer.Ended)+len(answer.ServedPools)+len(answer.Continued) > 0 {
 		l.host.Send(from, answer)
 	}
+}
+
+// queueContinuations queues the slots that wait for a local worker, and adds their placeholders to queued. It returns
+// those that the matcher has not given up.
+func (l *Loans) queueContinuations(
+	from string, wants []*clusterv1.Want, before, queued map[string][]actors.Holder,
+) (continued []*clusterv1.Want) {
+	for _, w := range wants[:min(len(wants), maxContinuations)] {
+		workers := w.Spec.GetSegment().GetWorkers()
+		if len(workers) != 1 || l.local[string(workers[0].GetWorker())].Key == nil {
+			continue
+		}
+		name := fmt.Sprintf("%[1]s%[2]s%[1]s%[3]s%[1]s%[4]x", foreignPrefix, from, w.Job, workers[0].Worker)
+		queued[name] = nil
+		if _, known := before[name]; !known {
+			l.matcher.SeekForeign(actors.Seek{Job: name, Spec: l.specOf(w), Slots: []uint32{0}, SinceUs: w.SinceUs})
+		}
+		if l.matcher.Continues(name) {
+			continued = append(continued, &clusterv1.Want{Job: w.Job, Slot: w.Slot})
+		}
+	}
+	return continued
 }
 
 func sameParty(a, b actors.Holder) bool { return bytes.Equal(a.Worker, b.Worker) && a.Group == b.Group }

@@ -1614,8 +1614,9 @@ func (x *Released) GetShards() []uint32 {
 type Borrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wants         []*Want                `protobuf:"bytes,1,rep,name=wants,proto3" json:"wants,omitempty"`
-	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // Loans from the receiver that the sender still holds. Listing a loan renews it.
-	Classes       []*WorkerClass         `protobuf:"bytes,3,rep,name=classes,proto3" json:"classes,omitempty"`     // The sender's own workers.
+	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"`         // Loans from the receiver that the sender still holds. Listing a loan renews it.
+	Classes       []*WorkerClass         `protobuf:"bytes,3,rep,name=classes,proto3" json:"classes,omitempty"`             // The sender's own workers.
+	Continuations []*Want                `protobuf:"bytes,4,rep,name=continuations,proto3" json:"continuations,omitempty"` // Slots that wait for the one worker in spec.segment.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1667,6 +1668,13 @@ func (x *Borrow) GetLoans() []uint64 {
 func (x *Borrow) GetClasses() []*WorkerClass {
 	if x != nil {
 		return x.Classes
+	}
+	return nil
+}
+
+func (x *Borrow) GetContinuations() []*Want {
+	if x != nil {
+		return x.Continuations
 	}
 	return nil
 }
@@ -1872,6 +1880,7 @@ type Lend struct {
 	// The pools of announced slots for which the lender has workers, but no eligible one. The empty name stands for
 	// unrestricted jobs.
 	ServedPools   []string `protobuf:"bytes,5,rep,name=served_pools,json=servedPools,proto3" json:"served_pools,omitempty"`
+	Continued     []*Want  `protobuf:"bytes,6,rep,name=continued,proto3" json:"continued,omitempty"` // The job and the slot of each continuation whose worker the sender will lend.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1937,6 +1946,13 @@ func (x *Lend) GetEnded() []uint64 {
 func (x *Lend) GetServedPools() []string {
 	if x != nil {
 		return x.ServedPools
+	}
+	return nil
+}
+
+func (x *Lend) GetContinued() []*Want {
+	if x != nil {
+		return x.Continued
 	}
 	return nil
 }
@@ -2734,11 +2750,12 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\b\n" +
 	"\x06Retire\"\"\n" +
 	"\bReleased\x12\x16\n" +
-	"\x06shards\x18\x01 \x03(\rR\x06shards\"\x87\x01\n" +
+	"\x06shards\x18\x01 \x03(\rR\x06shards\"\xc6\x01\n" +
 	"\x06Borrow\x12-\n" +
 	"\x05wants\x18\x01 \x03(\v2\x17.shardy.cluster.v1.WantR\x05wants\x12\x14\n" +
 	"\x05loans\x18\x02 \x03(\x04R\x05loans\x128\n" +
-	"\aclasses\x18\x03 \x03(\v2\x1e.shardy.cluster.v1.WorkerClassR\aclasses\"Z\n" +
+	"\aclasses\x18\x03 \x03(\v2\x1e.shardy.cluster.v1.WorkerClassR\aclasses\x12=\n" +
+	"\rcontinuations\x18\x04 \x03(\v2\x17.shardy.cluster.v1.WantR\rcontinuations\"Z\n" +
 	"\vWorkerClass\x12/\n" +
 	"\x06worker\x18\x01 \x01(\v2\x17.shardy.cluster.v1.LoanR\x06worker\x12\x1a\n" +
 	"\bnetworks\x18\x02 \x01(\x01R\bnetworks\"\xbf\x01\n" +
@@ -2751,13 +2768,14 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x06module\x18\x06 \x01(\fR\x06module\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x94\x01\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xcb\x01\n" +
 	"\x04Lend\x12-\n" +
 	"\x05loans\x18\x01 \x03(\v2\x17.shardy.cluster.v1.LoanR\x05loans\x12\x10\n" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
 	"\x05ended\x18\x04 \x03(\x04R\x05ended\x12!\n" +
-	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\x94\x04\n" +
+	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\x125\n" +
+	"\tcontinued\x18\x06 \x03(\v2\x17.shardy.cluster.v1.WantR\tcontinued\"\x94\x04\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -2915,20 +2933,22 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	41, // 37: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
 	21, // 38: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
 	20, // 39: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	24, // 40: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
-	42, // 41: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	22, // 42: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	24, // 43: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	42, // 44: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	43, // 45: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	26, // 46: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	26, // 47: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	26, // 48: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	21, // 40: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
+	24, // 41: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	42, // 42: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	22, // 43: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	24, // 44: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	21, // 45: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
+	42, // 46: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	43, // 47: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	26, // 48: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	26, // 49: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	26, // 50: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
