@@ -42,13 +42,7 @@ func TestTabHasTheWholeStackAndCatchesExceptions(t *testing.T) {
 	soaktest.Only(t)
 	soaktest.Need(t, soaktest.WASICompiler())
 	browser := browsertest.Start(t)
-	file := filepath.Join(t.TempDir(), "deep.wasm")
-	clang := exec.CommandContext(t.Context(),
-		"clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-fwasm-exceptions", "-o", file, "-xc++", "-")
-	clang.Stdin = strings.NewReader(deepProgram)
-	if out, err := clang.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	file := compile(t, "c++", deepProgram)
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1) // The tab must supply the second result.
 	awaitState(join(s, browser), "Ready")
@@ -57,4 +51,15 @@ func TestTabHasTheWholeStackAndCatchesExceptions(t *testing.T) {
 	if _, err := fmt.Sscan(r.Out, &small, &medium, &large); err != nil || small < 2500 || medium < 1000 || large < 200 {
 		t.Errorf("got the depths %q: %s", r.Out, r.ErrOut)
 	}
+}
+
+func compile(t *testing.T, language, source string) (file string) {
+	file = filepath.Join(t.TempDir(), "program.wasm")
+	clang := exec.CommandContext(t.Context(),
+		"clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-fwasm-exceptions", "-o", file, "-x", language, "-")
+	clang.Stdin = strings.NewReader(source)
+	if out, err := clang.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return file
 }
