@@ -103,46 +103,55 @@ func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
 // members have unequal parts of the shards and of the workers.
 func TestLoansKeepWorkersBusy(t *testing.T) {
 	t.Parallel()
+	const runs = 6 // The lottery can add a round or two to any one of them.
 	for _, workers := range [][]int{{8, 8, 8}, {20, 4, 0}} {
-		bubbletest.Run(t, func(t *testing.T) {
-			const credits, task, rounds = 24, 610 * time.Millisecond, 25
-			u := newTestCluster(t, 3)
-			var next, verified atomic.Int64
-			submit := func() {
-				if n := next.Add(1); n <= rounds*credits/2 {
-					id, cmd := submission(int(n))
-					u.members[0].host.Tell(actors.JobAddress(id), cmd, nil)
-				}
-			}
-			done := make(chan struct{})
-			u.members[0].host.Observe(func(_ actors.Address, facts []events.Fact) {
-				if _, ok := facts[len(facts)-1].(*eventv1.TaskVerified); ok {
-					if submit(); verified.Add(1) == rounds*credits/2 {
-						close(done)
-					}
-				}
-			})
-			n := 0
-			for i, p := range u.members {
-				p.computeFor(task)
-				for range workers[i] {
-					p.worker(n, 1)
-					n++
-				}
-			}
-			time.Sleep(time.Second)
-			begin := time.Now()
-			for range credits {
-				submit()
-			}
-			<-done
-			busy := float64(rounds*task) / float64(time.Since(begin))
-			if busy < 0.85 {
-				t.Errorf("workers %v: busy for %.2f of the time", workers, busy)
-			}
-			u.close()
-		})
+		mean := 0.0
+		for range runs {
+			mean += measureBusyTime(t, workers) / runs
+		}
+		if mean < 0.87 {
+			t.Errorf("workers %v: busy for %.2f of the time", workers, mean)
+		}
 	}
+}
+
+func measureBusyTime(t *testing.T, workers []int) (busy float64) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const credits, task, rounds = 24, 610 * time.Millisecond, 25
+		u := newTestCluster(t, 3)
+		var next, verified atomic.Int64
+		submit := func() {
+			if n := next.Add(1); n <= rounds*credits/2 {
+				id, cmd := submission(int(n))
+				u.members[0].host.Tell(actors.JobAddress(id), cmd, nil)
+			}
+		}
+		done := make(chan struct{})
+		u.members[0].host.Observe(func(_ actors.Address, facts []events.Fact) {
+			if _, ok := facts[len(facts)-1].(*eventv1.TaskVerified); ok {
+				if submit(); verified.Add(1) == rounds*credits/2 {
+					close(done)
+				}
+			}
+		})
+		n := 0
+		for i, p := range u.members {
+			p.computeFor(task)
+			for range workers[i] {
+				p.worker(n, 1)
+				n++
+			}
+		}
+		time.Sleep(time.Second)
+		begin := time.Now()
+		for range credits {
+			submit()
+		}
+		<-done
+		busy = float64(rounds*task) / float64(time.Since(begin))
+		u.close()
+	})
+	return busy
 }
 
 // One tenant's jobs wait at the member that has the workers, and the other's at a member without any.
