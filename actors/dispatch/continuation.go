@@ -40,7 +40,8 @@ type continuation struct {
 	slot        uint32
 	key         string // of the worker
 	sinceUs     int64
-	giveUpUs    int64 // the end of the wait for a worker that is paused or elsewhere; 0 if none has begun
+	pauseEndUs  int64 // the end of the wait for a paused worker; 0 if none has begun
+	answerByUs  int64 // the same for a worker that another member may have
 	ended       bool
 }
 
@@ -161,25 +162,28 @@ func (m *Matcher) keepsWaiting(c *continuation) bool {
 	mayReturn := (cs.expected || nowUs < cs.movingUntilUs) && !(alone && cs.departed.Contains(c.key))
 	switch {
 	case c.isSuspended(), absent && mayReturn && !c.job.foreign:
-		c.giveUpUs = 0
+		c.pauseEndUs = 0
+		c.answerByUs = 0
 		return true
 	case absent:
-		return !alone && !c.job.foreign && (c.giveUpUs == 0 || nowUs < c.giveUpUs)
+		return !alone && !c.job.foreign && (c.answerByUs == 0 || nowUs < c.answerByUs)
 	case w.draining || w.progress.heldBack() || !c.admits(w):
 		return false
 	}
+	c.answerByUs = 0
 	limitUs := 1000 * int64(runMs(c.job.terms.fuel, w.fuelPerMs))
 	if w.credits == 0 {
-		c.giveUpUs = cmp.Or(c.giveUpUs, nowUs+min(max(limitUs*pausedSegments/limitPerSegment, minPauseUs), maxPauseUs))
-		return nowUs < c.giveUpUs
+		c.pauseEndUs = cmp.Or(c.pauseEndUs, nowUs+min(max(limitUs*pausedSegments/limitPerSegment, minPauseUs), maxPauseUs))
+		return nowUs < c.pauseEndUs
 	}
-	c.giveUpUs = 0
+	c.pauseEndUs = 0
 	if w.idleAt >= 0 || nowUs < max(c.dueUs, c.sinceUs+max(limitUs, minPauseUs)) {
 		return true
 	}
 	// The worker has much longer tasks, or far too many chunks. It is replaced if the draw would be a fair one.
 	q := m.index.queue(requirementOf(c.job))
-	return q.idle == 0 || !m.index.census(q).mostFree()
+	s := m.index.census(q)
+	return q.idle == 0 || s.limited && !s.mostFree()
 }
 
 // admits reports whether the worker is eligible. Its capacity and its group may have changed since the last segment.
@@ -270,7 +274,7 @@ func (m *Matcher) AskElsewhere(limit int) (wants []Want) {
 		if c.ended || c.job.foreign || c.isSuspended() || m.roster.isLocal(c.key) {
 			continue
 		}
-		c.giveUpUs = cmp.Or(c.giveUpUs, m.clock.nowUs+answerUs)
+		c.answerByUs = cmp.Or(c.answerByUs, m.clock.nowUs+answerUs)
 		j := c.job
 		spec := j.spec()
 		spec.Segment = &eventv1.SegmentOf{Workers: []*eventv1.Party{{Worker: []byte(c.key)}}}
@@ -286,6 +290,6 @@ func (m *Matcher) FoundElsewhere(s Slot) {
 		return
 	}
 	if sl := j.findSlot(s.Number); sl != nil && sl.state == slotReserved {
-		sl.continuation.giveUpUs = 0
+		sl.continuation.answerByUs = 0
 	}
 }

@@ -207,3 +207,23 @@ func TestThirdReplicaDoesNotWaitForAPausedWorker(t *testing.T) {
 		t.Errorf("abandoned %v, want the third slot", got)
 	}
 }
+
+func TestSegmentLeavesABusyWorkerOfASmallFleet(t *testing.T) {
+	m := matcherWith("a", "b")
+	m.Hold(actors.Hold{Job: "other", Holder: holder(0, "a")})
+	m.Seek(nextSegment("j", "a"))
+	expectAfter(t, m, 3*time.Minute, "")
+	expectAfter(t, m, 10*time.Minute, "j/0>b")
+}
+
+func TestSegmentAtTheLimitMayUseAllItsFuel(t *testing.T) {
+	m := matcherWith(strings.Split("abcdefghijkl", "")...)
+	s := nextSegment("j", "a", "b")
+	s.Spec.Segment.AtLimit = true
+	m.Seek(s)
+	m.Match(7, 0, 100)
+	m.Release(actors.Release{Job: "j", Holder: holder(0, "a"), Returned: true})
+	if late := m.Stragglers(240e6, nil); len(late) != 0 {
+		t.Errorf("late within the fuel limit: %v", late)
+	}
+}

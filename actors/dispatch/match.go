@@ -88,9 +88,9 @@ func (m *Matcher) placeNext(j *job, q *queue, b *exclusions, head uint64) (p Pla
 			p, _ = m.place(j, list[:n], head)
 		}
 		return p, n > 0
+	case j.started(), j.terms.segment && s.manyFree():
 		// A chunk's replacements distribute many tokens, which colluders could save for first slots. These are therefore
 		// drawn too, unless the fleet is so busy that turns must limit the number of started jobs.
-	case j.started(), j.terms.segment && s.manyFree():
 		return m.placeByLottery(j, q, b, s, s.entryRule(j), head)
 	}
 	return m.placeFirst(j, q, b, s, head)

@@ -240,7 +240,7 @@ func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
 		}
 		// A run of a few chunks never has enough results. No worker can shorten the time of the whole fuel limit.
 		u = usualTime{ms: runMs(t.job.terms.fuel, p.fuelPerMs), groups: 1}
-		if t.job.terms.segment {
+		if t.job.terms.segment && !t.job.terms.atLimit {
 			u.ms /= limitPerSegment
 		}
 	}

@@ -35,6 +35,7 @@ type termsKey struct {
 	bypass           bool // see policy.BypassesStragglers
 	continues        bool // it is a segment, but not the first
 	segment          bool
+	atLimit          bool // see SegmentOf
 
 	maxAttempts, ackTimeoutMs, minExecutionMs, maxExecutionMs, slack uint32
 	knownAlone, neverRefereed                                        bool
@@ -71,6 +72,7 @@ func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *term
 		stage:          spec.GetStage(),
 		bypass:         policy.BypassesStragglers(spec.GetKind(), p),
 		segment:        spec.GetSegment() != nil,
+		atLimit:        spec.GetSegment().GetAtLimit(),
 		continues:      spec.GetSegment().GetIndex() > 0,
 		memory:         spec.GetMinMemoryBytes(),
 		fuel:           spec.GetFuelLimit(),

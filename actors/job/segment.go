@@ -26,13 +26,12 @@ func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, r
 		contradicted = d.Contradicted
 	case d != nil:
 		detail := strings.ReplaceAll(d.Detail, smallerChunks, "use shorter segments (--segment)")
-		return &eventv1.Segment{Job: s.ID, End: segment.Undecided, Reason: d.Reason, Detail: detail}, nil
+		return &eventv1.Segment{Job: s.ID, End: segment.Undecided, Reason: d.Reason, Detail: detail, Disputed: s.hadEnoughVotes()}, nil
 	default:
 		return LostSegment(s.ID, "its segment was cancelled"), nil
 	}
 	x, result := ReadSegment(c, run)
 	x.Job = s.ID
-	x.Replicas = firstWave(s.Policy)
 	x.Disputed = len(contradicted) > 0
 	x.Checked = s.Checked()
 	for _, n := range agreeing {
@@ -40,8 +39,13 @@ func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, r
 			x.Workers = append(x.Workers, &eventv1.Party{Worker: slot.Result.Worker, Group: slot.Result.Group})
 		}
 	}
-	x.Continued = len(x.Workers) > 0 && segment.SameWorkers(x.Workers, s.Spec.Segment.GetWorkers())
 	return x, result
+}
+
+// hadEnoughVotes reports whether the results would have decided the job if they had agreed.
+func (s *State) hadEnoughVotes() bool {
+	results, _ := s.round().results(nil)
+	return len(results) >= int(s.Policy.Margin)
 }
 
 // LostSegment returns the outcome of a segment that has neither an output nor a dead letter.

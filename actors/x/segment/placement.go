@@ -54,10 +54,19 @@ func (c Chain) Place() (workers []*eventv1.Party, policy *eventv1.JobPolicy) {
 	if c.Redraw {
 		t.workers = nil
 	}
-	if c.Undecided > 0 { // The lack of a further worker must not fail the chunk.
+	if c.lacksWorkers() {
 		return t.workers, c.Policy
 	}
 	return t.workers, raise(c.Policy, uint32(allowed(c.Policy, t.replicas)))
+}
+
+// lacksWorkers reports whether the last attempts may have failed for lack of a further worker, which must not fail the
+// chunk. A dispute does not count, because colluders could cause one to get rid of the added replicas.
+func (c Chain) lacksWorkers() bool {
+	if c.Undecided == 0 || c.LastUndecided.Disputed {
+		return false
+	}
+	return c.LastUndecided.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM || c.Undecided >= MaxUndecided-1
 }
 
 // follow updates the team after a segment.

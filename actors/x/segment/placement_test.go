@@ -79,6 +79,25 @@ func TestPlace(t *testing.T) {
 	}
 }
 
+func TestOnlyALackOfWorkersRemovesAddedReplicas(t *testing.T) {
+	const noQuorum = eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM
+	for attempt, want := range map[*eventv1.Segment]uint32{
+		{Reason: noQuorum}:                 2,
+		{Reason: noQuorum, Disputed: true}: 3,
+		{Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED}: 3,
+	} {
+		chain := newChain()
+		for _, keys := range []string{"ab", "cd"} {
+			chain = extend(chain, &eventv1.Segment{Workers: []*eventv1.Party{{Worker: []byte(keys[:1])}, {Worker: []byte(keys[1:])}}})
+		}
+		attempt.End = segment.Undecided
+		chain = chain.Apply(&eventv1.SegmentsRecorded{Segments: []*eventv1.Segment{attempt}})
+		if _, p := chain.Place(); p.Margin != want {
+			t.Errorf("after %v, the margin is %d, want %d", attempt, p.Margin, want)
+		}
+	}
+}
+
 var attacks = []attack{stay, rename, dawdle, leave, handBack, stall, dissent}
 
 // halfLoad is a number of open chunks that keeps most workers computing, and fullLoad is a pipeline's least window.

@@ -102,7 +102,7 @@ func (c Chain) NextSpec(input *eventv1.BlobRef) *eventv1.JobSpec {
 		Resumption:     s.Resumption,
 		Recomputation:  s.Recomputation,
 		Barred:         s.Barred,
-		Segment:        &eventv1.SegmentOf{Job: c.Job, Index: c.Len()},
+		Segment:        &eventv1.SegmentOf{Job: c.Job, Index: c.Len(), AtLimit: c.fuelLimit() == c.RemainingFuel()},
 	}
 }
 

@@ -1328,9 +1328,10 @@ func (x *JobSpec) GetContinues() string {
 // SegmentOf places a job in the chain of another.
 type SegmentOf struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`         // The job of the whole chunk.
-	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // The number of segments before this one.
-	Workers       []*Party               `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"` // The workers that should continue the chunk. The other slots are drawn.
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`                         // The job of the whole chunk.
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                    // The number of segments before this one.
+	Workers       []*Party               `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`                 // The workers that should continue the chunk. The other slots are drawn.
+	AtLimit       bool                   `protobuf:"varint,4,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"` // The fuel limit is all that the chunk has left, and not a multiple of the segment's length.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1384,6 +1385,13 @@ func (x *SegmentOf) GetWorkers() []*Party {
 		return x.Workers
 	}
 	return nil
+}
+
+func (x *SegmentOf) GetAtLimit() bool {
+	if x != nil {
+		return x.AtLimit
+	}
+	return false
 }
 
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
@@ -4026,11 +4034,12 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\fsegment_fuel\x18\x1a \x01(\x04R\vsegmentFuel\x12&\n" +
 	"\x0fmax_state_bytes\x18\x1b \x01(\rR\rmaxStateBytes\x124\n" +
 	"\asegment\x18\x1c \x01(\v2\x1a.shardy.event.v1.SegmentOfR\asegment\x12\x1c\n" +
-	"\tcontinues\x18\x1d \x01(\tR\tcontinues\"e\n" +
+	"\tcontinues\x18\x1d \x01(\tR\tcontinues\"\x80\x01\n" +
 	"\tSegmentOf\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x120\n" +
-	"\aworkers\x18\x03 \x03(\v2\x16.shardy.event.v1.PartyR\aworkers\"\xa3\x05\n" +
+	"\aworkers\x18\x03 \x03(\v2\x16.shardy.event.v1.PartyR\aworkers\x12\x19\n" +
+	"\bat_limit\x18\x04 \x01(\bR\aatLimit\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +

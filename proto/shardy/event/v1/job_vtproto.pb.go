@@ -627,6 +627,16 @@ func (m *SegmentOf) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AtLimit {
+		i--
+		if m.AtLimit {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
+	}
 	if len(m.Workers) > 0 {
 		for iNdEx := len(m.Workers) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Workers[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1599,6 +1609,9 @@ func (m *SegmentOf) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.AtLimit {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n

@@ -94,16 +94,14 @@ type Segment struct {
 	Fuel          uint64                 `protobuf:"varint,5,opt,name=fuel,proto3" json:"fuel,omitempty"`                                            // The job's fuel, which includes saving and restoring the state.
 	Used          uint64                 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`                                            // The fuel that the program has used since the start of the chunk.
 	Workers       []*Party               `protobuf:"bytes,7,rep,name=workers,proto3" json:"workers,omitempty"`                                       // The workers that returned this outcome.
-	Replicas      uint32                 `protobuf:"varint,8,opt,name=replicas,proto3" json:"replicas,omitempty"`                                    // The number of slots in the job's first wave.
-	Disputed      bool                   `protobuf:"varint,9,opt,name=disputed,proto3" json:"disputed,omitempty"`                                    // Another worker returned another outcome.
-	Checked       bool                   `protobuf:"varint,10,opt,name=checked,proto3" json:"checked,omitempty"`                                     // The referee has computed the outcome from the segment's input.
-	Result        *BlobRef               `protobuf:"bytes,11,opt,name=result,proto3" json:"result,omitempty"`                                        // For RESULT, the output of the whole chunk.
-	Misfit        OutputMisfit           `protobuf:"varint,12,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`     // How that violates the chunk's OutputSpec, if it does.
-	StateBytes    uint64                 `protobuf:"varint,13,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`             // For TOO_LARGE, the size that the state would have had.
-	Reason        DeadLetterReason       `protobuf:"varint,14,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For UNDECIDED.
-	Detail        string                 `protobuf:"bytes,15,opt,name=detail,proto3" json:"detail,omitempty"`                                        // For UNDECIDED.
-	Released      bool                   `protobuf:"varint,16,opt,name=released,proto3" json:"released,omitempty"`                                   // The segment is taken over from an earlier job, which had already released its state.
-	Continued     bool                   `protobuf:"varint,17,opt,name=continued,proto3" json:"continued,omitempty"`                                 // Its workers are those that SegmentOf.workers asked for, and no other.
+	Disputed      bool                   `protobuf:"varint,8,opt,name=disputed,proto3" json:"disputed,omitempty"`                                    // Another worker returned another outcome.
+	Checked       bool                   `protobuf:"varint,9,opt,name=checked,proto3" json:"checked,omitempty"`                                      // The referee has computed the outcome from the segment's input.
+	Result        *BlobRef               `protobuf:"bytes,10,opt,name=result,proto3" json:"result,omitempty"`                                        // For RESULT, the output of the whole chunk.
+	Misfit        OutputMisfit           `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`     // How that violates the chunk's OutputSpec, if it does.
+	StateBytes    uint64                 `protobuf:"varint,12,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`             // For TOO_LARGE, the size that the state would have had.
+	Reason        DeadLetterReason       `protobuf:"varint,13,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For UNDECIDED.
+	Detail        string                 `protobuf:"bytes,14,opt,name=detail,proto3" json:"detail,omitempty"`                                        // For UNDECIDED.
+	Released      bool                   `protobuf:"varint,15,opt,name=released,proto3" json:"released,omitempty"`                                   // The segment is taken over from an earlier job, which had already released its state.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,13 +185,6 @@ func (x *Segment) GetWorkers() []*Party {
 	return nil
 }
 
-func (x *Segment) GetReplicas() uint32 {
-	if x != nil {
-		return x.Replicas
-	}
-	return 0
-}
-
 func (x *Segment) GetDisputed() bool {
 	if x != nil {
 		return x.Disputed
@@ -246,13 +237,6 @@ func (x *Segment) GetDetail() string {
 func (x *Segment) GetReleased() bool {
 	if x != nil {
 		return x.Released
-	}
-	return false
-}
-
-func (x *Segment) GetContinued() bool {
-	if x != nil {
-		return x.Continued
 	}
 	return false
 }
@@ -532,12 +516,11 @@ func (x *RecordSegments) GetIndex() uint32 {
 	return 0
 }
 
-// DropSegments removes a segment and all later ones. A verified job asks the referee for a review instead.
+// DropSegments removes a segment and all later ones. A verified job keeps its chain, and has its verdict reviewed.
 type DropSegments struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`                      // The job of that segment.
-	IfOpen        bool                   `protobuf:"varint,3,opt,name=if_open,json=ifOpen,proto3" json:"if_open,omitempty"` // A verified job ignores the command.
+	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"` // The job of that segment.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,13 +567,6 @@ func (x *DropSegments) GetJob() string {
 		return x.Job
 	}
 	return ""
-}
-
-func (x *DropSegments) GetIfOpen() bool {
-	if x != nil {
-		return x.IfOpen
-	}
-	return false
 }
 
 type ConfirmSegments struct {
@@ -649,7 +625,7 @@ var File_shardy_event_v1_segment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/event/v1/segment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xf6\x04\n" +
+	"\x1dshardy/event/v1/segment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xbc\x04\n" +
 	"\aSegment\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12-\n" +
 	"\x03end\x18\x02 \x01(\x0e2\x1b.shardy.event.v1.SegmentEndR\x03end\x125\n" +
@@ -658,18 +634,16 @@ const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"\x04fuel\x18\x05 \x01(\x04R\x04fuel\x12\x12\n" +
 	"\x04used\x18\x06 \x01(\x04R\x04used\x120\n" +
 	"\aworkers\x18\a \x03(\v2\x16.shardy.event.v1.PartyR\aworkers\x12\x1a\n" +
-	"\breplicas\x18\b \x01(\rR\breplicas\x12\x1a\n" +
-	"\bdisputed\x18\t \x01(\bR\bdisputed\x12\x18\n" +
-	"\achecked\x18\n" +
-	" \x01(\bR\achecked\x120\n" +
-	"\x06result\x18\v \x01(\v2\x18.shardy.event.v1.BlobRefR\x06result\x125\n" +
-	"\x06misfit\x18\f \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12\x1f\n" +
-	"\vstate_bytes\x18\r \x01(\x04R\n" +
+	"\bdisputed\x18\b \x01(\bR\bdisputed\x12\x18\n" +
+	"\achecked\x18\t \x01(\bR\achecked\x120\n" +
+	"\x06result\x18\n" +
+	" \x01(\v2\x18.shardy.event.v1.BlobRefR\x06result\x125\n" +
+	"\x06misfit\x18\v \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12\x1f\n" +
+	"\vstate_bytes\x18\f \x01(\x04R\n" +
 	"stateBytes\x129\n" +
-	"\x06reason\x18\x0e \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x0f \x01(\tR\x06detail\x12\x1a\n" +
-	"\breleased\x18\x10 \x01(\bR\breleased\x12\x1c\n" +
-	"\tcontinued\x18\x11 \x01(\bR\tcontinued\"\xfe\x01\n" +
+	"\x06reason\x18\r \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x16\n" +
+	"\x06detail\x18\x0e \x01(\tR\x06detail\x12\x1a\n" +
+	"\breleased\x18\x0f \x01(\bR\breleased\"\xfe\x01\n" +
 	"\x10SegmentsRecorded\x124\n" +
 	"\bsegments\x18\x01 \x03(\v2\x18.shardy.event.v1.SegmentR\bsegments\x128\n" +
 	"\tdiagnosis\x18\x02 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12,\n" +
@@ -689,11 +663,10 @@ const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"\x06serial\x18\x01 \x01(\rR\x06serial\x124\n" +
 	"\bsegments\x18\x02 \x03(\v2\x18.shardy.event.v1.SegmentR\bsegments\x128\n" +
 	"\tdiagnosis\x18\x03 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\rR\x05index\"O\n" +
+	"\x05index\x18\x04 \x01(\rR\x05index\"6\n" +
 	"\fDropSegments\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x10\n" +
-	"\x03job\x18\x02 \x01(\tR\x03job\x12\x17\n" +
-	"\aif_open\x18\x03 \x01(\bR\x06ifOpen\"Y\n" +
+	"\x03job\x18\x02 \x01(\tR\x03job\"Y\n" +
 	"\x0fConfirmSegments\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\rR\x06length\x12.\n" +
 	"\x05state\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05state*\xc0\x01\n" +
