@@ -9,7 +9,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

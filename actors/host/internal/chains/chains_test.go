@@ -184,6 +184,26 @@ func TestResumptionContinuesFromTheLastState(t *testing.T) {
 	})
 }
 
+func TestRefereeContinuesAResumedChunk(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		w.segments = 20
+		w.refereeTime = 3 * segmentTime / 2
+		id := w.submitPipeline("p", 1, 18*length+length/2, timed)
+		await(w, actors.PipelineAddress(id), pipeline.Done)
+		runs := func() int {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return w.refereeRuns
+		}
+		before := runs()
+		resume := &eventv1.ResumePipeline{Template: template(100 * length)}
+		w.do(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume}})
+		if w.wrongChunks(id) > 0 || runs()-before > 3 {
+			t.Errorf("the output is wrong, or the referee computed %d segments where two were left", runs()-before)
+		}
+	})
+}
+
 // The last segment is always computed again, because it has no state to take over.
 func TestCatchRecomputesOnlyThatWorkersSegments(t *testing.T) {
 	run(t, func(_ *testing.T, w *world) {

@@ -3,7 +3,9 @@ package chains_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -12,9 +14,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-
-	"crypto/sha256"
-	"log/slog"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"

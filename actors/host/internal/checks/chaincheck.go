@@ -69,11 +69,12 @@ func (r *Referees) runChain(ctx, wanted context.Context, id string, q sample.Req
 const stuckDetail = "the states are right, but no worker has computed the next segment"
 
 func (c *chainCheck) run(ctx, wanted context.Context) (a sample.Answer, err error) {
-	if err := c.restore(wanted); err != nil {
-		return a, err
-	}
+	c.own = segment.Chain{Job: c.job, Spec: c.request.Spec}
 	var result []byte
 	for c.own.Outcome() == nil && !c.stuck {
+		if err := c.restore(wanted); err != nil && !c.begun {
+			return a, err
+		}
 		a = c.runSegment(ctx, wanted)
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			return a, nil
@@ -115,24 +116,30 @@ func (c *chainCheck) theirs(ctx context.Context) (segment.Chain, error) {
 	return theirs, err
 }
 
-// restore continues from the latest confirmed state that is stored.
+// restore loads the latest confirmed state that is stored, if it is ahead of this check, or else the input at the start.
+// It precedes every segment, because the check of a resumed chunk can begin before its job has taken over the states.
 func (c *chainCheck) restore(ctx context.Context) error {
 	theirs, err := c.theirs(ctx)
-	if err != nil {
+	if err != nil || c.diverged {
 		return err
 	}
-	c.own = segment.Chain{Job: c.job, Spec: c.request.Spec}
-	for n := theirs.Confirmed; ; n-- {
-		c.own.Segments = slices.Clip(theirs.Segments[:n])
-		if c.own.Source().GetSize() == 0 {
+	for n := theirs.Confirmed; n > c.own.Len() || c.own.Len() == 0; n-- {
+		from := c.own
+		from.Segments = slices.Clip(theirs.Segments[:n])
+		if from.Source().GetSize() == 0 {
 			return nil
 		}
-		c.state, err = c.referees.cfg.Blobs.Get(ctx, [32]byte(c.own.Source().Sha256))
+		state, err := c.referees.cfg.Blobs.Get(ctx, [32]byte(from.Source().Sha256))
+		if err == nil {
+			c.own = from
+			c.state = state
+		}
 		lost := errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob)
 		if !lost || n == 0 {
 			return err
 		}
 	}
+	return nil
 }
 
 // runSegment computes the next segment. The states stay in memory, because no fact would refer to a stored one.

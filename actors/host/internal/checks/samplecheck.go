@@ -12,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
-
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
