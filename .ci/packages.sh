@@ -15,7 +15,7 @@ packages_of() {
     cmd/shardy/e2e/windows) owner=platforms ;;
     cmd/shardy/e2e/engines) owner=engines ;;
     cmd/shardy/e2e/programs) owner=programs ;;
-    cmd/shardy/e2e/python) owner=python ;;
+    cmd/shardy/e2e/python | cmd/python-runtime) owner=python ;;
     mesh* | actors/ledger* | cmd/shardy/e2e/federation) owner=ledger ;;
     *) owner=soak ;;
     esac

@@ -75,7 +75,7 @@ func demoCommand() *cobra.Command {
 		"number of workers that sign the same wrong results: 2, or 0 to skip their pipeline")
 	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
 	flags.BoolVar(&cfg.Quick, "quick", false,
-		"use smaller workloads and no browser tab; takes about ten seconds, and up to 30 on two busy cores")
+		"use smaller workloads and no browser tab; takes up to a minute on two busy cores")
 	flaggroup.Add(cmd, flaggroup.Common, "quick", "data-dir")
 	flaggroup.Add(cmd, "Deployment", "log", "orchestrators", "processes")
 	flaggroup.Add(cmd, "Worker", "workers", "liars", "colluders", "droppers")

@@ -108,7 +108,12 @@ func (svc *deadLetterService) prepareEdit(
 		return nil, err
 	}
 	e := &editedJob{old: v, spec: applyEdit(v.job.Spec, edit), policy: v.job.Policy}
-	if err := c.checkSpec(standalone(e.spec), current.policy); err != nil {
+	checked := standalone(e.spec)
+	if old := v.job.Spec; old.MaxStateBytes > 0 && old.SegmentFuel == 0 && checked.FuelLimit <= old.FuelLimit {
+		// The input was too large for segments, and the job has kept the limit that was accepted for them.
+		checked.FuelLimit = min(checked.FuelLimit, current.policy.GetMaxFuel())
+	}
+	if err := c.checkSpec(checked, current.policy); err != nil {
 		return nil, err
 	}
 	if err := svc.modules.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {

@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/allowance"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-
 	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/projections/x/longchunk"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -21,7 +20,7 @@ func (v *jobView) explain(slots []*slotView) []string {
 	lines := []string{fmt.Sprintf("submitted %s by tenant %s: %s, %d replicas, margin %d",
 		formatTime(j.SubmittedUs), j.Spec.Tenant, enumName(j.Spec.Kind.String(), "JOB_KIND_"), j.Policy.GetRedundancy(), j.Policy.GetMargin())}
 	if of := j.Spec.Segment; of != nil {
-		lines = append(lines, fmt.Sprintf("segment %d of job %s", of.Index+1, of.Job))
+		lines = append(lines, fmt.Sprintf("segment %d of job %s", of.Index, of.Job))
 	} else if j.Spec.Pipeline != "" {
 		lines = append(lines, fmt.Sprintf("chunk %d of stage %d of pipeline %s", j.Spec.Chunk, j.Spec.Stage, j.Spec.Pipeline))
 	}

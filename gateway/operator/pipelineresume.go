@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/projections/tenants"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -99,6 +102,11 @@ func (svc *pipelineOutcomeService) changeTemplate(
 	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
+	}
+	most := min(old.SegmentFuel, math.MaxUint64/segment.MaxSegments) * segment.MaxSegments
+	if segment.Chained(old) && req.FuelLimit != 0 && (req.FuelLimit < old.FuelLimit || req.FuelLimit/old.SegmentFuel > segment.MaxSegments) {
+		return nil, invalidField("fuel_limit", fmt.Sprintf("includes the time already used, and must be from %s to %s with this run's segments",
+			longchunk.Time(old.FuelLimit), longchunk.Time(most)))
 	}
 	work := proto.CloneOf(old)
 	work.FuelLimit = cmp.Or(req.FuelLimit, work.FuelLimit)

@@ -17,11 +17,8 @@ import (
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
-
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
-
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 

@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/x/publictext"
+	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -178,9 +179,9 @@ func checkSpecLimits(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 	}
 	switch {
 	case spec.SegmentFuel > p.GetMaxFuel():
-		return aboveLimit("segment_fuel", spec.SegmentFuel, "max_fuel", p.GetMaxFuel())
+		return aboveMaxFuel("segment_fuel", spec.SegmentFuel, p, "use a shorter --segment or --time-limit")
 	case spec.SegmentFuel == 0 && spec.FuelLimit > p.GetMaxFuel():
-		return aboveLimit("fuel_limit", spec.FuelLimit, "max_fuel", p.GetMaxFuel())
+		return aboveMaxFuel("fuel_limit", spec.FuelLimit, p, "only programs in segments (--time-limit) can run longer")
 	case output.GetMaxBytes() > p.GetMaxOutputBytes():
 		return aboveLimit("output.max_bytes", output.GetMaxBytes(), "max_output_bytes", p.GetMaxOutputBytes())
 	case len(output.GetShape()) > 0 && size > p.GetMaxOutputBytes():
@@ -196,4 +197,9 @@ func checkSpecLimits(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 // aboveLimit returns the error for a value that exceeds a setting of the deployment's policy.
 func aboveLimit(field string, value uint64, setting string, limit uint64) error {
 	return invalidField(field, fmt.Sprintf("%d exceeds the deployment's %s of %d", value, setting, limit))
+}
+
+func aboveMaxFuel(field string, value uint64, p *eventv1.Policy, remedy string) error {
+	return invalidField(field, fmt.Sprintf("%d exceeds the deployment's max_fuel of %d, which is %s; %s",
+		value, p.GetMaxFuel(), longchunk.Time(p.GetMaxFuel()), remedy))
 }

@@ -23,7 +23,7 @@ func DefaultSegmentFuel(limit uint64, p *eventv1.Policy) uint64 {
 	return min(max(120*FuelPerSecond, limit/segment.MaxSegments+1), p.GetMaxFuel())
 }
 
-const unprotected = "runs as one task, which starts again if its worker leaves and must end within the policy's max_execution_timeout_ms"
+const unprotected = "runs as one task, which starts again if its worker leaves"
 
 // Start returns the progress of a job that has just been submitted, or nil if it was not meant to run in segments.
 func Start(job string, spec *eventv1.JobSpec) *operatorv1.ChunkProgress {
@@ -33,7 +33,8 @@ func Start(job string, spec *eventv1.JobSpec) *operatorv1.ChunkProgress {
 	}
 	p := &operatorv1.ChunkProgress{Job: job, Chunk: spec.Chunk, FuelLimit: spec.FuelLimit}
 	if unfit {
-		p.Warning = fmt.Sprintf("an input of %s is too large for segments, so the chunk %s: use smaller chunks",
+		p.Warning = fmt.Sprintf("an input of %s is too large for segments, so the chunk %s, "+
+			"and must end within the policy's max_execution_timeout_ms: use smaller chunks",
 			mebibytes(spec.Input.GetSize()), unprotected)
 	}
 	return p
@@ -69,6 +70,9 @@ func add(p *operatorv1.ChunkProgress, s *eventv1.Segment) {
 		p.StateBytes = s.StateBytes
 		p.Warning = fmt.Sprintf("a state of %s is too large to save, so the rest of the chunk %s: "+
 			"let the program change less memory, or divide its work into more chunks", mebibytes(s.StateBytes), unprotected)
+		if s.StateBytes <= segment.MaxStateBytes {
+			p.Warning += "; a higher --memory may also make space for the state"
+		}
 	}
 }
 

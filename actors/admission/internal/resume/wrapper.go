@@ -1,6 +1,7 @@
 package resume
 
 import (
+	_ "embed"
 	"math"
 	"slices"
 	"strings"
@@ -8,8 +9,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
-
-	_ "embed"
 )
 
 //go:embed wrapper/wrapper.wasm

@@ -9,11 +9,10 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/x/resumetest"
-
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/x/resumetest"
 )
 
 var (

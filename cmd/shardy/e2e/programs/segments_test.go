@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
-
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"

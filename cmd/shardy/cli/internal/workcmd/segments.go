@@ -44,7 +44,7 @@ func (s *segmentFlag) Set(text string) error {
 func (o *Options) addSegmentFlag(c *cobra.Command) {
 	c.Flags().Lookup("time-limit").Value.(*timeLimit).used = &o.timed
 	c.Flags().Var(&o.segment, "segment",
-		"save a program's state at this interval, so that other workers can continue it; 0 for never (default: 2m if --time-limit exceeds 5m)")
+		"save a program's state for other workers at this interval, or later if it is large; 0 for never (default: 2m if --time-limit exceeds 5m)")
 	flaggroup.Add(c, "Resource", "segment")
 }
 

@@ -39,7 +39,7 @@ func (t *timeLimit) Type() string   { return "string" }
 func (t *timeLimit) Set(text string) error {
 	d, err := time.ParseDuration(text)
 	if err != nil || d <= 0 || d > maxTimeLimit {
-		return errors.New("want a positive duration with a unit, such as 90s, 10m or 1h30m")
+		return errors.New("want a positive duration with a unit no larger than hours, such as 90s, 1h30m or 72h")
 	}
 	if t.text == "" && t.flags.Changed("fuel") {
 		return errTwoLimits
