@@ -6,7 +6,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // These limits decide when a job that waits for its first worker is evicted. The package comment
@@ -32,7 +31,7 @@ type (
 func (h *Host) loadJobAndDispatch(id string, slot *request) {
 	h.route(&request{
 		to: actors.JobAddress(id), id: randomCommandID(), kind: kindQuery, query: replyWithTaskContext,
-		cmd: &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}},
+		cmd: reopenJobCommand(),
 		onReply: func(reply any, err error) {
 			if err != nil {
 				slot.reply(nil, err)

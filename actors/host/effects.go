@@ -7,7 +7,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/actors/x/declare"
 	"github.com/shardy-network/orchestrator/events"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // runInternalEffects starts the effects that stay within the entities and the dispatcher, and
@@ -112,7 +111,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, task *taskContext) {
 		case actors.CancelSegment:
 			h.chains.Cancel(x)
 		case actors.NotifyChain:
-			h.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}, nil)
+			h.Tell(actors.JobAddress(x.Job), reopenJobCommand(), nil)
 		}
 	}
 }

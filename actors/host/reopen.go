@@ -92,7 +92,7 @@ func (h *Host) claimShardsOf(jobs []string) {
 
 // reopenOne loads a job or pipeline, which then repeats its pending effects. done is called once.
 func (h *Host) reopenOne(to actors.Address, kind requestKind, done func()) {
-	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
+	cmd := reopenJobCommand()
 	if to.Room == actors.PipelineType {
 		cmd.Kind = &eventv1.Command_ReopenPipeline{ReopenPipeline: &eventv1.ReopenPipeline{}}
 	}
@@ -102,4 +102,8 @@ func (h *Host) reopenOne(to actors.Address, kind requestKind, done func()) {
 		}
 		done()
 	}})
+}
+
+func reopenJobCommand() *eventv1.Command {
+	return &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
 }

@@ -45,7 +45,7 @@ func JobOf(stream string) string {
 func Holds(f events.Fact, c *eventv1.Command) bool {
 	for _, s := range catalog.Secrets(f, c) {
 		hasAnswer := s.Spec != nil && len((*s.Spec).GetKnownChecksum()) > 0
-		if s.Output != nil || s.Proof != nil || hasAnswer {
+		if s.Output != nil || s.Proof != nil || s.Diagnosis != nil || hasAnswer {
 			return true
 		}
 	}

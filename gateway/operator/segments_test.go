@@ -166,6 +166,10 @@ func TestHigherLimitContinuesFromTheLastState(t *testing.T) {
 				_, err = c.EditDeadLetter(t.Context(), editOf(chunk.Job, &operatorv1.DeadLetterEdit{FuelLimit: new(uint64(864e12))}))
 			} else {
 				outcomes := op.NewPipelineOutcomeServiceClient(operatortest.Client("alice"), s.world.URL)
+				for _, limit := range []uint64{1e12, 1e17} {
+					_, err = outcomes.ResumePipeline(t.Context(), &operatorv1.ResumePipelineRequest{Id: res.Id, FuelLimit: limit})
+					wantText(t, fmt.Sprint(err), "must be from 3m20s to 2184h32m0s")
+				}
 				_, err = outcomes.ResumePipeline(t.Context(), &operatorv1.ResumePipelineRequest{Id: res.Id, FuelLimit: 864e12})
 			}
 			if err != nil {

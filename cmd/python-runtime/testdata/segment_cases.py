@@ -45,7 +45,7 @@ model = Model()
 print(model(), model.result, model.kept)
 for consume in (sum, max, all, next, list, tuple, set, sorted, math.fsum, collections.Counter, collections.deque):
     consume(values())
-print(*map(work, [1]), dict(zip("a", values())), list(enumerate(itertools.islice(values(), 1))))
+print(*map(work, [1]), dict(zip("a", values(), strict=True)), list(enumerate(itertools.islice(values(), 1))))
 print(",".join(str(n) for n in values()), sorted([1], key=work), functools.reduce(work, [1, 2]))
 (first,) = values()
 functools.partial(work, 1)()
