@@ -98,9 +98,12 @@ func validSpec(s *eventv1.JobSpec) bool {
 	valid := utf8.ValidString
 	ok := valid(s.GetTenant()) && valid(s.GetPipeline()) && valid(s.GetRequestId()) && valid(s.GetReplaces()) &&
 		valid(s.GetPool())
-	ok = ok && valid(s.GetTitle())
+	ok = ok && valid(s.GetTitle()) && valid(s.GetContinues()) && valid(s.GetSegment().GetJob())
 	for _, l := range s.GetLabels() {
 		ok = ok && valid(l.GetKey()) && valid(l.GetValue())
+	}
+	for _, p := range s.GetSegment().GetWorkers() {
+		ok = ok && valid(p.GetGroup())
 	}
 	for _, p := range s.GetBarred() {
 		ok = ok && valid(p.GetGroup())
