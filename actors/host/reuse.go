@@ -53,9 +53,7 @@ func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobS
 // must settle its chunk itself, or nothing would cancel it.
 func (c *chunkRunner) withoutOwnJob(x actors.SubmitChunks, specs []*eventv1.JobSpec, indexes []int) (absent []int) {
 	refusals, _ := c.commandJobs(len(indexes), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
-		return ownJobID(x, specs[indexes[n]].Chunk), &eventv1.Command{
-			Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}},
-		}
+		return ownJobID(x, specs[indexes[n]].Chunk), reopenJobCommand()
 	})
 	for n, refusal := range refusals {
 		if errors.Is(refusal, job.ErrNotFound) {

@@ -28,9 +28,9 @@ func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, r
 		detail := strings.ReplaceAll(d.Detail, smallerChunks, "use shorter segments (--segment)")
 		return &eventv1.Segment{Job: s.ID, End: segment.Undecided, Reason: d.Reason, Detail: detail, Disputed: s.hadEnoughVotes()}, nil
 	default:
-		return LostSegment(s.ID, "its segment was cancelled"), nil
+		return segment.Lost(s.ID, "its segment was cancelled"), nil
 	}
-	x, result := ReadSegment(c, run)
+	x, result := c.Read(run, Misfit)
 	x.Job = s.ID
 	x.Disputed = len(contradicted) > 0
 	x.Checked = s.Checked()
@@ -46,21 +46,6 @@ func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, r
 func (s *State) hadEnoughVotes() bool {
 	results, _ := s.round().results(nil)
 	return len(results) >= int(s.Policy.Margin)
-}
-
-// LostSegment returns the outcome of a segment that has neither an output nor a dead letter.
-func LostSegment(id, detail string) *eventv1.Segment {
-	const reason = eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED
-	return &eventv1.Segment{Job: id, End: segment.Undecided, Reason: reason, Detail: detail}
-}
-
-// ReadSegment is [segment.Chain.Read], and also compares a result with the chunk's output spec.
-func ReadSegment(c segment.Chain, run segment.Run) (*eventv1.Segment, []byte) {
-	x, result := c.Read(run)
-	if x.End == segment.Result {
-		x.Misfit = Misfit(c.Spec.Output, result)
-	}
-	return x, result
 }
 
 // dropFromChain returns the report of a corrected verdict.

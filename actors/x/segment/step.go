@@ -113,11 +113,12 @@ type Run struct {
 	Output          []byte
 }
 
-// Read interprets the run of the next segment. For the end Result it also returns the chunk's output.
+// Read interprets the run of the next segment. For the end Result it also returns the chunk's output, which misfit
+// compares with the chunk's output spec.
 //
 // Colluders can agree on any bytes. A trailer is accepted only if it keeps the settings, advances by a whole segment
 // and accounts for the fuel that is paid. The chunk's fuel limit thus bounds the number of segments and their price.
-func (c Chain) Read(r Run) (s *eventv1.Segment, result []byte) {
+func (c Chain) Read(r Run, misfit func(*eventv1.OutputSpec, []byte) eventv1.OutputMisfit) (s *eventv1.Segment, result []byte) {
 	in := c.trailer()
 	s = &eventv1.Segment{End: Failure, Status: r.Status, Fuel: r.Fuel, Used: in.Used}
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL && r.FuelLimit < c.RemainingFuel() {
@@ -136,6 +137,7 @@ func (c Chain) Read(r Run) (s *eventv1.Segment, result []byte) {
 		s.End = Result
 		s.Used = out.Used
 		s.Result = RefOf(body)
+		s.Misfit = misfit(c.Spec.Output, body)
 		return s, body
 	case stopped && out.Kind == trailer.State && out.StateBytes == 0 && len(r.Output) <= int(in.MaxBytes):
 		s.End = State
@@ -147,6 +149,12 @@ func (c Chain) Read(r Run) (s *eventv1.Segment, result []byte) {
 		s.Status = eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT
 	}
 	return s, nil
+}
+
+// Lost returns the outcome of a segment that has neither an output nor a dead letter.
+func Lost(job, detail string) *eventv1.Segment {
+	const reason = eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED
+	return &eventv1.Segment{Job: job, End: Undecided, Reason: reason, Detail: detail}
 }
 
 // Outcome returns the result of the whole chunk in the form of a ruling, or nil if another segment must follow.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/actors/x/segment/segmenttest"
 	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
@@ -19,7 +20,7 @@ func FuzzAcceptedStateIsTheNextInput(f *testing.F) {
 	f.Add(next.After(body)[1:], fuel)
 	f.Add([]byte(trailer.Magic), fuel)
 	f.Fuzz(func(t *testing.T, output []byte, fuel uint64) {
-		s, _ := start.Read(segment.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: output})
+		s, _ := start.Read(segment.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: output}, job.Misfit)
 		_, after := start.Record([]*eventv1.Segment{s}, nil)
 		if s.End == segment.State && (!bytes.Equal(after.Input(output), output) || s.Used < segmenttest.Length) {
 			t.Errorf("accepted %v", s)

@@ -41,7 +41,7 @@ func (r *Runner) submit(ctx context.Context, c segment.Chain) error {
 	case err != nil:
 		return err
 	case !stored && c.States() == 0:
-		lost := job.LostSegment(c.NextJob(), "the job's input is damaged or missing in the blob store; submit the work again")
+		lost := segment.Lost(c.NextJob(), "the job's input is damaged or missing in the blob store; submit the work again")
 		return r.report(ctx, c.Job, &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{lost}})
 	case !stored:
 		n, err := r.upToStored(ctx, c.Segments[:c.States()-1])
@@ -74,7 +74,7 @@ func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) 
 	}
 	s, result := ended.AsSegment(c, output)
 	if !stored {
-		s = job.LostSegment(ended.ID, "a state is damaged or missing in the blob store")
+		s = segment.Lost(ended.ID, "a state is damaged or missing in the blob store")
 	}
 	if s.End == segment.Result {
 		if dropped, err := r.dropCorrected(ctx, c); dropped || err != nil {

@@ -174,7 +174,7 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 // add extends the referee's chain, and returns the chunk's output if the segment has it.
 func (c *chainCheck) add(a sample.Answer) (result []byte) {
 	run := segment.Run{Status: a.Ruling.Status, Fuel: a.Ruling.Fuel, FuelLimit: c.own.RemainingFuel(), Output: a.Output}
-	s, result := job.ReadSegment(c.own, run)
+	s, result := c.own.Read(run, job.Misfit)
 	_, c.own = c.own.Record([]*eventv1.Segment{s}, a.Ruling.Diagnosis)
 	if s.End == segment.State {
 		c.state = a.Output
