@@ -227,3 +227,31 @@ func TestSegmentAtTheLimitMayUseAllItsFuel(t *testing.T) {
 		t.Errorf("late within the fuel limit: %v", late)
 	}
 }
+
+func TestWaitsForAPauseAndForAnotherMemberAreSeparate(t *testing.T) {
+	paused := oneCredit("a")
+	paused.Credits = 0
+	start := func() *dispatch.Matcher {
+		m := matcherWith("c")
+		m.SetClassesElsewhere(1, nil)
+		m.Seek(nextSegment("j", "a"))
+		return m
+	}
+	t.Run("a worker that arrives paused gets the whole pause", func(t *testing.T) {
+		m := start()
+		m.AskElsewhere(1)
+		m.Ready(paused)
+		expectAfter(t, m, time.Second, "")
+		expectAfter(t, m, time.Minute, "")
+		expectAfter(t, m, 3*time.Minute, "j/0>c")
+	})
+	t.Run("a paused worker that leaves is soon replaced", func(t *testing.T) {
+		m := start()
+		m.Ready(paused)
+		expect(t, m, "")
+		m.Gone(paused.Key)
+		m.AskElsewhere(1)
+		expectAfter(t, m, time.Second, "")
+		expectAfter(t, m, 10*time.Second, "j/0>c")
+	})
+}

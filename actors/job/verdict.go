@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -143,8 +144,14 @@ func verified(w *quorum.Vote, contradicted []uint32, basis eventv1.VerdictBasis,
 // spec. subject starts the description of a violation; see violationText.
 func (b ballot) agreedFailure(w *quorum.Vote, subject string, contradicted []uint32) events.Fact {
 	detail := "the module fails the same way everywhere"
-	if w.Misfit != 0 {
+	outOfFuel := w.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL
+	switch {
+	case w.Misfit != 0:
 		detail = violationText(subject, w.Misfit, w.Output, b.spec.GetOutput())
+	case outOfFuel && segment.Chained(b.spec):
+		detail = "the chunk has reached its time limit, and can continue with a higher one"
+	case outOfFuel && b.spec.GetSegment() != nil:
+		detail = "the segment has reached its fuel limit"
 	}
 	return &eventv1.JobDeadLettered{
 		Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED,

@@ -103,6 +103,8 @@ func (svc *deletionService) resolveTarget(
 		case err != nil:
 			return nil, err
 		case v.job.Deleted != nil:
+		case v.job.Spec.Segment != nil && v.job.Spec.Pipeline != "":
+			return nil, invalidField("job", "is a segment in pipeline "+v.job.Spec.Pipeline+": delete that pipeline")
 		case v.job.Spec.Pipeline != "":
 			return nil, invalidField("job",
 				"is a chunk of pipeline "+v.job.Spec.Pipeline+", which holds the same content: delete that pipeline")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/big"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -44,10 +45,13 @@ type stageView struct {
 	counts    chunkstate.Counts // Only Settled and Failed are complete.
 	holes     []uint32          // the result of sortedHoles, while it is valid
 	reused    uint32            // the number of chunks that took an earlier verdict
+	// ended has a bit for each chunk, which is set if the pipeline waits for no job of it. Only a pipeline with segments
+	// uses it.
+	ended *big.Int
 }
 
 func newStageView(firstRev uint64) stageView {
-	return stageView{firstRev: firstRev, irregular: map[uint32]chunkstate.Record{}}
+	return stageView{firstRev: firstRev, irregular: map[uint32]chunkstate.Record{}, ended: new(big.Int)}
 }
 
 // A discard is a return from the last stage to an earlier one. It is zero if there was none.
@@ -79,6 +83,7 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	}
 	for _, c := range v.position().Changes(f, v.records) {
 		v.change(c)
+		v.noteEnded(c)
 		v.sample.change(c, v)
 	}
 	v.sample.apply(f)

@@ -9,6 +9,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -54,6 +55,19 @@ func (v *pipelineView) hasSegments() bool {
 	return slices.ContainsFunc(v.spec.GetStages(), func(s *eventv1.StageSpec) bool { return segment.Chained(s.Template) })
 }
 
+// noteEnded maintains stageView.ended.
+func (v *pipelineView) noteEnded(c chunkstate.Change) {
+	if !v.hasSegments() {
+		return
+	}
+	bit := uint(1)
+	if c.Kind == chunkstate.Reopened || c.Kind == chunkstate.Recomputing {
+		bit = 0
+	}
+	ended := v.at(c.Stage).ended
+	ended.SetBit(ended, int(c.Chunk), bit)
+}
+
 // progressDue returns a channel that receives when a watch should look at the progress again, if it ever should.
 func (v *pipelineView) progressDue() <-chan time.Time {
 	if !v.hasSegments() {
@@ -83,8 +97,10 @@ func (pr *progressReader) addTo(ctx context.Context, p *operatorv1.Pipeline, v *
 			pr.recent.Add(run, found)
 		}
 	}
-	if p.Settled < p.Chunks { // Otherwise the chunks have ended since they were read.
-		p.Progress = found.chunks
+	for _, c := range found.chunks {
+		if v.ended.Bit(int(c.Chunk)) == 0 { // Both the cache and the read model may be behind the view.
+			p.Progress = append(p.Progress, c)
+		}
 	}
 	p.SegmentWarning = found.warning
 }

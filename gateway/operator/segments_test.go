@@ -175,6 +175,7 @@ func TestHigherLimitContinuesFromTheLastState(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			awaitPipeline(t, c, res.Id, func(p *operatorv1.Pipeline) bool { return len(p.Progress) > 0 })
 			if used := s.answer(trailer.TooLarge); used != 24e11 {
 				t.Errorf("the chunk has continued at %d fuel", used)
 			}
@@ -182,5 +183,61 @@ func TestHigherLimitContinuesFromTheLastState(t *testing.T) {
 			wantText(t, awaitPipelineEnd(t, c, res.Id).SegmentWarning, "chunk 0", "too large", "more chunks")
 			wantText(t, outputText(t, c, res.Id), "body")
 		})
+	}
+}
+
+func submitTwoLongChunks(t *testing.T, c clients) string {
+	res, err := c.SubmitPipeline(t.Context(), &operatorv1.SubmitPipelineRequest{
+		Spec:   &eventv1.PipelineSpec{Stages: []*eventv1.StageSpec{{Template: longJob(t, c).Spec}}},
+		Inputs: []*operatorv1.ChunkInput{{Data: []byte("a")}, {Data: []byte("b")}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res.Id
+}
+
+func TestProgressOmitsAChunkAsSoonAsItHasEnded(t *testing.T) {
+	s := holdSegments(t)
+	chunks := []segmentWorkers{s, {t: t, world: s.world, tasks: make(chan actors.Task, 64)}}
+	s.world.Do(func(_ *operatortest.World, task actors.Task) { chunks[task.Spec.Chunk].tasks <- task })
+	c := dial(s.world, "alice")
+	id := submitTwoLongChunks(t, c)
+	chunks[0].answer(trailer.State)
+	chunks[1].answer(trailer.State)
+	awaitPipeline(t, c, id, func(p *operatorv1.Pipeline) bool { return len(p.Progress) == 2 })
+	chunks[0].answer(trailer.Result)
+	p := awaitPipeline(t, c, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 1 })
+	if len(p.Progress) != 1 || p.Progress[0].Chunk != 1 {
+		t.Errorf("the progress is %v, want only chunk 1", p.Progress)
+	}
+}
+
+func TestDeletionOfASegmentNamesItsPipeline(t *testing.T) {
+	s := holdSegments(t)
+	id := submitTwoLongChunks(t, dial(s.world, "alice"))
+	_, err := deletions(s.world, "alice").DeleteContent(t.Context(), ofJob((<-s.tasks).Job))
+	wantText(t, fmt.Sprint(err), "is a segment in pipeline "+id)
+}
+
+func TestEditKeepsTheLimitOfAnInputTooLargeForSegments(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
+	w.Do(operatortest.Trap)
+	p := policy.Default()
+	p.MaxOutputBytes = 64 << 10 // This also limits a state.
+	if _, err := dial(w, "root").ChangePolicy(t.Context(), &operatorv1.ChangePolicyRequest{Policy: p, Reason: "test"}); err != nil {
+		t.Fatal(err)
+	}
+	c := dial(w, "alice")
+	job := longJob(t, c)
+	job.Payload = make([]byte, p.MaxOutputBytes)
+	ids := submit(t, c, job)
+	await(t, c, ids, operatorv1.JobState_JOB_STATE_DEAD_LETTERED)
+
+	_, err := c.EditDeadLetter(t.Context(), editOf(ids[0], &operatorv1.DeadLetterEdit{FuelLimit: new(job.Spec.FuelLimit + 1)}))
+	wantText(t, fmt.Sprint(err), "max_fuel")
+	res, err := c.EditDeadLetter(t.Context(), editOf(ids[0], &operatorv1.DeadLetterEdit{Priority: new(int32(-1))}))
+	if err != nil || res.Spec.FuelLimit != job.Spec.FuelLimit || res.Spec.SegmentFuel != 0 {
+		t.Errorf("got %v, %v; want a job without segments and with the same limit", res.GetSpec(), err)
 	}
 }

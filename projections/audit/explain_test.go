@@ -133,3 +133,11 @@ func TestWithholdHidesOutputs(t *testing.T) {
 		audit.Tell(s) // must not panic on the missing fields
 	}
 }
+
+func TestStoryClaimsNoDurationForASampledCheck(t *testing.T) {
+	check := &auditv1.Referee{AskedUs: 1e6, AnsweredUs: 1e6, Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
+	story := &auditv1.Story{Rounds: []*auditv1.Round{{Referee: check}}}
+	if text := strings.Join(audit.Tell(story), "\n"); strings.Contains(text, "0 ms") || !strings.Contains(text, "recorded together") {
+		t.Error(text)
+	}
+}

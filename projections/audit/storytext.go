@@ -274,7 +274,11 @@ func (t *storyWriter) writeReferee(r *auditv1.Referee) {
 	if r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		outcome += fmt.Sprintf(" and got %s (%s, %d fuel)", checksumText(r.Checksum), narrate.RunStatus(r.Status, r.Misfit), r.Fuel)
 	}
-	t.line("%s. This was recorded %s after the call.", outcome, formatElapsed(r.AnsweredUs-r.AskedUs))
+	if r.AnsweredUs == r.AskedUs { // One command records both for a sample, after the run.
+		t.line("%s. The call was recorded together with this outcome, so the log does not show how long the referee took.", outcome)
+	} else {
+		t.line("%s. This was recorded %s after the call.", outcome, formatElapsed(r.AnsweredUs-r.AskedUs))
+	}
 	if r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED && len(r.Evidence) > 0 {
 		t.line("These jobs hold the intermediate states that the workers signed for the start and end of that part: %s.", strings.Join(r.Evidence, ", "))
 	}

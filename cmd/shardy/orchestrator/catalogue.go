@@ -83,6 +83,7 @@ func (c catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 			State:        j.State,
 			Kind:         j.Kind,
 			Tenant:       j.Tenant,
+			SegmentOf:    j.SegmentOf,
 			Pipeline:     j.Pipeline,
 			SubmittedUs:  micros(j.Submitted),
 			DecidedUs:    micros(j.Decided),

@@ -66,6 +66,7 @@ func (c Catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 			}
 			if f.Spec.Segment != nil {
 				rows[id].Pipeline = ""
+				rows[id].SegmentOf = f.Spec.Segment.Job
 			}
 			progress[id] = longchunk.Start(id, f.Spec)
 		case *eventv1.TaskVerified:

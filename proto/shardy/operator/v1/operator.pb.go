@@ -1056,8 +1056,9 @@ type JobRow struct {
 	Chunk         uint32                 `protobuf:"varint,11,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Module        []byte                 `protobuf:"bytes,12,opt,name=module,proto3" json:"module,omitempty"`
 	Round         uint32                 `protobuf:"varint,13,opt,name=round,proto3" json:"round,omitempty"`
-	Attempts      uint32                 `protobuf:"varint,14,opt,name=attempts,proto3" json:"attempts,omitempty"`         // Number of attempts in all rounds.
-	Contradicted  uint32                 `protobuf:"varint,15,opt,name=contradicted,proto3" json:"contradicted,omitempty"` // Number of slots whose results differ from the verdict.
+	Attempts      uint32                 `protobuf:"varint,14,opt,name=attempts,proto3" json:"attempts,omitempty"`                   // Number of attempts in all rounds.
+	Contradicted  uint32                 `protobuf:"varint,15,opt,name=contradicted,proto3" json:"contradicted,omitempty"`           // Number of slots whose results differ from the verdict.
+	SegmentOf     string                 `protobuf:"bytes,16,opt,name=segment_of,json=segmentOf,proto3" json:"segment_of,omitempty"` // For a segment, the job of its chunk. Its pipeline, stage and chunk are not set.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1195,6 +1196,13 @@ func (x *JobRow) GetContradicted() uint32 {
 		return x.Contradicted
 	}
 	return 0
+}
+
+func (x *JobRow) GetSegmentOf() string {
+	if x != nil {
+		return x.SegmentOf
+	}
+	return ""
 }
 
 type ListJobsResponse struct {
@@ -6929,7 +6937,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\afrom_us\x18\n" +
 	" \x01(\x03R\x06fromUs\x12\x19\n" +
 	"\buntil_us\x18\v \x01(\x03R\auntilUs\x12\x16\n" +
-	"\x06counts\x18\f \x01(\bR\x06counts\"\x83\x04\n" +
+	"\x06counts\x18\f \x01(\bR\x06counts\"\xa2\x04\n" +
 	"\x06JobRow\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.shardy.operator.v1.JobStateR\x05state\x12,\n" +
@@ -6948,7 +6956,9 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06module\x18\f \x01(\fR\x06module\x12\x14\n" +
 	"\x05round\x18\r \x01(\rR\x05round\x12\x1a\n" +
 	"\battempts\x18\x0e \x01(\rR\battempts\x12\"\n" +
-	"\fcontradicted\x18\x0f \x01(\rR\fcontradicted\"\xa0\x01\n" +
+	"\fcontradicted\x18\x0f \x01(\rR\fcontradicted\x12\x1d\n" +
+	"\n" +
+	"segment_of\x18\x10 \x01(\tR\tsegmentOf\"\xa0\x01\n" +
 	"\x10ListJobsResponse\x12.\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x1a.shardy.operator.v1.JobRowR\x04jobs\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x124\n" +

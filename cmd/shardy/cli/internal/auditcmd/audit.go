@@ -86,7 +86,7 @@ func showReport(a *core.App, r audit.Report) error {
 			e.Attestations, e.Unattested, e.Checksums, e.Placements, e.Blobs, drawsText(e.Draws)),
 		"samples", samplesText(e.Samples),
 		"segments", segmentsText(e.Segments),
-		"deleted", deletedText(e.Deleted),
+		"deleted", deletedText(e),
 		"history", fmt.Sprintf("%d jobs accepted: %d ended, %d dead letters, %d open; %d shards taken over, %d late writes",
 			h.Jobs, h.Ended, h.Dead, h.Open, h.Takeovers, h.LateWrites))
 	if err == nil {
@@ -118,15 +118,19 @@ func segmentsText(n uint64) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d compared with their jobs; erased states count as deleted content", n)
+	return fmt.Sprintf("%d compared with their jobs", n)
 }
 
 // deletedText describes the references to deleted content, or returns "" for zero.
-func deletedText(n uint64) string {
-	if n == 0 {
+func deletedText(e audit.Evidence) string {
+	if e.Deleted == 0 {
 		return ""
 	}
-	return phrase.Count(int(n), "reference") + " to content that was deleted (see `shardy deletion list`)"
+	references := phrase.Count(int(e.Deleted), "reference")
+	if e.Segments > 0 { // The list of deletions omits the cleanups of states.
+		return references + " to states that were erased when they were no longer needed, or to other deleted content"
+	}
+	return references + " to content that was deleted (see `shardy deletion list`)"
 }
 
 // drawsText formats the number of verified draws as a suffix, or returns "" for zero. A draw is the

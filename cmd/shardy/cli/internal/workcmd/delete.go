@@ -124,10 +124,19 @@ func printDeletion(a *core.App, d *operatorv1.Deletion) error {
 		fields = append(fields, "work", phrase.Count(int(t.Pipelines), "pipeline")+", "+phrase.Count(int(t.Jobs), "job"),
 			"released", blobsText(t.ReleasedBlobs, t.ReleasedBytes))
 		if !d.Withheld {
-			fields = append(fields, "erased", blobsText(t.ErasedBlobs, t.ErasedBytes), "kept", blobsText(t.KeptBlobs, t.KeptBytes)+" that others use")
+			fields = append(fields, "erased", erasedText(t), "kept", blobsText(t.KeptBlobs, t.KeptBytes)+" that others use")
 		}
 	}
 	return a.PrintFields(fields...)
+}
+
+// erasedText explains a total above the released one, which covers only the content that counted for the tenant.
+func erasedText(t *eventv1.DeletionTotals) string {
+	text := blobsText(t.ErasedBlobs, t.ErasedBytes)
+	if t.ErasedBlobs > t.ReleasedBlobs || t.ErasedBytes > t.ReleasedBytes {
+		text += ", including content outside the tenant's quota, such as the states of segments"
+	}
+	return text
 }
 
 func blobsText(blobs, bytes uint64) string {

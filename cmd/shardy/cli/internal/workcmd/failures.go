@@ -196,13 +196,34 @@ func describeChunk(c *operatorv1.FailedChunk, p *operatorv1.Pipeline) string {
 	return name
 }
 
+// firstRepeating returns a chunk that would fail again under the same limits, or nil.
+func (r failureReport) firstRepeating(failed []*operatorv1.FailedChunk) *operatorv1.FailedChunk {
+	for _, c := range failed {
+		if c.Stage == r.pipeline.Stage && c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
+			return c
+		}
+	}
+	return nil
+}
+
+// resumeCommand returns the command that resumes a pipeline whose chunks have run out of fuel, or "" for any other.
+func (r failureReport) resumeCommand(ctx context.Context) string {
+	p := r.pipeline
+	if !p.Resumable || p.Failed == 0 {
+		return ""
+	}
+	res, _ := r.api.ListFailedChunks(ctx, &operatorv1.ListFailedChunksRequest{Id: p.Id, PageSize: maxReportedFailures}) // The hint is optional.
+	limit := r.higherLimit(ctx, r.firstRepeating(res.GetChunks()))
+	if limit.flag == "" {
+		return ""
+	}
+	return CommandLine(r.app, "pipeline resume %s%s", p.Id, shellText(limit.String()))
+}
+
 func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.FailedChunk) {
 	a, p := r.app, r.pipeline
-	var repeating *operatorv1.FailedChunk // a chunk that would fail again under the same limits
-	if i := slices.IndexFunc(failed, func(c *operatorv1.FailedChunk) bool {
-		return c.Stage == p.Stage && c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
-	}); i >= 0 {
-		repeating = failed[i]
+	repeating := r.firstRepeating(failed)
+	if repeating != nil {
 		if r.explanation(repeating) != "" && r.typed != nil {
 			return // The explanation has the remedy.
 		}

@@ -135,8 +135,12 @@ func jobList(a *core.App) *cobra.Command {
 					case j.Basis != 0:
 						reason = core.EnumName(j.Basis)
 					}
+					kind := core.EnumName(j.Kind)
+					if j.SegmentOf != "" {
+						kind += "/segment"
+					}
 					return []any{
-						j.Id, core.EnumName(j.State), core.EnumName(j.Kind), j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), reason,
+						j.Id, core.EnumName(j.State), kind, j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), reason,
 					}
 				})
 		}),

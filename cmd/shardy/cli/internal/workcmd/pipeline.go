@@ -73,7 +73,8 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			err = a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant, "pool", p.Pool,
 				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
 				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail,
-				"bound", boundText(p), "estimate", p.Estimate, "statement", statementOf(p), "warning", p.SegmentWarning)
+				"bound", boundText(p), "estimate", p.Estimate, "statement", statementOf(p), "warning", p.SegmentWarning,
+				"to resume", failureReport{app: a, api: api, pipeline: p}.resumeCommand(ctx))
 			if err != nil {
 				return err
 			}
