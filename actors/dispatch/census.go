@@ -16,6 +16,8 @@ type census struct {
 	cluster int64 // the networks at all members of the cluster
 	turns   int   // the number of groups that have a turn
 	limited bool  // quotas and the lottery apply
+
+	understaffed bool // this member has at most half of an equal part of the networks
 }
 
 // census counts the networks that can serve a queue. Quotas and the lottery protect votes from colluders, so it
@@ -51,7 +53,9 @@ func (x *classIndex) census(q *queue) (s census) {
 		s.limited = x.usesWeights()
 		return s
 	}
-	s.cluster = max(s.cluster+s.paused+q.elsewhere, s.networks)
+	own := s.cluster + s.paused
+	s.cluster = max(own+q.elsewhere, s.networks)
+	s.understaffed = x.peers > 0 && 2*own*int64(1+x.peers) <= s.cluster
 	s.limited = s.cluster > (minNetworks-1)*unit
 	// Every member owns an equal part of the jobs. Workers must not get all of it by choosing a member that has few
 	// others, so the missing networks count as busy ones, for which loans stand in. This also applies to the slots of

@@ -48,9 +48,11 @@ func (r queuedReservation) before(o queuedReservation) bool {
 // isFull reports whether so many slots wait for the group that the lottery may pass it over. A member may
 // have borrowed only one eligible worker, and must ask for another instead of queueing its slots there.
 func (c *workerGroup) isFull() bool {
-	n := len(c.reserved) + c.continuations
-	return int64(n) >= c.credits && (c.bucket.cap.borrowed || n >= minReservations)
+	return c.isBooked() && (c.bucket.cap.borrowed || len(c.reserved)+c.continuations >= minReservations)
 }
+
+// isBooked reports whether a slot waits for each of the group's credits.
+func (c *workerGroup) isBooked() bool { return int64(len(c.reserved)+c.continuations) >= c.credits }
 
 // An entryRule says which busy groups take part in a draw.
 type entryRule uint8
@@ -58,6 +60,7 @@ type entryRule uint8
 const (
 	enterAll entryRule = iota
 	enterUnlessFull
+	enterUnlessBooked
 	enterIfFree
 )
 
@@ -68,6 +71,10 @@ func (s census) entryRule(j *job) entryRule {
 	case s.mostFree():
 		return enterIfFree
 	case j.terms.segment: // Honest workers are often full with their chunks, and colluders who drop out never are.
+	case s.understaffed && 2*s.full <= s.networks:
+		// This member has so few workers that most networks are never free, even when the cluster is idle. Slots that
+		// queued at one worker would not be drawn again, and would run one after another.
+		return enterUnlessBooked
 	case 2*s.full <= s.networks || s.manyFree():
 		return enterUnlessFull
 	}
@@ -75,7 +82,7 @@ func (s census) entryRule(j *job) entryRule {
 }
 
 func (r entryRule) admits(c *workerGroup) bool {
-	return len(c.idle) > 0 || r == enterAll || r == enterUnlessFull && !c.isFull()
+	return len(c.idle) > 0 || r == enterAll || r == enterUnlessFull && !c.isFull() || r == enterUnlessBooked && !c.isBooked()
 }
 
 // eligible reports whether a slot can go to the group now or, if the group is busy, later.

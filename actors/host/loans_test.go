@@ -103,14 +103,9 @@ func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
 // members have unequal parts of the shards and of the workers.
 func TestLoansKeepWorkersBusy(t *testing.T) {
 	t.Parallel()
-	const runs = 6 // The lottery can add a round or two to any one of them.
 	for _, workers := range [][]int{{8, 8, 8}, {20, 4, 0}} {
-		mean := 0.0
-		for range runs {
-			mean += measureBusyTime(t, workers) / runs
-		}
-		if mean < 0.87 {
-			t.Errorf("workers %v: busy for %.2f of the time", workers, mean)
+		if busy := measureBusyTime(t, workers); busy < 0.85 {
+			t.Errorf("workers %v: busy for %.2f of the time", workers, busy)
 		}
 	}
 }

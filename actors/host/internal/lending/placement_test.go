@@ -149,6 +149,7 @@ func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 		{honest: [3]int{0, 9, 9}, colluders: [3]int{2, 0, 0}}:     2,
 		{honest: [3]int{0, 45, 45}, colluders: [3]int{10, 0, 0}}:  4,
 		{honest: [3]int{24, 33, 33}, colluders: [3]int{10, 0, 0}}: 7,
+		{honest: [3]int{6, 42, 42}, colluders: [3]int{10, 0, 0}}:  4,
 	} {
 		for _, task := range taskTimes {
 			bubbletest.Run(t, func(t *testing.T) {
