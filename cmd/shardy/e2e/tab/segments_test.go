@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -65,6 +66,8 @@ func TestChunkOutlivesItsWorkers(t *testing.T) {
 	}
 	want, err := exec.CommandContext(t.Context(), site.Binary, append([]string{"wasm", "run"}, args...)...).Output()
 	s.Must(err)
+	awaitReferee(s)
+	t.Logf("the referee has finished after %s", time.Since(begin).Round(time.Second))
 	s.AwaitPipeline(id)
 	if got := s.PipelineOutput(id); !bytes.Equal(got, want) || len(want) == 0 || generations < 3 {
 		t.Errorf("%d generations of workers returned %q, want at least 3 and %q", generations, got, want)
@@ -74,6 +77,18 @@ func TestChunkOutlivesItsWorkers(t *testing.T) {
 		t.Errorf("the workers disagreed: %v", contradicted)
 	}
 	s.CheckLog()
+}
+
+// awaitReferee waits for the end of the only pipeline, for as long as its check advances. The referee always uses wazero
+// and leaves the CPU to the workers, so it can finish much later than they do.
+func awaitReferee(s *site.Site) {
+	types := []string{"SegmentsConfirmed", "PipelineCompleted", "PipelineFailed"}
+	for position, checking := uint64(0), true; checking; {
+		position = s.AwaitEvent("the referee has confirmed another segment", position, types, func(e *site.Event) bool {
+			_, checking = e.Fact.(*eventv1.SegmentsConfirmed)
+			return true
+		})
+	}
 }
 
 // progress describes the only chunk of a pipeline.
