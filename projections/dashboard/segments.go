@@ -14,7 +14,7 @@ import (
 // their outputs.
 func (pg *jobPages) addSegments(ctx context.Context, j *readmodel.Job, v *jobView) error {
 	if j.SegmentOf != "" {
-		chunk := idCell(j.SegmentOf, linkJob(j.SegmentOf)).withDetail(fmt.Sprint("segment ", j.Spec.GetSegment().GetIndex()+1))
+		chunk := idCell(j.SegmentOf, linkJob(j.SegmentOf)).withDetail(fmt.Sprint("segment ", j.Spec.GetSegment().GetIndex()))
 		v.Properties = append(v.Properties, property{Name: "Segment of", cell: chunk})
 		v.Cancel = nil
 		v.Delete = nil
@@ -36,7 +36,7 @@ func (pg *jobPages) addSegments(ctx context.Context, j *readmodel.Job, v *jobVie
 		if err != nil {
 			return err
 		}
-		v.Segments.add(id, countCell(s.Spec.GetSegment().GetIndex()+1), idCell(id, linkJob(id)), jobStateCell(s.State),
+		v.Segments.add(id, countCell(s.Spec.GetSegment().GetIndex()), idCell(id, linkJob(id)), jobStateCell(s.State),
 			countCell(s.Attempts), timeCell(s.Submitted))
 	}
 	return nil
