@@ -1,12 +1,15 @@
 """Runs programs with ProcessPoolExecutor, and again on a deployment with only the import changed.
 
 In the files of the directory programs, a line "-- NAME OUTCOME [WORDS]" begins a program, and "---- FILE" one of its
-modules. The words must be in its warning or error. The outcomes are:
+files. A comment "  #> TEXT" replaces its line on the deployment. A comment "  #>> TEXT" does so in a further run, which
+follows the advice of the message and must have the outcome "same". The words must be in the warning or the error.
 
-    same      the same output, and no warning
-    warned    a PlatformWarning
-    refused   an exception
-    differs   another output without a message, which is never expected
+    same            the same output and exit status, and no warning
+    refused         an exception
+    differs         another output without a message, which is never expected
+    warned          a PlatformWarning, and the same output and exit status
+    warned-differs  a PlatformWarning, and another output
+    warned-refused  a PlatformWarning, and an exception
 """
 
 import collections
@@ -47,6 +50,7 @@ def run(site: deployment.Deployment, text: str) -> tuple[int, str, str]:
     directory = deployment.directory()
     for section in re.split(r"(?m)^---- ", "main.py\n" + text):
         name, _, source = section.partition("\n")
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(source, "utf-8")
     with site.python("main.py", cwd=directory) as process:
         try:
@@ -56,18 +60,36 @@ def run(site: deployment.Deployment, text: str) -> tuple[int, str, str]:
     return process.returncode, output, errors
 
 
+def edit(text: str, *markers: str) -> str:
+    """Replace the lines that have a comment with one of the markers, and remove the other such comments."""
+    for marker in markers:
+        text = re.sub(rf"(?m)^( *).*  {marker} ", r"\1", text)
+    text = re.sub(r"  #>>? .*", "", text)
+    return text.replace(LOCAL_IMPORT, REMOTE_IMPORT) if markers else text
+
+
+def compare(expected: str, status: int, output: str, errors: str) -> tuple[str, str]:
+    output = re.sub(r".* shardy\.waiting .*\n", "", output)  # A slow machine causes these in a program's log.
+    if status:
+        outcome, text = "refused", errors.rstrip().rpartition("\n")[2]
+    else:
+        outcome, text = ("same", "") if output == expected else ("differs", f"want:\n{expected}got:\n{output}")
+    if warnings := re.findall("PlatformWarning: .*", errors):
+        return f"warned-{outcome}".removesuffix("-same"), "\n".join([*warnings, text])
+    return outcome, text
+
+
 def classify(site: deployment.Deployment, program: Program) -> tuple[str, str]:
     """Return the outcome and the text that explains it."""
-    status, expected, errors = run(site, program.text)
-    if status or not expected or LOCAL_IMPORT not in program.text:
-        raise AssertionError(f"{program.name} does not run locally:\n{errors}")
-    status, output, errors = run(site, program.text.replace(LOCAL_IMPORT, REMOTE_IMPORT))
-    output = re.sub(r".* shardy\.waiting .*\n", "", output)  # A slow machine causes these in a program's log.
-    if warnings := re.findall("PlatformWarning: .*", errors):
-        return "warned", "\n".join(warnings)
-    if status:
-        return "refused", errors.splitlines()[-1]
-    return ("same", "") if output == expected else ("differs", f"want:\n{expected}got:\n{output}")
+    local, remote, advised = edit(program.text), edit(program.text, "#>"), edit(program.text, "#>>", "#>")
+    status, expected, errors = run(site, local)
+    if status or not expected or local == remote:
+        raise AssertionError(f"{program.name} does not run locally, or does not use the deployment:\n{errors}")
+    if advised != remote:
+        outcome, text = compare(expected, *run(site, advised))
+        if outcome != "same":
+            raise AssertionError(f"{program.name} has the outcome {outcome} after following the advice:\n{text}")
+    return compare(expected, *run(site, remote))
 
 
 class ProgramsTest(unittest.TestCase):
