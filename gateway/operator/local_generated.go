@@ -110,6 +110,15 @@ func (a *localCalls) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsReq
 	return a.localServices.FindBlobs(ctx, req)
 }
 
+// JoinBlobs calls the procedure of that name in ContentService. See [API.Act] for the context.
+func (a *localCalls) JoinBlobs(ctx context.Context, req *operatorv1.JoinBlobsRequest) (*operatorv1.JoinBlobsResponse, error) {
+	ctx, err := a.authorizeLocal(ctx, op.ContentServiceJoinBlobsProcedure)
+	if err != nil {
+		return nil, err
+	}
+	return a.localServices.JoinBlobs(ctx, req)
+}
+
 // PutBlobs calls the procedure of that name in ContentService. See [API.Act] for the context.
 func (a *localCalls) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*operatorv1.PutBlobsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ContentServicePutBlobsProcedure)
@@ -612,6 +621,15 @@ func (a *localCalls) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeR
 		return nil, err
 	}
 	return a.localServices.AddRuntime(ctx, req)
+}
+
+// ChooseRuntime calls the procedure of that name in RuntimeService. See [API.Act] for the context.
+func (a *localCalls) ChooseRuntime(ctx context.Context, req *operatorv1.ChooseRuntimeRequest) (*operatorv1.ChooseRuntimeResponse, error) {
+	ctx, err := a.authorizeLocal(ctx, op.RuntimeServiceChooseRuntimeProcedure)
+	if err != nil {
+		return nil, err
+	}
+	return a.localServices.ChooseRuntime(ctx, req)
 }
 
 // ListRuntimes calls the procedure of that name in RuntimeService. See [API.Act] for the context.

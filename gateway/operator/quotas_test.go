@@ -81,7 +81,7 @@ func TestEveryWayInRespectsQuotas(t *testing.T) {
 			&eventv1.TenantSettings{MaxFuelPerDay: new(uint64(4))}, "job stream requeue edit pipeline resume", "max_fuel_per_day: 4 of 4 fuel is used today; wait",
 		},
 		"QUOTA_STORED_BYTES": {
-			&eventv1.TenantSettings{MaxStoredBytes: new(uint64(1))}, "job stream requeue edit pipeline resume chunks upload uploads module", " of 1 bytes are stored",
+			&eventv1.TenantSettings{MaxStoredBytes: new(uint64(1))}, "job stream requeue edit pipeline resume chunks upload uploads join module", " of 1 bytes are stored",
 		},
 	} {
 		t.Run(reason, func(t *testing.T) {
@@ -124,6 +124,7 @@ func TestEveryWayInRespectsQuotas(t *testing.T) {
 				"upload":   refusal(alice.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: []byte(big)})),
 				"uploads": refusal(op.NewContentServiceClient(operatortest.Client("alice"), w.URL).PutBlobs(ctx,
 					&operatorv1.PutBlobsRequest{Data: [][]byte{[]byte(big)}})),
+				"join":   refusal(joinAs(t, w, "alice", "", dataPart(big))),
 				"module": refusal(alice.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: echoProgram(t, link.Settings{})})),
 			} {
 				if !strings.Contains(" "+c.refused+" ", " "+way+" ") {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -40,11 +41,13 @@ var runtimeServiceDecl = service{
 	},
 	procedures: map[string]procedure{
 		op.RuntimeServiceAddRuntimeProcedure:     {roles: access.Staff},
+		op.RuntimeServiceChooseRuntimeProcedure:  {roles: access.Everyone},
 		op.RuntimeServiceListRuntimesProcedure:   {roles: access.Everyone},
 		op.RuntimeServiceResolveRuntimeProcedure: {roles: access.Submitters},
 	},
 	requestBytes: moduleRequestBytes,
 	limits: fieldLimits{
+		"shardy.operator.v1.ChooseRuntimeRequest.imports": MaxInputs,
 		"shardy.operator.v1.ResolveRuntimeRequest.shared": maxParts,
 		"shardy.event.v1.Runtime.shared":                  maxParts,
 		"shardy.event.v1.Runtime.provides":                runtimes.MaxProvides,
@@ -152,6 +155,46 @@ func (svc *runtimeService) ListRuntimes(
 	}
 	slices.SortFunc(all, func(a, b *eventv1.Runtime) int { return cmp.Compare(a.Name, b.Name) })
 	return &operatorv1.ListRuntimesResponse{Runtimes: all}, nil
+}
+
+// ChooseRuntime selects among the listed runtimes, without registering any.
+func (svc *runtimeService) ChooseRuntime(
+	ctx context.Context, req *operatorv1.ChooseRuntimeRequest,
+) (*operatorv1.ChooseRuntimeResponse, error) {
+	if req.Language == "" {
+		return nil, invalidField("language", "is required")
+	}
+	listed, err := svc.ListRuntimes(ctx, &operatorv1.ListRuntimesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return &operatorv1.ChooseRuntimeResponse{Runtime: bestRuntime(listed.Runtimes, req)}, nil
+}
+
+// bestRuntime returns the smallest of the language's runtimes that provide the most of the imports, or nil.
+// The first of equal ones wins.
+func bestRuntime(listed []*eventv1.Runtime, req *operatorv1.ChooseRuntimeRequest) (best *eventv1.Runtime) {
+	wanted := map[string]bool{}
+	for _, name := range req.Imports {
+		wanted[name] = true
+	}
+	most := -1
+	for _, r := range listed {
+		if r.Protocol != req.Protocol || !strings.HasPrefix(r.Name+"-", req.Language+"-") {
+			continue
+		}
+		covered := 0
+		for _, name := range r.Provides {
+			if wanted[name] {
+				covered++
+			}
+		}
+		if covered > most || covered == most && len(r.Provides) < len(best.Provides) {
+			best = r
+			most = covered
+		}
+	}
+	return best
 }
 
 func (svc *runtimeService) readRuntimes(ctx context.Context) (runtimes.State, error) {

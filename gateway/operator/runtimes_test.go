@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -163,5 +164,45 @@ func TestUnusableRuntimeRequestsAreRefused(t *testing.T) {
 		"allows 512 MiB":      {MemoryBytes: 1 << 30},
 	} {
 		wantRefusal(t, want, errorText(api.ResolveRuntime(t.Context(), &resolveRequest{Name: "echo", Program: program})), want)
+	}
+}
+
+// offeredRuntimes lists runtimes, and never finishes preparing them.
+type offeredRuntimes func() []*eventv1.Runtime
+
+func (o offeredRuntimes) Offered() []*eventv1.Runtime { return o() }
+
+func (offeredRuntimes) Provide(context.Context, *operator.API, string) error {
+	return operator.ErrRuntimePreparing
+}
+
+func TestChooseRuntimeTakesTheSmallestWithTheMostImports(t *testing.T) {
+	offered := offeredRuntimes(func() []*eventv1.Runtime {
+		return []*eventv1.Runtime{
+			{Name: "pythonic", Protocol: 1},
+			{Name: "python-next", Protocol: 2, Provides: []string{"pandas"}},
+			{Name: "python-all", Protocol: 1, Provides: []string{"os", "pandas", "scipy"}},
+			{Name: "python-same", Protocol: 1, Provides: []string{"os", "pandas"}},
+			{Name: "python-pandas", Protocol: 1, Provides: []string{"os", "pandas"}},
+			{Name: "python", Protocol: 1, Provides: []string{"os"}},
+		}
+	})
+	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) { d.Runtimes = offered })
+	addRuntime(t, w)
+	for request, want := range map[string]string{
+		"python":              "python",
+		"python os torch":     "python",
+		"python pandas torch": "python-pandas",
+		"python pandas scipy": "python-all",
+		"echo pandas":         "echo",
+		"lua":                 "",
+	} {
+		words := strings.Fields(request)
+		res, err := runtimesOf(w, "alice").ChooseRuntime(t.Context(), &operatorv1.ChooseRuntimeRequest{
+			Language: words[0], Protocol: 1, Imports: words[1:],
+		})
+		if err != nil || res.Runtime.GetName() != want {
+			t.Errorf("%s: got %v, %v, want %q", request, res, err, want)
+		}
 	}
 }

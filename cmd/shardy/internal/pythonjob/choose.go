@@ -1,7 +1,6 @@
 package pythonjob
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,12 +27,12 @@ func NativePackages(runtimes []*eventv1.Runtime) (names []string) {
 	return names
 }
 
-// Choose returns the smallest of the Python runtimes that have the most of the wanted modules, or nil. These are
-// the given imports and those of the packages, unless the packages contain them.
+// Wanted returns the modules that a runtime should provide. These are the given imports and those of the packages,
+// unless the packages contain them or no runtime does.
 //
 // Many libraries import pandas within a function or a try statement if it is there, so only the statements at the
 // top level of a package's files count. In a single module, which is usually the user's own, all of them count.
-func Choose(runtimes []*eventv1.Runtime, imports []string, packages []File) *eventv1.Runtime {
+func Wanted(runtimes []*eventv1.Runtime, imports []string, packages []File) (modules []string) {
 	wanted := map[string]bool{}
 	imports = slices.Clone(imports)
 	for _, f := range packages {
@@ -47,21 +46,26 @@ func Choose(runtimes []*eventv1.Runtime, imports []string, packages []File) *eve
 	for _, f := range packages {
 		delete(wanted, f.TopModule())
 	}
-	covered := func(r *eventv1.Runtime) (n int) {
+	for _, r := range usable(runtimes) {
 		for _, name := range r.Provides {
 			if wanted[name] {
-				n++
+				modules = append(modules, name)
+				delete(wanted, name)
 			}
 		}
-		return n
 	}
-	candidates := usable(runtimes)
-	if len(candidates) == 0 {
-		return nil
+	return modules
+}
+
+// FirstWith returns the first Python runtime that has all the modules, or nil. It serves orchestrators that lack
+// ChooseRuntime.
+func FirstWith(runtimes []*eventv1.Runtime, modules []string) *eventv1.Runtime {
+	for _, r := range usable(runtimes) {
+		if !slices.ContainsFunc(modules, func(name string) bool { return !slices.Contains(r.Provides, name) }) {
+			return r
+		}
 	}
-	return slices.MinFunc(candidates, func(a, b *eventv1.Runtime) int {
-		return cmp.Or(covered(b)-covered(a), len(a.Provides)-len(b.Provides), cmp.Compare(a.Name, b.Name))
-	})
+	return nil
 }
 
 // TopModule returns the name of the top-level module or package that the file belongs to.

@@ -7,12 +7,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func TestChooseTakesSmallestRuntimeWithTheImports(t *testing.T) {
+func TestOnlyRequiredImportsAreWanted(t *testing.T) {
 	runtimes := []*eventv1.Runtime{
 		{Name: "lua", Protocol: Protocol},
+		{Name: "python", Protocol: Protocol, Provides: []string{"os"}},
 		{Name: "python-next", Protocol: Protocol + 1, Provides: []string{"pandas"}},
 		{Name: "python-pandas", Protocol: Protocol, Provides: []string{"os", "pandas", "pytz"}},
-		{Name: "python", Protocol: Protocol, Provides: []string{"os"}},
 	}
 	for _, c := range []struct {
 		script, file, content string
@@ -32,8 +32,8 @@ func TestChooseTakesSmallestRuntimeWithTheImports(t *testing.T) {
 		if c.pandas {
 			want = "python-pandas"
 		}
-		got := Choose(runtimes, Imports([]byte(c.script)), []File{{Name: c.file, Data: []byte(c.content)}})
-		if got.Name != want {
+		got := FirstWith(runtimes, Wanted(runtimes, Imports([]byte(c.script)), []File{{Name: c.file, Data: []byte(c.content)}}))
+		if got.GetName() != want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

@@ -206,6 +206,155 @@ func (x *PutBlobsResponse) GetRefs() []*v1.BlobRef {
 	return nil
 }
 
+// BlobPart is a stored blob or new bytes. Only one of its fields may be set.
+type BlobPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ref           *v1.BlobRef            `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlobPart) Reset() {
+	*x = BlobPart{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlobPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlobPart) ProtoMessage() {}
+
+func (x *BlobPart) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlobPart.ProtoReflect.Descriptor instead.
+func (*BlobPart) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BlobPart) GetRef() *v1.BlobRef {
+	if x != nil {
+		return x.Ref
+	}
+	return nil
+}
+
+func (x *BlobPart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+type JoinBlobsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Parts         []*BlobPart            `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`       // At most 4,096 parts, of at most 16 MiB in total.
+	Pipeline      string                 `protobuf:"bytes,2,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // See PutBlobRequest.pipeline. It applies to the result, not to the parts.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinBlobsRequest) Reset() {
+	*x = JoinBlobsRequest{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinBlobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinBlobsRequest) ProtoMessage() {}
+
+func (x *JoinBlobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinBlobsRequest.ProtoReflect.Descriptor instead.
+func (*JoinBlobsRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *JoinBlobsRequest) GetParts() []*BlobPart {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
+func (x *JoinBlobsRequest) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
+}
+
+type JoinBlobsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ref           *v1.BlobRef            `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinBlobsResponse) Reset() {
+	*x = JoinBlobsResponse{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinBlobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinBlobsResponse) ProtoMessage() {}
+
+func (x *JoinBlobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinBlobsResponse.ProtoReflect.Descriptor instead.
+func (*JoinBlobsResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JoinBlobsResponse) GetRef() *v1.BlobRef {
+	if x != nil {
+		return x.Ref
+	}
+	return nil
+}
+
 var File_shardy_operator_v1_content_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_content_proto_rawDesc = "" +
@@ -219,10 +368,19 @@ const file_shardy_operator_v1_content_proto_rawDesc = "" +
 	"\x04data\x18\x01 \x03(\fR\x04data\x12\x1a\n" +
 	"\bpipeline\x18\x02 \x01(\tR\bpipeline\"@\n" +
 	"\x10PutBlobsResponse\x12,\n" +
-	"\x04refs\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x04refs2\xcb\x01\n" +
+	"\x04refs\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x04refs\"J\n" +
+	"\bBlobPart\x12*\n" +
+	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"b\n" +
+	"\x10JoinBlobsRequest\x122\n" +
+	"\x05parts\x18\x01 \x03(\v2\x1c.shardy.operator.v1.BlobPartR\x05parts\x12\x1a\n" +
+	"\bpipeline\x18\x02 \x01(\tR\bpipeline\"?\n" +
+	"\x11JoinBlobsResponse\x12*\n" +
+	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref2\xaa\x02\n" +
 	"\x0eContentService\x12]\n" +
 	"\tFindBlobs\x12$.shardy.operator.v1.FindBlobsRequest\x1a%.shardy.operator.v1.FindBlobsResponse\"\x03\x90\x02\x02\x12Z\n" +
-	"\bPutBlobs\x12#.shardy.operator.v1.PutBlobsRequest\x1a$.shardy.operator.v1.PutBlobsResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
+	"\bPutBlobs\x12#.shardy.operator.v1.PutBlobsRequest\x1a$.shardy.operator.v1.PutBlobsResponse\"\x03\x90\x02\x02\x12]\n" +
+	"\tJoinBlobs\x12$.shardy.operator.v1.JoinBlobsRequest\x1a%.shardy.operator.v1.JoinBlobsResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
 	file_shardy_operator_v1_content_proto_rawDescOnce sync.Once
@@ -236,25 +394,33 @@ func file_shardy_operator_v1_content_proto_rawDescGZIP() []byte {
 	return file_shardy_operator_v1_content_proto_rawDescData
 }
 
-var file_shardy_operator_v1_content_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_shardy_operator_v1_content_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_shardy_operator_v1_content_proto_goTypes = []any{
 	(*FindBlobsRequest)(nil),  // 0: shardy.operator.v1.FindBlobsRequest
 	(*FindBlobsResponse)(nil), // 1: shardy.operator.v1.FindBlobsResponse
 	(*PutBlobsRequest)(nil),   // 2: shardy.operator.v1.PutBlobsRequest
 	(*PutBlobsResponse)(nil),  // 3: shardy.operator.v1.PutBlobsResponse
-	(*v1.BlobRef)(nil),        // 4: shardy.event.v1.BlobRef
+	(*BlobPart)(nil),          // 4: shardy.operator.v1.BlobPart
+	(*JoinBlobsRequest)(nil),  // 5: shardy.operator.v1.JoinBlobsRequest
+	(*JoinBlobsResponse)(nil), // 6: shardy.operator.v1.JoinBlobsResponse
+	(*v1.BlobRef)(nil),        // 7: shardy.event.v1.BlobRef
 }
 var file_shardy_operator_v1_content_proto_depIdxs = []int32{
-	4, // 0: shardy.operator.v1.PutBlobsResponse.refs:type_name -> shardy.event.v1.BlobRef
-	0, // 1: shardy.operator.v1.ContentService.FindBlobs:input_type -> shardy.operator.v1.FindBlobsRequest
-	2, // 2: shardy.operator.v1.ContentService.PutBlobs:input_type -> shardy.operator.v1.PutBlobsRequest
-	1, // 3: shardy.operator.v1.ContentService.FindBlobs:output_type -> shardy.operator.v1.FindBlobsResponse
-	3, // 4: shardy.operator.v1.ContentService.PutBlobs:output_type -> shardy.operator.v1.PutBlobsResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	7, // 0: shardy.operator.v1.PutBlobsResponse.refs:type_name -> shardy.event.v1.BlobRef
+	7, // 1: shardy.operator.v1.BlobPart.ref:type_name -> shardy.event.v1.BlobRef
+	4, // 2: shardy.operator.v1.JoinBlobsRequest.parts:type_name -> shardy.operator.v1.BlobPart
+	7, // 3: shardy.operator.v1.JoinBlobsResponse.ref:type_name -> shardy.event.v1.BlobRef
+	0, // 4: shardy.operator.v1.ContentService.FindBlobs:input_type -> shardy.operator.v1.FindBlobsRequest
+	2, // 5: shardy.operator.v1.ContentService.PutBlobs:input_type -> shardy.operator.v1.PutBlobsRequest
+	5, // 6: shardy.operator.v1.ContentService.JoinBlobs:input_type -> shardy.operator.v1.JoinBlobsRequest
+	1, // 7: shardy.operator.v1.ContentService.FindBlobs:output_type -> shardy.operator.v1.FindBlobsResponse
+	3, // 8: shardy.operator.v1.ContentService.PutBlobs:output_type -> shardy.operator.v1.PutBlobsResponse
+	6, // 9: shardy.operator.v1.ContentService.JoinBlobs:output_type -> shardy.operator.v1.JoinBlobsResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_content_proto_init() }
@@ -268,7 +434,7 @@ func file_shardy_operator_v1_content_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_content_proto_rawDesc), len(file_shardy_operator_v1_content_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

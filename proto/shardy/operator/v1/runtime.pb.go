@@ -190,6 +190,110 @@ func (x *ListRuntimesResponse) GetRuntimes() []*v1.Runtime {
 	return nil
 }
 
+type ChooseRuntimeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Language      string                 `protobuf:"bytes,1,opt,name=language,proto3" json:"language,omitempty"`  // For example, python selects the runtimes named python or python-SUFFIX.
+	Protocol      uint32                 `protobuf:"varint,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // Runtimes with another protocol are ignored.
+	Imports       []string               `protobuf:"bytes,3,rep,name=imports,proto3" json:"imports,omitempty"`    // At most 4,096 top-level modules.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChooseRuntimeRequest) Reset() {
+	*x = ChooseRuntimeRequest{}
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChooseRuntimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChooseRuntimeRequest) ProtoMessage() {}
+
+func (x *ChooseRuntimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChooseRuntimeRequest.ProtoReflect.Descriptor instead.
+func (*ChooseRuntimeRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_runtime_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ChooseRuntimeRequest) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
+}
+
+func (x *ChooseRuntimeRequest) GetProtocol() uint32 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
+}
+
+func (x *ChooseRuntimeRequest) GetImports() []string {
+	if x != nil {
+		return x.Imports
+	}
+	return nil
+}
+
+type ChooseRuntimeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Runtime       *v1.Runtime            `protobuf:"bytes,1,opt,name=runtime,proto3" json:"runtime,omitempty"` // As in ListRuntimes. It is unset if none has the language and protocol.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChooseRuntimeResponse) Reset() {
+	*x = ChooseRuntimeResponse{}
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChooseRuntimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChooseRuntimeResponse) ProtoMessage() {}
+
+func (x *ChooseRuntimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChooseRuntimeResponse.ProtoReflect.Descriptor instead.
+func (*ChooseRuntimeResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_runtime_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ChooseRuntimeResponse) GetRuntime() *v1.Runtime {
+	if x != nil {
+		return x.Runtime
+	}
+	return nil
+}
+
 type ResolveRuntimeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -204,7 +308,7 @@ type ResolveRuntimeRequest struct {
 
 func (x *ResolveRuntimeRequest) Reset() {
 	*x = ResolveRuntimeRequest{}
-	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[4]
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -216,7 +320,7 @@ func (x *ResolveRuntimeRequest) String() string {
 func (*ResolveRuntimeRequest) ProtoMessage() {}
 
 func (x *ResolveRuntimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[4]
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -229,7 +333,7 @@ func (x *ResolveRuntimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRuntimeRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRuntimeRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_runtime_proto_rawDescGZIP(), []int{4}
+	return file_shardy_operator_v1_runtime_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ResolveRuntimeRequest) GetName() string {
@@ -270,7 +374,7 @@ type ResolveRuntimeResponse struct {
 
 func (x *ResolveRuntimeResponse) Reset() {
 	*x = ResolveRuntimeResponse{}
-	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[5]
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +386,7 @@ func (x *ResolveRuntimeResponse) String() string {
 func (*ResolveRuntimeResponse) ProtoMessage() {}
 
 func (x *ResolveRuntimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[5]
+	mi := &file_shardy_operator_v1_runtime_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +399,7 @@ func (x *ResolveRuntimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRuntimeResponse.ProtoReflect.Descriptor instead.
 func (*ResolveRuntimeResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_runtime_proto_rawDescGZIP(), []int{5}
+	return file_shardy_operator_v1_runtime_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ResolveRuntimeResponse) GetRuntime() *v1.Runtime {
@@ -323,7 +427,13 @@ const file_shardy_operator_v1_runtime_proto_rawDesc = "" +
 	"\aruntime\x18\x01 \x01(\v2\x18.shardy.event.v1.RuntimeR\aruntime\"\x15\n" +
 	"\x13ListRuntimesRequest\"L\n" +
 	"\x14ListRuntimesResponse\x124\n" +
-	"\bruntimes\x18\x01 \x03(\v2\x18.shardy.event.v1.RuntimeR\bruntimes\"\xac\x01\n" +
+	"\bruntimes\x18\x01 \x03(\v2\x18.shardy.event.v1.RuntimeR\bruntimes\"h\n" +
+	"\x14ChooseRuntimeRequest\x12\x1a\n" +
+	"\blanguage\x18\x01 \x01(\tR\blanguage\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\rR\bprotocol\x12\x18\n" +
+	"\aimports\x18\x03 \x03(\tR\aimports\"K\n" +
+	"\x15ChooseRuntimeResponse\x122\n" +
+	"\aruntime\x18\x01 \x01(\v2\x18.shardy.event.v1.RuntimeR\aruntime\"\xac\x01\n" +
 	"\x15ResolveRuntimeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x125\n" +
@@ -331,11 +441,12 @@ const file_shardy_operator_v1_runtime_proto_rawDesc = "" +
 	"\x06shared\x18\x04 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\x82\x01\n" +
 	"\x16ResolveRuntimeResponse\x122\n" +
 	"\aruntime\x18\x01 \x01(\v2\x18.shardy.event.v1.RuntimeR\aruntime\x124\n" +
-	"\btemplate\x18\x02 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate2\xc8\x02\n" +
+	"\btemplate\x18\x02 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate2\xb3\x03\n" +
 	"\x0eRuntimeService\x12`\n" +
 	"\n" +
 	"AddRuntime\x12%.shardy.operator.v1.AddRuntimeRequest\x1a&.shardy.operator.v1.AddRuntimeResponse\"\x03\x90\x02\x02\x12f\n" +
-	"\fListRuntimes\x12'.shardy.operator.v1.ListRuntimesRequest\x1a(.shardy.operator.v1.ListRuntimesResponse\"\x03\x90\x02\x01\x12l\n" +
+	"\fListRuntimes\x12'.shardy.operator.v1.ListRuntimesRequest\x1a(.shardy.operator.v1.ListRuntimesResponse\"\x03\x90\x02\x01\x12i\n" +
+	"\rChooseRuntime\x12(.shardy.operator.v1.ChooseRuntimeRequest\x1a).shardy.operator.v1.ChooseRuntimeResponse\"\x03\x90\x02\x01\x12l\n" +
 	"\x0eResolveRuntime\x12).shardy.operator.v1.ResolveRuntimeRequest\x1a*.shardy.operator.v1.ResolveRuntimeResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
@@ -350,38 +461,43 @@ func file_shardy_operator_v1_runtime_proto_rawDescGZIP() []byte {
 	return file_shardy_operator_v1_runtime_proto_rawDescData
 }
 
-var file_shardy_operator_v1_runtime_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_shardy_operator_v1_runtime_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_shardy_operator_v1_runtime_proto_goTypes = []any{
 	(*AddRuntimeRequest)(nil),      // 0: shardy.operator.v1.AddRuntimeRequest
 	(*AddRuntimeResponse)(nil),     // 1: shardy.operator.v1.AddRuntimeResponse
 	(*ListRuntimesRequest)(nil),    // 2: shardy.operator.v1.ListRuntimesRequest
 	(*ListRuntimesResponse)(nil),   // 3: shardy.operator.v1.ListRuntimesResponse
-	(*ResolveRuntimeRequest)(nil),  // 4: shardy.operator.v1.ResolveRuntimeRequest
-	(*ResolveRuntimeResponse)(nil), // 5: shardy.operator.v1.ResolveRuntimeResponse
-	(*v1.Runtime)(nil),             // 6: shardy.event.v1.Runtime
-	(*Program)(nil),                // 7: shardy.operator.v1.Program
-	(*v1.BlobRef)(nil),             // 8: shardy.event.v1.BlobRef
-	(*v1.JobSpec)(nil),             // 9: shardy.event.v1.JobSpec
+	(*ChooseRuntimeRequest)(nil),   // 4: shardy.operator.v1.ChooseRuntimeRequest
+	(*ChooseRuntimeResponse)(nil),  // 5: shardy.operator.v1.ChooseRuntimeResponse
+	(*ResolveRuntimeRequest)(nil),  // 6: shardy.operator.v1.ResolveRuntimeRequest
+	(*ResolveRuntimeResponse)(nil), // 7: shardy.operator.v1.ResolveRuntimeResponse
+	(*v1.Runtime)(nil),             // 8: shardy.event.v1.Runtime
+	(*Program)(nil),                // 9: shardy.operator.v1.Program
+	(*v1.BlobRef)(nil),             // 10: shardy.event.v1.BlobRef
+	(*v1.JobSpec)(nil),             // 11: shardy.event.v1.JobSpec
 }
 var file_shardy_operator_v1_runtime_proto_depIdxs = []int32{
-	6,  // 0: shardy.operator.v1.AddRuntimeRequest.runtime:type_name -> shardy.event.v1.Runtime
-	6,  // 1: shardy.operator.v1.AddRuntimeResponse.runtime:type_name -> shardy.event.v1.Runtime
-	6,  // 2: shardy.operator.v1.ListRuntimesResponse.runtimes:type_name -> shardy.event.v1.Runtime
-	7,  // 3: shardy.operator.v1.ResolveRuntimeRequest.program:type_name -> shardy.operator.v1.Program
-	8,  // 4: shardy.operator.v1.ResolveRuntimeRequest.shared:type_name -> shardy.event.v1.BlobRef
-	6,  // 5: shardy.operator.v1.ResolveRuntimeResponse.runtime:type_name -> shardy.event.v1.Runtime
-	9,  // 6: shardy.operator.v1.ResolveRuntimeResponse.template:type_name -> shardy.event.v1.JobSpec
-	0,  // 7: shardy.operator.v1.RuntimeService.AddRuntime:input_type -> shardy.operator.v1.AddRuntimeRequest
-	2,  // 8: shardy.operator.v1.RuntimeService.ListRuntimes:input_type -> shardy.operator.v1.ListRuntimesRequest
-	4,  // 9: shardy.operator.v1.RuntimeService.ResolveRuntime:input_type -> shardy.operator.v1.ResolveRuntimeRequest
-	1,  // 10: shardy.operator.v1.RuntimeService.AddRuntime:output_type -> shardy.operator.v1.AddRuntimeResponse
-	3,  // 11: shardy.operator.v1.RuntimeService.ListRuntimes:output_type -> shardy.operator.v1.ListRuntimesResponse
-	5,  // 12: shardy.operator.v1.RuntimeService.ResolveRuntime:output_type -> shardy.operator.v1.ResolveRuntimeResponse
-	10, // [10:13] is the sub-list for method output_type
-	7,  // [7:10] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	8,  // 0: shardy.operator.v1.AddRuntimeRequest.runtime:type_name -> shardy.event.v1.Runtime
+	8,  // 1: shardy.operator.v1.AddRuntimeResponse.runtime:type_name -> shardy.event.v1.Runtime
+	8,  // 2: shardy.operator.v1.ListRuntimesResponse.runtimes:type_name -> shardy.event.v1.Runtime
+	8,  // 3: shardy.operator.v1.ChooseRuntimeResponse.runtime:type_name -> shardy.event.v1.Runtime
+	9,  // 4: shardy.operator.v1.ResolveRuntimeRequest.program:type_name -> shardy.operator.v1.Program
+	10, // 5: shardy.operator.v1.ResolveRuntimeRequest.shared:type_name -> shardy.event.v1.BlobRef
+	8,  // 6: shardy.operator.v1.ResolveRuntimeResponse.runtime:type_name -> shardy.event.v1.Runtime
+	11, // 7: shardy.operator.v1.ResolveRuntimeResponse.template:type_name -> shardy.event.v1.JobSpec
+	0,  // 8: shardy.operator.v1.RuntimeService.AddRuntime:input_type -> shardy.operator.v1.AddRuntimeRequest
+	2,  // 9: shardy.operator.v1.RuntimeService.ListRuntimes:input_type -> shardy.operator.v1.ListRuntimesRequest
+	4,  // 10: shardy.operator.v1.RuntimeService.ChooseRuntime:input_type -> shardy.operator.v1.ChooseRuntimeRequest
+	6,  // 11: shardy.operator.v1.RuntimeService.ResolveRuntime:input_type -> shardy.operator.v1.ResolveRuntimeRequest
+	1,  // 12: shardy.operator.v1.RuntimeService.AddRuntime:output_type -> shardy.operator.v1.AddRuntimeResponse
+	3,  // 13: shardy.operator.v1.RuntimeService.ListRuntimes:output_type -> shardy.operator.v1.ListRuntimesResponse
+	5,  // 14: shardy.operator.v1.RuntimeService.ChooseRuntime:output_type -> shardy.operator.v1.ChooseRuntimeResponse
+	7,  // 15: shardy.operator.v1.RuntimeService.ResolveRuntime:output_type -> shardy.operator.v1.ResolveRuntimeResponse
+	12, // [12:16] is the sub-list for method output_type
+	8,  // [8:12] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_runtime_proto_init() }
@@ -396,7 +512,7 @@ func file_shardy_operator_v1_runtime_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_runtime_proto_rawDesc), len(file_shardy_operator_v1_runtime_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

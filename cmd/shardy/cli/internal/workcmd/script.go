@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -80,7 +81,7 @@ func readScript(a *core.App, file string, source []byte, f *RunFlags) (*script, 
 	return s, nil
 }
 
-// chooseRuntime selects the smallest of the deployment's runtimes that has the script's imports, and reads the packages.
+// chooseRuntime finds the runtime for the script's imports, and reads the packages.
 func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Client) error {
 	if s.runtime != nil {
 		return nil
@@ -89,7 +90,11 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 	if err != nil {
 		return explainNoRuntimes(err)
 	}
-	provided := pythonjob.Choose(listed.Runtimes, nil, nil).GetProvides()
+	smallest, err := runtimeWith(ctx, api, listed.Runtimes, nil)
+	if err != nil {
+		return err
+	}
+	provided := smallest.GetProvides()
 	if len(provided) == 0 { // Either this fails with advice, or an earlier "shardy dev" registers its runtime now.
 		res, err := resolveRuntime(ctx, a, api, s.request(pythonjob.Runtime))
 		if err != nil {
@@ -102,7 +107,10 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 		return err
 	}
 	imports := append(pythonjob.Imports(s.Data), s.flags.packages...)
-	chosen := pythonjob.Choose(listed.Runtimes, imports, site.Files())
+	chosen, err := runtimeWith(ctx, api, listed.Runtimes, pythonjob.Wanted(listed.Runtimes, imports, site.Files()))
+	if err != nil {
+		return err
+	}
 	res, err := resolveRuntime(ctx, a, api, s.request(cmp.Or(chosen.GetName(), pythonjob.Runtime)))
 	if err != nil {
 		return err
@@ -119,6 +127,19 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 	}
 	s.runtime = res
 	return s.checkPackages(a, res.Runtime)
+}
+
+// runtimeWith returns the Python runtime that the orchestrator chooses for the modules, or nil.
+func runtimeWith(
+	ctx context.Context, api *core.Client, listed []*eventv1.Runtime, modules []string,
+) (*eventv1.Runtime, error) {
+	res, err := api.ChooseRuntime(ctx, &operatorv1.ChooseRuntimeRequest{
+		Language: pythonjob.Runtime, Protocol: pythonjob.Protocol, Imports: modules,
+	})
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		return pythonjob.FirstWith(listed, modules), nil
+	}
+	return res.GetRuntime(), err
 }
 
 func (s *script) request(runtime string) *operatorv1.ResolveRuntimeRequest {

@@ -38,6 +38,9 @@ const (
 	ContentServiceFindBlobsProcedure = "/shardy.operator.v1.ContentService/FindBlobs"
 	// ContentServicePutBlobsProcedure is the fully-qualified name of the ContentService's PutBlobs RPC.
 	ContentServicePutBlobsProcedure = "/shardy.operator.v1.ContentService/PutBlobs"
+	// ContentServiceJoinBlobsProcedure is the fully-qualified name of the ContentService's JoinBlobs
+	// RPC.
+	ContentServiceJoinBlobsProcedure = "/shardy.operator.v1.ContentService/JoinBlobs"
 )
 
 // ContentServiceClient is a client for the shardy.operator.v1.ContentService service.
@@ -47,6 +50,9 @@ type ContentServiceClient interface {
 	FindBlobs(context.Context, *v1.FindBlobsRequest) (*v1.FindBlobsResponse, error)
 	// PutBlobs stores blobs like ModuleService.PutBlob.
 	PutBlobs(context.Context, *v1.PutBlobsRequest) (*v1.PutBlobsResponse, error)
+	// JoinBlobs stores the concatenation of its parts like PutBlobs. It fails with BLOB_UNKNOWN if a
+	// part refers to a blob that FindBlobs would not find for the caller.
+	JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error)
 }
 
 // NewContentServiceClient constructs a client for the shardy.operator.v1.ContentService service. By
@@ -74,6 +80,13 @@ func NewContentServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithIdempotency(connect.IdempotencyIdempotent),
 			connect.WithClientOptions(opts...),
 		),
+		joinBlobs: connect.NewClient[v1.JoinBlobsRequest, v1.JoinBlobsResponse](
+			httpClient,
+			baseURL+ContentServiceJoinBlobsProcedure,
+			connect.WithSchema(contentServiceMethods.ByName("JoinBlobs")),
+			connect.WithIdempotency(connect.IdempotencyIdempotent),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -81,6 +94,7 @@ func NewContentServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 type contentServiceClient struct {
 	findBlobs *connect.Client[v1.FindBlobsRequest, v1.FindBlobsResponse]
 	putBlobs  *connect.Client[v1.PutBlobsRequest, v1.PutBlobsResponse]
+	joinBlobs *connect.Client[v1.JoinBlobsRequest, v1.JoinBlobsResponse]
 }
 
 // FindBlobs calls shardy.operator.v1.ContentService.FindBlobs.
@@ -101,6 +115,15 @@ func (c *contentServiceClient) PutBlobs(ctx context.Context, req *v1.PutBlobsReq
 	return nil, err
 }
 
+// JoinBlobs calls shardy.operator.v1.ContentService.JoinBlobs.
+func (c *contentServiceClient) JoinBlobs(ctx context.Context, req *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
+	response, err := c.joinBlobs.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // ContentServiceHandler is an implementation of the shardy.operator.v1.ContentService service.
 type ContentServiceHandler interface {
 	// FindBlobs reports which of the blobs are stored and need no upload. A client finds only the
@@ -108,6 +131,9 @@ type ContentServiceHandler interface {
 	FindBlobs(context.Context, *v1.FindBlobsRequest) (*v1.FindBlobsResponse, error)
 	// PutBlobs stores blobs like ModuleService.PutBlob.
 	PutBlobs(context.Context, *v1.PutBlobsRequest) (*v1.PutBlobsResponse, error)
+	// JoinBlobs stores the concatenation of its parts like PutBlobs. It fails with BLOB_UNKNOWN if a
+	// part refers to a blob that FindBlobs would not find for the caller.
+	JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error)
 }
 
 // NewContentServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -131,12 +157,21 @@ func NewContentServiceHandler(svc ContentServiceHandler, opts ...connect.Handler
 		connect.WithIdempotency(connect.IdempotencyIdempotent),
 		connect.WithHandlerOptions(opts...),
 	)
+	contentServiceJoinBlobsHandler := connect.NewUnaryHandlerSimple(
+		ContentServiceJoinBlobsProcedure,
+		svc.JoinBlobs,
+		connect.WithSchema(contentServiceMethods.ByName("JoinBlobs")),
+		connect.WithIdempotency(connect.IdempotencyIdempotent),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/shardy.operator.v1.ContentService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case ContentServiceFindBlobsProcedure:
 			contentServiceFindBlobsHandler.ServeHTTP(w, r)
 		case ContentServicePutBlobsProcedure:
 			contentServicePutBlobsHandler.ServeHTTP(w, r)
+		case ContentServiceJoinBlobsProcedure:
+			contentServiceJoinBlobsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -152,4 +187,8 @@ func (UnimplementedContentServiceHandler) FindBlobs(context.Context, *v1.FindBlo
 
 func (UnimplementedContentServiceHandler) PutBlobs(context.Context, *v1.PutBlobsRequest) (*v1.PutBlobsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.ContentService.PutBlobs is not implemented"))
+}
+
+func (UnimplementedContentServiceHandler) JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.ContentService.JoinBlobs is not implemented"))
 }

@@ -39,6 +39,9 @@ const (
 	// RuntimeServiceListRuntimesProcedure is the fully-qualified name of the RuntimeService's
 	// ListRuntimes RPC.
 	RuntimeServiceListRuntimesProcedure = "/shardy.operator.v1.RuntimeService/ListRuntimes"
+	// RuntimeServiceChooseRuntimeProcedure is the fully-qualified name of the RuntimeService's
+	// ChooseRuntime RPC.
+	RuntimeServiceChooseRuntimeProcedure = "/shardy.operator.v1.RuntimeService/ChooseRuntime"
 	// RuntimeServiceResolveRuntimeProcedure is the fully-qualified name of the RuntimeService's
 	// ResolveRuntime RPC.
 	RuntimeServiceResolveRuntimeProcedure = "/shardy.operator.v1.RuntimeService/ResolveRuntime"
@@ -51,6 +54,9 @@ type RuntimeServiceClient interface {
 	AddRuntime(context.Context, *v1.AddRuntimeRequest) (*v1.AddRuntimeResponse, error)
 	// ListRuntimes lists the runtimes by name.
 	ListRuntimes(context.Context, *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error)
+	// ChooseRuntime returns the smallest of the listed runtimes that provide the most of the imports.
+	// It does not wait for "shardy dev" to register that runtime.
+	ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error)
 	// ResolveRuntime returns the template for jobs that use a runtime. It fails with RUNTIME_UNKNOWN if
 	// there is none, and with RUNTIME_PREPARING while "shardy dev" is registering it.
 	ResolveRuntime(context.Context, *v1.ResolveRuntimeRequest) (*v1.ResolveRuntimeResponse, error)
@@ -81,6 +87,13 @@ func NewRuntimeServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		chooseRuntime: connect.NewClient[v1.ChooseRuntimeRequest, v1.ChooseRuntimeResponse](
+			httpClient,
+			baseURL+RuntimeServiceChooseRuntimeProcedure,
+			connect.WithSchema(runtimeServiceMethods.ByName("ChooseRuntime")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		resolveRuntime: connect.NewClient[v1.ResolveRuntimeRequest, v1.ResolveRuntimeResponse](
 			httpClient,
 			baseURL+RuntimeServiceResolveRuntimeProcedure,
@@ -95,6 +108,7 @@ func NewRuntimeServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 type runtimeServiceClient struct {
 	addRuntime     *connect.Client[v1.AddRuntimeRequest, v1.AddRuntimeResponse]
 	listRuntimes   *connect.Client[v1.ListRuntimesRequest, v1.ListRuntimesResponse]
+	chooseRuntime  *connect.Client[v1.ChooseRuntimeRequest, v1.ChooseRuntimeResponse]
 	resolveRuntime *connect.Client[v1.ResolveRuntimeRequest, v1.ResolveRuntimeResponse]
 }
 
@@ -110,6 +124,15 @@ func (c *runtimeServiceClient) AddRuntime(ctx context.Context, req *v1.AddRuntim
 // ListRuntimes calls shardy.operator.v1.RuntimeService.ListRuntimes.
 func (c *runtimeServiceClient) ListRuntimes(ctx context.Context, req *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error) {
 	response, err := c.listRuntimes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ChooseRuntime calls shardy.operator.v1.RuntimeService.ChooseRuntime.
+func (c *runtimeServiceClient) ChooseRuntime(ctx context.Context, req *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error) {
+	response, err := c.chooseRuntime.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -132,6 +155,9 @@ type RuntimeServiceHandler interface {
 	AddRuntime(context.Context, *v1.AddRuntimeRequest) (*v1.AddRuntimeResponse, error)
 	// ListRuntimes lists the runtimes by name.
 	ListRuntimes(context.Context, *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error)
+	// ChooseRuntime returns the smallest of the listed runtimes that provide the most of the imports.
+	// It does not wait for "shardy dev" to register that runtime.
+	ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error)
 	// ResolveRuntime returns the template for jobs that use a runtime. It fails with RUNTIME_UNKNOWN if
 	// there is none, and with RUNTIME_PREPARING while "shardy dev" is registering it.
 	ResolveRuntime(context.Context, *v1.ResolveRuntimeRequest) (*v1.ResolveRuntimeResponse, error)
@@ -158,6 +184,13 @@ func NewRuntimeServiceHandler(svc RuntimeServiceHandler, opts ...connect.Handler
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	runtimeServiceChooseRuntimeHandler := connect.NewUnaryHandlerSimple(
+		RuntimeServiceChooseRuntimeProcedure,
+		svc.ChooseRuntime,
+		connect.WithSchema(runtimeServiceMethods.ByName("ChooseRuntime")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	runtimeServiceResolveRuntimeHandler := connect.NewUnaryHandlerSimple(
 		RuntimeServiceResolveRuntimeProcedure,
 		svc.ResolveRuntime,
@@ -171,6 +204,8 @@ func NewRuntimeServiceHandler(svc RuntimeServiceHandler, opts ...connect.Handler
 			runtimeServiceAddRuntimeHandler.ServeHTTP(w, r)
 		case RuntimeServiceListRuntimesProcedure:
 			runtimeServiceListRuntimesHandler.ServeHTTP(w, r)
+		case RuntimeServiceChooseRuntimeProcedure:
+			runtimeServiceChooseRuntimeHandler.ServeHTTP(w, r)
 		case RuntimeServiceResolveRuntimeProcedure:
 			runtimeServiceResolveRuntimeHandler.ServeHTTP(w, r)
 		default:
@@ -188,6 +223,10 @@ func (UnimplementedRuntimeServiceHandler) AddRuntime(context.Context, *v1.AddRun
 
 func (UnimplementedRuntimeServiceHandler) ListRuntimes(context.Context, *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.RuntimeService.ListRuntimes is not implemented"))
+}
+
+func (UnimplementedRuntimeServiceHandler) ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.RuntimeService.ChooseRuntime is not implemented"))
 }
 
 func (UnimplementedRuntimeServiceHandler) ResolveRuntime(context.Context, *v1.ResolveRuntimeRequest) (*v1.ResolveRuntimeResponse, error) {
