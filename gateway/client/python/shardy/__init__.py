@@ -44,6 +44,8 @@ from ._joblib import register_joblib
 from ._options import Options
 from ._outcomes import RemoteError
 from ._pipeline import Pipeline
+from ._pool import Pool
+from ._process_map import process_map
 from ._progress import Progress
 from ._report import Report
 from ._results import Result
@@ -70,6 +72,7 @@ __all__ = [
     "Pipeline",
     "PipelineError",
     "PlatformWarning",
+    "Pool",
     "Preview",
     "Program",
     "Progress",
@@ -83,6 +86,7 @@ __all__ = [
     "UnknownOutcomeError",
     "VerificationWarning",
     "as_completed",
+    "process_map",
     "register_joblib",
     "split_bytes",
     "split_lines",
@@ -94,8 +98,10 @@ for _value in list(globals().values()):
     if isinstance(_value, type) and issubclass(_value, Error | Warning):
         _value.__module__ = __name__
 
-# A class whose method creates an executor can be sent, because a job has a placeholder under this name.
+# A class whose method creates an executor can be sent, because a job has a placeholder under each of these names.
 Executor.__module__ = __name__
+Pool.__module__ = __name__
+process_map.__module__ = __name__
 
 if "joblib" in sys.modules:  # Importing it would slow down the programs that do not use it.
     register_joblib()

@@ -3,11 +3,14 @@
 import math
 import re
 import sys
+from collections.abc import Callable
 from typing import Any
 
 MAX_EMPTY_CELLS = 1 << 24  # An empty array has no bytes that would bound its other dimensions.
 MAX_SEED_BITS = 1 << 12  # Mixing a seed takes quadratic time in its size, and in that of its pool.
 MAX_POOL_WORDS = 64
+
+_MAPPED = " mapped"  # It ends the form of an array for MappedArrays.
 
 # Objects are addresses, and the format of a long double differs between machines.
 _PLAIN_DTYPE = r"[<>|](b1|[iu][1248]|f[248]|c8|c16|[SUV][1-9]\d{0,7}|[mM]8(\[([1-9]\d{0,8})?[a-zA-Z]{1,2}\])?)"
@@ -58,13 +61,49 @@ def split_array(array: Any) -> tuple[Any, ...]:
         raise ValueError(f"the dtype {array.dtype} has objects; convert it with tolist()")
     count_cells(array.shape)
     form = "scalar" if isinstance(array, numpy.generic) else "F" if array.flags.fnc else "C"
+    suffix = _MAPPED if form != "scalar" and _writes_through(array) else ""
     if array.dtype.names:  # In a view of some fields, the bytes between them are the other fields.
         fields = array
         array = numpy.zeros(fields.shape, fields.dtype, "F" if form == "F" else "C")
         for name in fields.dtype.names:
             array[name] = fields[name]
         form = "record" if isinstance(fields, numpy.record) else form
-    return split_dtype(array.dtype), array.shape, array.tobytes("F" if form == "F" else "C"), form
+    return split_dtype(array.dtype), array.shape, array.tobytes("F" if form == "F" else "C"), form + suffix
+
+
+def _writes_through(array: Any) -> bool:
+    """Report whether a write to the array would reach a file or shared memory."""
+    numpy = sys.modules["numpy"]
+    owner = array
+    while owner is not None and type(owner).__module__ != "mmap":
+        if isinstance(owner, numpy.memmap) and owner.mode == "c":
+            return False
+        owner = owner.obj if isinstance(owner, memoryview) else getattr(owner, "base", None)
+    return owner is not None and bool(array.flags.writeable)
+
+
+class MappedArrays:
+    """A job's copies of the client's writable memory maps. They are compared after a call, which cannot catch that."""
+
+    def __init__(self) -> None:
+        self.in_job = False  # A worker's result must not make the client keep anything.
+        self.copies: list[tuple[Any, bytes]] = []  # a view of each array's bytes, and their original values
+
+    def check(self, keep: int, note: Callable[[str, str], None]) -> None:
+        """Undo and refuse all writes. The first copies, up to keep, belong to the setup, and serve the next call too."""
+        changed = [(view, data) for view, data in self.copies if not data.startswith(view)]
+        del self.copies[keep:]
+        for view, data in changed:
+            view.data[:] = data
+        if changed:
+            note("mapped", "")  # A program that expects its results in the array may never read the outcome.
+            raise RuntimeError(
+                "the function wrote to a numpy.memmap or to shared memory, of which a job has only a copy: "
+                "return the values and assign them on the client, or pass array.copy() if the writes may be lost"
+            )
+
+
+mapped = MappedArrays()
 
 
 def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: bytes, form: str) -> Any:
@@ -72,7 +111,12 @@ def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: bytes, form: s
     count_cells(shape)
     flat = numpy.frombuffer(data, build_dtype(dtype, nested=True))
     _check_text(flat)
-    array = flat.reshape(shape, order="F" if form == "F" else "C").copy("K")
+    order = "F" if form.startswith("F") else "C"
+    if form.endswith(_MAPPED) and mapped.in_job:
+        memory = numpy.frombuffer(data, "u1").copy()
+        mapped.copies.append((memory, data))
+        return memory.view(flat.dtype).reshape(shape, order=order)
+    array = flat.reshape(shape, order=order).copy("K")
     if form == "record":
         return array.view(numpy.recarray)[()]
     if form == "scalar":

@@ -24,6 +24,7 @@ from ._job import SEPARATE
 from ._modules import Modules
 from ._notices import log_level, user_level
 from ._packages import Files, top_module
+from ._repeats import MAX_ARGUMENT_BYTES, Repeats, cut
 from ._secrets import Secrets, looks_secret, searchable_groups, text_of
 from ._source import Source, names_in
 from ._text import listing
@@ -36,7 +37,6 @@ MAX_NAME_STEP = 256  # A step up to this size may name a library's function, suc
 MAX_ARGUMENT_STEPS = 256
 MAX_CREDENTIALS = 4096  # in the arguments of one Function
 MAX_WARNED = 4096
-MAX_ARGUMENT_BYTES = 12 << 20  # Larger arguments are shared data, because they do not fit into a chunk.
 
 _VALUE_LIBRARIES = sorted({compound.module for compound in COMPOUNDS.values()} | {"pandas", "sympy"})
 
@@ -54,6 +54,7 @@ class Code:
     log_level: int = 0
     runtime: str = BASE
     redacted: tuple[tuple[str, bytes], ...] = ()  # the files of listed packages from which credentials were removed
+    cwd: str = ""  # the working directory, if the executor has declared files
 
 
 @dataclass(frozen=True)
@@ -77,6 +78,7 @@ class Preparer:
         self.modules = Modules(provided, installed)
         self.installed = installed
         self.initializer = initializer
+        self.repeats = Repeats()
         self._warned: set[str] = set()
         self._disclosed: set[str] = set()  # the places of the credentials that the user was warned of
 
@@ -108,7 +110,7 @@ class Function:
         self._files: Files = {}
         self._imports: set[str] = set()  # top-level modules
         self._traits = frozenset[str]()
-        self._large_arguments: list[bytes] = []  # They end the large steps, and have negative indexes.
+        self._large_arguments: dict[bytes, int] = {}  # These pieces end the large steps, and have negative indexes.
         self._arguments: list[bytes] = []  # those that were encoded since the last setup
         self._callable = function
         self._passed: dict[int | str, list[Any]] = {}  # their values, by position or keyword, once a value is held
@@ -130,7 +132,9 @@ class Function:
 
     def is_full(self) -> bool:
         """Report whether further arguments need a new Function, because every batch runs the steps of all earlier ones."""
-        if self._large_arguments or self._credentials() > 2 * self._own_credentials + MAX_CREDENTIALS:
+        if sum(map(len, self._large_arguments)) > MAX_ARGUMENT_BYTES // 2:
+            return True
+        if self._credentials() > 2 * self._own_credentials + MAX_CREDENTIALS:
             return True
         return len(self._capture.steps) > 2 * self._own_steps + MAX_ARGUMENT_STEPS
 
@@ -141,14 +145,14 @@ class Function:
             if type(only) is float or (type(only) is int and only.bit_length() < 64):
                 return only
         self._withholding.named.update(kwargs)  # A keyword is passed on purpose, possibly to code that is not read.
+        spans: list[range] = []
         try:
-            data = self._capture.encode_arguments((args, kwargs))
-            if len(data) > MAX_ARGUMENT_BYTES:
-                keywords = {name: self._separate(value) for name, value in kwargs.items()}
-                data = SEPARATE + encode((list(map(self._separate, args)), keywords))
+            data = self._capture.encode_arguments((args, kwargs), spans)
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"the arguments of {call_text(self.name, args, kwargs)} cannot be sent: {error}") from None
         self._withholding.groups.clear()
+        if spans:
+            data = self._share(cut(data, spans)) or data
         self._arguments.append(data)
         if self._withholding.keys:
             for parameter, value in (dict(enumerate(args)) | dict(kwargs)).items():
@@ -218,7 +222,7 @@ class Function:
         capture.set_credentials(disclosure.released, disclosure.withheld_files)
         (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
         try:
-            code = self._code(sources, files, (*large, *self._large_arguments))
+            code = self._code(sources, files, (*large, *reversed(self._large_arguments)))
         except EncodeError as error:
             raise TransferError(f"{self.name} cannot run in a job: {error}") from None
         disclosure.search_values(self._values()[1:])  # The first step has only credentials that are accounted for.
@@ -252,13 +256,14 @@ class Function:
             redacted=tuple((name, own_files[name]) for name, data in listed.items() if own_files[name] != data),
         )
 
-    def _separate(self, argument: object) -> bytes | int:
-        """Encode one argument. Calls that have the same large one have equal code, so it is uploaded once."""
-        data = self._capture.encode_arguments(argument)
-        if len(data) <= MAX_SMALL_STEPS:
-            return data
-        self._large_arguments.insert(0, data)
-        return -len(self._large_arguments)
+    def _share(self, pieces: list[bytes]) -> bytes:
+        """Return arguments in which indexes of large steps replace some of the pieces, or b"" if none is shared."""
+        indexes = self._large_arguments
+        for piece in self._preparer.repeats.choose([piece for piece in pieces if piece not in indexes]):
+            indexes.setdefault(piece, -1 - len(indexes))
+        if indexes.keys().isdisjoint(pieces):
+            return b""
+        return SEPARATE + encode([indexes.get(piece, piece) for piece in pieces])
 
     def _require(self, module: str, required: bool) -> None:
         self._files.update(self._preparer.modules.files_for(module, required))

@@ -28,6 +28,7 @@ MAX_INT_BYTES = 256 << 10
 MAX_COLLISIONS = 256  # on average, for each key of a set or a dict
 WORK_PER_BYTE = 8  # It bounds work that the size of the input does not, such as hashing one shared object many times.
 FREE_WORK = 1 << 16
+LARGE_VALUE = 16 << 10  # bytes
 
 # A hook returns the Parts of an object, or any other value as a reference for Reader.resolve.
 Hook = Callable[[Any], Any]
@@ -121,6 +122,7 @@ class Encoder:
     def __init__(self, hook: Hook | None, known: Mapping[int, int]) -> None:
         self.numbered: list[Any] = []  # It also keeps the ids of temporary values from being used again.
         self.libraries: dict[str, None] = {}  # the modules of the compounds
+        self.spans: list[range] = []  # the positions of the large values in the encoding
         self._numbers: dict[int, int] = {}  # by id
         self._known = known
         self._hook = hook
@@ -145,6 +147,7 @@ class Encoder:
     def _each(self, values: Iterable[Any], depth: int) -> _Task:
         out = self._out
         for value in values:
+            start = len(out)
             kind = type(value)
             if kind is int and -(1 << 63) <= value < 1 << 63:
                 out += b"i" + _INT.pack(value)
@@ -171,6 +174,8 @@ class Encoder:
                 yield self._each(value, depth + 1)
             elif not self._refer(value):
                 yield self._container(value, depth + 1) if kind in _TAGS else self._other(value, depth + 1)
+            if len(out) - start >= LARGE_VALUE:
+                self.spans.append(range(start, len(out)))
 
     def _refer(self, value: object) -> bool:
         """Write a reference if the value already has a number."""

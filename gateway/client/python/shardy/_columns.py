@@ -121,6 +121,8 @@ def with_inferred_text(column: Any) -> Any:
 
 def only_array(part: Any, kinds: str, dimensions: tuple[int, ...] = (1,)) -> Any:
     numpy = sys.modules["numpy"]
+    if type(part) is numpy.memmap:
+        part = numpy.asarray(part)
     if type(part) is not numpy.ndarray or part.ndim not in dimensions or part.dtype.kind not in kinds:
         raise ValueError("a part is not an array of the right kind")
     if part.dtype.kind in "mM" and numpy.datetime_data(part.dtype) not in [(unit, 1) for unit in _times.UNITS]:

@@ -200,7 +200,7 @@ COMPOUNDS: dict[str, Compound] = {
     "str_": Compound("numpy", (str,), _text),
     "bytes_": Compound("numpy", (bytes,), lambda v: (bytes(v),)),
     **dict.fromkeys(
-        ("matrix", "recarray"),
+        ("matrix", "memmap", "recarray"),
         Compound("numpy", (object,), lambda v: (v.__array__(),), lambda cls, array: array.view(cls), mutable=True),
     ),
     "masked": Compound("numpy.ma", (), lambda _: (), lambda constant: constant),

@@ -6,17 +6,16 @@ import copy
 import dataclasses
 import importlib
 import inspect
-import itertools
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from ._executor import Executor
 from ._options import Options
+from ._serial import Serial, when_done
 
-# joblib keeps two groups of tasks open for each job, and does not use a backend that has only one job.
-MIN_JOBS = 16
-GROUP_TASKS = 64
+MIN_JOBS = 16  # Programs divide their data by this number, so it does not describe the fleet.
+OPEN_TASKS = 1 << 14  # It replaces joblib's default of two for each job.
 SERIES = 0  # An executor serves only one Parallel, whose calls do not overlap.
 
 # joblib passes these to every backend. They concern local processes.
@@ -56,50 +55,37 @@ class _Groups:
 
     def __init__(self, executor: Executor) -> None:
         self.executor = executor
+        # joblib's callback needs a lock that joblib holds while it submits, which may wait for a pipeline's thread.
+        self.deliveries = Serial()
         self._lock = threading.Lock()
         self._open = 0  # guarded by _lock
 
     def submit(self, group: Group, tasks: Iterable[Any]) -> None:
         """Submit the tasks one by one, so that jobs do not need joblib."""
         calls: Calls = [self.executor._submit(function, args, kwargs, SERIES) for function, args, kwargs in tasks]
-        finished = itertools.count(1)
         with self._lock:
             self._open += 1
-
-        def finish(_: object) -> None:
-            if next(finished) == len(calls):
-                self._finish(group, calls)
-
-        for call in calls:
-            call.add_done_callback(finish)
+        when_done(calls, lambda: self.deliveries.add(lambda: self._deliver(group, calls)))
 
     def end(self) -> None:
         """Stop waiting for further tasks. If some follow nevertheless, they may need another pipeline."""
         self.executor._scheduler.get().end_series(SERIES)
 
-    def _finish(self, group: Group, calls: Calls) -> None:
+    def _deliver(self, group: Group, calls: Calls) -> None:
+        scheduler = self.executor._scheduler.get()
         with self._lock:
             self._open -= 1
             others = self._open
-        if not others:  # The current thread follows a pipeline, and so cannot wait for its end.
-            threading.Thread(target=self._deliver_last, args=(group, calls), name="shardy-joblib", daemon=True).start()
-            return
-        self._deliver(group, calls)
-        with self._lock:
-            replaced = self._open > others
-        if not replaced:  # While joblib has tasks, it submits a group for each one that it receives.
-            self.end()
-
-    def _deliver_last(self, group: Group, calls: Calls) -> None:
-        self.executor._scheduler.get().await_checks(SERIES, None)
-        self._deliver(group, calls)
-
-    def _deliver(self, group: Group, calls: Calls) -> None:
-        scheduler = self.executor._scheduler.get()
+        if not others:
+            scheduler.await_checks(SERIES, None)
         if scheduler.corrections:
             group.set_exception(scheduler.correction())
         else:
             group.set_result(calls)
+        with self._lock:
+            replaced = self._open > others
+        if not replaced:  # While joblib has tasks, it submits a group for each one that it receives.
+            self.end()
 
 
 class _Backend:
@@ -139,10 +125,13 @@ class _Backend:
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("n_jobs is 0: want another number")
-        return max(n_jobs or 0, MIN_JOBS)
+        return 1 if n_jobs == 1 else max(n_jobs or 0, MIN_JOBS)  # joblib runs a single job in the caller.
 
-    def compute_batch_size(self) -> int:
-        return GROUP_TASKS
+    def start_call(self) -> None:
+        if str(self.parallel.pre_dispatch).replace(" ", "") == "2*n_jobs":
+            self.parallel.pre_dispatch = max(OPEN_TASKS, 2 * self.parallel.n_jobs)
+        # joblib reads this many tasks before it submits the first, whose arguments a generator may have changed by then.
+        self.parallel._cached_effective_n_jobs = 1
 
     def submit(self, func: Any, callback: Callable[[Group], object]) -> Group:
         group: Group = concurrent.futures.Future()
@@ -159,8 +148,8 @@ class _Backend:
     @contextlib.contextmanager
     def retrieval_context(self) -> Iterator[None]:
         """joblib has submitted its first tasks. They are all that it has unless they fill its window."""
-        window = 2 * self.effective_n_jobs(self.parallel.n_jobs)
-        if self._groups and (self.parallel.pre_dispatch == "all" or self.parallel.n_dispatched_tasks < window):
+        window = self.parallel.pre_dispatch
+        if self._groups and (window == "all" or (type(window) is int and self.parallel.n_dispatched_tasks < window)):
             self._groups.end()
         yield
 
@@ -178,3 +167,5 @@ class _Backend:
         self._groups = None
         if groups:
             groups.executor.shutdown(cancel_futures=cancel)
+            if cancel:  # The next call of the same Parallel must not receive the cancelled tasks.
+                groups.deliveries.join()

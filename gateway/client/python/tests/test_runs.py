@@ -120,7 +120,7 @@ class LateReferee(FakeOrchestrator):
     parallel: Any = None  # Results wait until this instance of joblib.Parallel has filled its window.
 
     def stream(self, *args: Any) -> Iterator[Message]:
-        wait_for(lambda: not self.parallel or self.parallel.n_dispatched_tasks >= 2 * _joblib.MIN_JOBS, "the first tasks")
+        wait_for(lambda: not self.parallel or self.parallel.n_dispatched_tasks >= _joblib.OPEN_TASKS, "the first tasks")
         yield from super().stream(*args)
         pipeline = self.pipelines[int(args[1]()["id"])]
         for chunk, items in enumerate(pipeline.batches):
@@ -298,6 +298,7 @@ class LastResultTest(unittest.TestCase):
 
     @unittest.skipUnless(importlib.util.find_spec("joblib"), "this Python lacks joblib")
     @mock.patch.object(_scheduler, "READ_SECONDS", math.inf)
+    @mock.patch.object(_joblib, "OPEN_TASKS", 32)
     def test_joblib_waits_for_the_checks_of_one_pipeline(self) -> None:
         joblib = importlib.import_module("joblib")
         shardy.register_joblib()
