@@ -59,6 +59,7 @@ class Capture:
         # are copies, which share objects with each other but not with the globals.
         self._global_numbers: dict[int, int] = {}
         self._call_numbers: dict[int, int] = {}
+        self._planned: set[str] = set()  # modules
         self._globals: set[tuple[int, str]] = set()
         self._exports: dict[str, dict[int, str]] = {}  # the names in a module, by the ids of their values
         self._deferred: collections.deque[Callable[[], object]] = collections.deque()
@@ -84,8 +85,9 @@ class Capture:
             self._call_numbers = self._global_numbers
         return self._encode_shared(function, self._call_numbers, f"the values bound to {name}")
 
-    def encode_arguments(self, value: object) -> bytes:
-        data, _ = self._encode(value, self._call_numbers, ARGUMENTS)
+    def encode_arguments(self, value: object, spans: list[range] | None = None) -> bytes:
+        """spans receives the positions of the large values in the encoding."""
+        data, _ = self._encode(value, self._call_numbers, ARGUMENTS, spans)
         self._finish()
         return data
 
@@ -96,9 +98,13 @@ class Capture:
             data, numbered = self._encode(("value", value), numbers, place)
         return self.encode_arguments(_Reference(self._append(data, numbered, numbers, place)))
 
-    def _encode(self, value: object, numbers: dict[int, int], place: str) -> tuple[bytes, list[object]]:
+    def _encode(
+        self, value: object, numbers: dict[int, int], place: str, spans: list[range] | None = None
+    ) -> tuple[bytes, list[object]]:
         encoder = WithholdingEncoder(self._describe, numbers, self.withholding, place)
         data = encoder.encode(value)
+        if spans is not None:
+            spans += encoder.spans
         for library in encoder.libraries:
             if not self.modules.in_base_runtime(library):
                 self._describe(sys.modules[library])
@@ -244,12 +250,32 @@ class Capture:
         if module.__name__ == "__main__":
             raise EncodeError("the module __main__ cannot be imported in a job: refer to its functions and values directly")
         self._require(module.__name__, True)
+        self._plan(module.__name__)
         self._reach(module)
         return self.step("import", module.__name__, makes=module)
+
+    def _plan(self, module: str) -> None:
+        """Add a step for the placeholders that importing a module needs."""
+        plans = {name: plan for name, plan in self.modules.plans_for(module).items() if name not in self._planned}
+        if plans:
+            self._planned.update(plans)
+            self._append(encode(("plans", tuple(plans.items()))), [], self._global_numbers, DEFINITIONS)
+
+    def _unavailable(self, value: Any) -> str:
+        """Say why the job lacks a library's module, function or class, or return ""."""
+        if isinstance(value, types.ModuleType):
+            module = value.__name__
+        elif type_name(value) == "numpy.ufunc" and not _is_named(value, "numpy", value.__name__):
+            module = _module_with(value, value.__name__)
+        else:
+            module = str(getattr(value, "__module__", "")) if callable(value) else ""
+        return self.modules.unavailable(module) if is_importable(module) else ""
 
     def _by_name(self, value: object, module_name: object, path: object) -> int | None:
         """Add a step that imports the value, if its module has it under that name."""
         if not isinstance(module_name, str) or not isinstance(path, str) or not _is_named(value, module_name, path):
+            return None
+        if self._state and self._state.is_created(value):
             return None
         module = sys.modules[module_name]
         self._reach(value)
@@ -399,12 +425,15 @@ class Capture:
             return
         self._globals.add((namespace.step, variable))
         name = function.__qualname__
+        if reason := self._unavailable(function.__globals__[variable]):
+            self.step("unavailable", namespace, variable, reason)
+            return
         value = self.withholding.examine(variable, function.__globals__[variable], f"the globals of {name}")
         self.bind(f"the global {variable!r} of {name}", "global", namespace, variable, self.by_path(value))
 
     def _submodules(self, package: object, source: Source) -> None:
         """Import the submodules that the source may reach as attributes, as in xml.etree.ElementTree."""
-        if isinstance(package, types.ModuleType) and "__path__" in vars(package):
+        if isinstance(package, types.ModuleType) and "__path__" in vars(package) and not self._unavailable(package):
             for name in sorted(source.attribute_names):
                 module = vars(package).get(name)
                 if isinstance(module, types.ModuleType) and module.__name__ == f"{package.__name__}.{name}":
@@ -423,6 +452,8 @@ class Capture:
             self._require(module, found.required)
             for name in found.names:
                 self._require(f"{module}.{name}", False)
+            for name in () if found.optional else (module, *(f"{module}.{member}" for member in found.names)):
+                self._plan(name)
 
     def _instance(self, value: object) -> Any:
         parts = _objects.take_apart(value)

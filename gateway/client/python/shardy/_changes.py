@@ -20,6 +20,7 @@ class Changes:
     paths: dict[str, list[tuple[str, str]]] = field(default_factory=dict)
     # The globals that are definitions, or depend on optional imports, on the file's location or on entropy.
     computed: set[str] = field(default_factory=set)
+    labels: set[str] = field(default_factory=set)  # the strings that are the first argument of a call
 
 
 @functools.lru_cache(maxsize=256)
@@ -30,8 +31,11 @@ def changes_in(texts: tuple[str, ...]) -> Changes:
     imported = dict(_imported(nodes))
     changes = Changes(computed=_computed(tree))
     for node in nodes:
-        if isinstance(node, ast.Global):
-            changes.computed -= set(node.names)
+        match node:
+            case ast.Global():
+                changes.computed -= set(node.names)
+            case ast.Call(args=[ast.Constant(value=str(label)), *_]):
+                changes.labels.add(label)
         for action, target in _actions(node):
             path = ast.unparse(target).partition("[")[0]
             root, dot, rest = path.partition(".")

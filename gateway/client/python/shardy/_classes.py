@@ -8,14 +8,12 @@ import re
 import sys
 import types
 import typing
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._codec import EncodeError
 from ._layout import is_python_class
 from ._modules import is_importable
-
-if TYPE_CHECKING:
-    from ._capture import Capture
+from ._steps import Steps
 
 # Annotations may name much that the function does not need, so they travel only to code that mentions such a word.
 ANNOTATION_WORDS = ("__annotations__", "get_annotations", "get_type_hints", "signature")
@@ -32,7 +30,7 @@ _GENERATING_MODULES = ("dataclasses", "collections", "typing", "enum")
 _GENERATED_METHODS = frozenset("__new__ __init__ __repr__ __eq__ __hash__ __lt__ __le__ __gt__ __ge__ __setattr__ __delattr__".split())
 
 
-def capture(into: "Capture", cls: type) -> int:
+def capture(into: Steps, cls: type) -> int:
     """Add the steps for a class, and return the index of the one that creates it."""
     if typing.is_typeddict(cls):
         return into.step("value", dict)
@@ -55,7 +53,7 @@ def capture(into: "Capture", cls: type) -> int:
     return step
 
 
-def capture_annotations(into: "Capture", owner: Any) -> None:
+def capture_annotations(into: Steps, owner: Any) -> None:
     annotations = inspect.get_annotations(owner)
     into.bind_if_possible(f"the annotations of {owner.__qualname__}", "set", owner, {"__annotations__": annotations})
     # typing.get_type_hints looks for the names in a quoted annotation among the globals.
@@ -66,14 +64,14 @@ def capture_annotations(into: "Capture", owner: Any) -> None:
             into.bind_if_possible(f"the annotation {word}", "annotation_name", owner, word, variables[word])
 
 
-def _capture_fields(into: "Capture", cls: Any, names: list[str]) -> None:
+def _capture_fields(into: Steps, cls: Any, names: list[str]) -> None:
     for name in names:
         for part in ("type", "metadata"):
             value = getattr(cls.__dataclass_fields__[name], part)
             into.bind_if_possible(f"the {part} of {cls.__qualname__}.{name}", "field", cls, name, part, value)
 
 
-def _create(into: "Capture", cls: type) -> int:
+def _create(into: Steps, cls: type) -> int:
     if not is_python_class(cls):
         raise EncodeError("it has native code and cannot be imported by its name")
     metaclass: Any = abc.ABCMeta if type(cls) is type(typing.Protocol) else type(cls)  # type: ignore[comparison-overlap]
@@ -101,7 +99,7 @@ def _is_generated(cls: type, name: str, value: Any) -> bool:
     return any(filename == getattr(sys.modules.get(module), "__file__", None) for module in _GENERATING_MODULES)
 
 
-def _set_attributes(into: "Capture", cls: type, attributes: dict[str, Any]) -> None:
+def _set_attributes(into: Steps, cls: type, attributes: dict[str, Any]) -> None:
     def assign(name: str) -> None:
         with into.within(f"the attribute {cls.__qualname__}.{name}"):
             into.step("set", cls, {name: attributes[name]})
@@ -115,7 +113,7 @@ def _set_attributes(into: "Capture", cls: type, attributes: dict[str, Any]) -> N
             into.bind(f"the attribute {cls.__qualname__}.{name}", "set", cls, {name: value})
 
 
-def _capture_dataclass(into: "Capture", cls: Any, attributes: dict[str, Any]) -> None:
+def _capture_dataclass(into: Steps, cls: Any, attributes: dict[str, Any]) -> None:
     inherited = {id(field) for base in cls.__mro__[1:] for field in vars(base).get("__dataclass_fields__", {}).values()}
     fields = []
     for name, field in cls.__dataclass_fields__.items():
@@ -130,7 +128,7 @@ def _capture_dataclass(into: "Capture", cls: Any, attributes: dict[str, Any]) ->
     into.when_mentioned(_FIELD_WORDS, lambda: _capture_fields(into, cls, [field[0] for field in fields]))
 
 
-def _capture_enum(into: "Capture", cls: Any) -> int:
+def _capture_enum(into: Steps, cls: Any) -> int:
     if "__new_member__" in vars(cls):
         raise EncodeError("it is an enum with its own __new__; define it at the top level of a module that the job can import")
     step = into.step("enum", cls.__name__, cls.__bases__, [(name, member._value_) for name, member in cls.__members__.items()], makes=cls)

@@ -133,7 +133,7 @@ class ResultReader(Reader):
             value = vars(errno).get(value, errno.EIO)
         elif isinstance(target, SyntaxError | ImportError) and name in ("msg", "name") and type(value) is str:
             value = escape(value)
-        elif (cls, name) not in self._attributes:
+        elif (cls, name) not in self._attributes and not _is_declared(cls, name, value):
             _check_attribute(cls, name)
             self._attributes.add((cls, name))
         _layout.set_attribute(target, name, value)
@@ -194,6 +194,11 @@ def _is_named_tuple(cls: type) -> bool:
 
 def _is_numpy_number(cls: type) -> bool:
     return "numpy" in sys.modules and issubclass(cls, sys.modules["numpy"].number)
+
+
+def _is_declared(cls: type, name: str, value: object) -> bool:
+    """Report whether a class has the type of a plain value under its name, as DEAP's individuals do for fitness."""
+    return not name.startswith("_") and not callable(value) and vars(cls).get(name) is type(value)
 
 
 def _check_attribute(cls: type, name: str) -> None:

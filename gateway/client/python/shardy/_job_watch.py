@@ -12,11 +12,13 @@ import types
 from collections.abc import Callable, Collection
 from typing import Any
 
+from ._job_missing import FAILURES, LOOKUP_ERRORS, missing_capability, missing_names
 from ._job_numpy import DECOMPOSITIONS, SORT_EVENTS, has_arbitrary_vectors, is_arbitrary_order
 from ._layout import has_fixed_hash
 
 MAX_DETAILS = 4096  # of each kind
 MAX_DETAIL = 1024  # characters
+MONITOR = 3  # a tool ID of sys.monitoring that Python has not assigned
 TICK_NS = 1000  # A job's clock advances by this much with each reading.
 ZIP_EPOCH = 315_532_800  # ZIP archives have no dates before 1980, so zipfile would refuse the job's clock.
 CLOCK_HINT = b"The function has read the job's clock, which does not follow real time.\n"
@@ -29,7 +31,9 @@ _QUIET = frozenset(
     """_colorize _strptime argparse asyncio calendar concurrent gettext importlib inspect linecache locale logging
     mimetypes queue sysconfig tempfile threading tqdm traceback warnings zipimport zoneinfo""".split()
 )
+_OBSERVERS = __name__, "shardy._job_files", "shardy._job_os"
 _QUIET_CLOCK = _QUIET | {"gzip", "tarfile", "zipfile"}
+_QUIET_FAILURE = ("platform", "tqdm", "uuid")  # They do without the threads and the programs that they try to start.
 _CSV_PARSER = "pandas.io.parsers.c_parser_wrapper"  # It measures its own phases.
 _CLOCKS = "time monotonic perf_counter process_time thread_time clock_gettime".split()
 # These functions read the clock unless they have an argument at that position.
@@ -45,6 +49,7 @@ _MACHINE_REPORTERS = ("multiprocessing", "platform", "socket")  # They pass such
 
 _read_clock = time.monotonic_ns
 _stat = os.stat
+_getcwd = os.getcwd
 # The runtime counts the readings of the date, including those by C code. With an older one, only ticks reveal them.
 _date_readings = getattr(sys.modules.get("_shardy"), "date_readings", int)
 
@@ -87,10 +92,18 @@ class Watch:
         self._watch_float_errors()
         sys.meta_path.append(self)
         self._watch_events()
+        if monitoring := getattr(sys, "monitoring", None):
+            monitoring.use_tool_id(MONITOR, "shardy.watch")
+            monitoring.register_callback(MONITOR, monitoring.events.RAISE, self._raised)
+            monitoring.set_events(MONITOR, monitoring.events.RAISE)
 
     def note(self, kind: str, detail: str) -> None:
         details = self._notes.setdefault(kind, {})
         details[detail[:MAX_DETAIL] if len(details) < MAX_DETAILS else ""] = None
+
+    def retract(self, kind: str, detail: str) -> None:
+        """Remove a note whose cause has had no effect."""
+        self._notes.get(kind, {}).pop(detail, None)
 
     def notes(self) -> dict[str, list[str]]:
         self._check_ticks()
@@ -114,13 +127,31 @@ class Watch:
         if self._origin(("importlib",), through=True) == "user":
             self.note("module", name)
 
+    def _raised(self, code: types.CodeType, _: int, error: BaseException) -> None:
+        """Python calls this for each frame that an exception reaches, before any handler there can catch it."""
+        frame = sys._getframe(1)
+        module = frame.f_globals.get("__name__")
+        if module in FAILURES:
+            if (found := missing_capability(frame, error)) and self._origin(_QUIET_FAILURE):
+                self.note(*found)
+        elif isinstance(error, LOOKUP_ERRORS) or error.__context__ is not None:
+            # Libraries probe for many names that they can do without. A name counts once they have given up.
+            if code.co_filename.startswith((_SITE, "<shardy")) and module != __name__:
+                if self._origin((), through=True) == "user":
+                    for found in missing_names(error):
+                        self.note(*found)
+
+    def is_by_program(self) -> bool:
+        """Report whether the current operation is more than a library's own look at the machine."""
+        return bool(self._origin(_QUIET))
+
     def _origin(self, libraries: Collection[str], through: bool = False) -> str:
         """Return "user" or "package" for the code on whose behalf the current operation runs, or "" for a library.
 
         The libraries act on their own behalf. With through, all others do. So does a package while it is imported.
         """
         frame: types.FrameType | None = sys._getframe(1)
-        while frame and frame.f_globals is globals():
+        while frame and frame.f_globals.get("__name__") in _OBSERVERS:
             frame = frame.f_back
         origin = "user"
         while frame:
@@ -206,7 +237,7 @@ class Watch:
                 raise
 
         def list_variables(environment: object) -> Any:
-            if self._origin(_QUIET):
+            if self._origin(_QUIET | {"urllib"}):  # It looks for proxies.
                 self.note("environment", "")
             return iterate(environment)
 
@@ -270,7 +301,7 @@ def _absolute(path: Any) -> str:
     if path is not None and not isinstance(path, str | bytes | os.PathLike):
         return ""
     name = os.path.normpath(os.fsdecode(path or "."))  # A leading ".." stays, for the client to resolve.
-    return os.path.join(os.getcwd(), name).removesuffix("/.")
+    return os.path.join(_getcwd(), name).removesuffix("/.")
 
 
 def _relative(path: str) -> str:

@@ -22,10 +22,11 @@ class WithheldError(BaseException):
 
 
 class Uses:
-    """The uses of withheld values in this process. note receives the warnings."""
+    """The uses of withheld values in this process. note receives the warnings, and retract takes one back."""
 
     def __init__(self) -> None:
         self.note: Callable[[str, str], None] = lambda kind, detail: None
+        self.retract: Callable[[str, str], None] = self.note
         self._first: WithheldError | None = None
         self._places: dict[str, None] = {}
         self._files: set[str] = set()
@@ -35,7 +36,7 @@ class Uses:
 
     def check(self) -> None:
         if self._first:
-            raise WithheldError(*self._first.args)
+            raise type(self._first)(*self._first.args)
 
     def cause(self, error: BaseException) -> BaseException:
         """Return the exception to report for a call that has raised error.
@@ -64,6 +65,9 @@ class Uses:
             f"{place} may be a credential, and was not sent because the function does not name it: "
             "if workers may read it, use it by name in the function, or pass Executor(credentials='send')"
         )
+        return self.record(error)
+
+    def record(self, error: WithheldError) -> WithheldError:
         self._first = self._first or error
         return error
 
@@ -141,6 +145,7 @@ class WithheldSecret:
     __format__ = __int__ = __float__ = __fspath__ = __buffer__ = _use
 
 
-def install(note: Callable[[str, str], None]) -> None:
+def install(note: Callable[[str, str], None], retract: Callable[[str, str], None]) -> None:
     uses.note = note
+    uses.retract = retract
     setattr(builtins, FACTORY, WithheldSecret)

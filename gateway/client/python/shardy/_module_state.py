@@ -16,7 +16,7 @@ import re
 import sys
 import types
 from collections.abc import Callable, Collection, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _layout
 from ._changes import Changes, changes_in
@@ -25,10 +25,8 @@ from ._modules import is_importable, is_own
 from ._packages import module_name
 from ._secrets import text_of
 from ._source import names_in, notebook_cells
+from ._steps import Steps
 from ._withholding import Held
-
-if TYPE_CHECKING:
-    from ._capture import Capture
 
 _COMPUTED_ACCESS = ("getattr", "vars", "__dict__", "attrgetter", "getmembers", "eval", "exec")
 _COMPUTED_IMPORT = ("__import__", "import_module", "modules")
@@ -40,7 +38,7 @@ _ABSENT = object()
 class ModuleState:
     """Follows the code that one Capture sends, and adds the steps for the settings that it needs."""
 
-    def __init__(self, capture: "Capture") -> None:
+    def __init__(self, capture: Steps) -> None:
         self._capture = capture
         self.guessing = False  # All certain uses in the value that is being encoded have been followed.
         self._mentioned: set[str] = set()
@@ -67,6 +65,15 @@ class ModuleState:
         """Report whether the program gives a library's variable another value."""
         paths = (path for changes in self._files.values() for path in changes.paths.get(module.partition(".")[0], ()))
         return (id(sys.modules[module]), name) in self._sent or ("assign", f"{module}.{name}") in paths
+
+    def is_created(self, value: object) -> bool:
+        """Report whether the program has had a module make a class, as in creator.create("Individual", list)."""
+        if not isinstance(value, type) or not any(value.__name__ in found.labels for found in self._files.values()):
+            return False
+        if not is_importable(value.__module__) or self._capture.modules.in_base_runtime(value.__module__):
+            return False
+        source = _source_around(value)
+        return bool(source) and "import *" not in source and value.__name__ not in re.findall(r"\w+", source)
 
     def has_reached(self, module: object) -> bool:
         return id(module) in self._reached
@@ -146,8 +153,14 @@ class ModuleState:
     def _use(self, owner: Any, attributes: Iterable[str]) -> None:
         """Send the variables along a path such as package.settings.RATE."""
         for name in attributes:
-            if not _is_own_module(owner):
+            if not isinstance(owner, types.ModuleType):
                 return
+            if not is_own(owner.__name__):
+                value = _layout.dict_of(owner).get(name)
+                if self.is_created(value):
+                    self._send(owner, name, value)
+                owner = value
+                continue
             self.reach(owner)
             if name not in vars(owner):
                 self.reach(vars(owner).get("__getattr__"))
@@ -286,6 +299,8 @@ class ModuleState:
             self.mention(["fields"])  # The package may inspect dataclasses.
         for changes in list(self._files.values()):
             self._apply(changes, top)
+        if top == "pandas":
+            self._add_accessors(sys.modules[top])
         if setting := LIBRARY_SETTINGS.get(top):
             value = setting.read(sys.modules[top])
             send = functools.partial(self._capture.bind, f"the settings of {top}", "library", top, value)
@@ -293,6 +308,14 @@ class ModuleState:
                 self.when_mentioned(setting.words, send)
             else:
                 send()
+
+    def _add_accessors(self, pandas: Any) -> None:
+        for cls in (pandas.DataFrame, pandas.Series, pandas.Index):
+            for name in sorted(cls._accessors & vars(cls).keys()):
+                accessor = getattr(cls, name)
+                if not accessor.__module__.startswith("pandas."):
+                    step = f"the accessor {name}", "accessor", cls.__name__, name, accessor
+                    self.when_mentioned((name,), functools.partial(self._capture.bind_if_possible, *step))
 
     def _read(self, filename: str) -> Changes:
         if filename not in self._files:

@@ -4,25 +4,38 @@ import functools
 import importlib.machinery
 import importlib.util
 import os
+import re
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from ._codec import EncodeError
 from ._installed import Installed
-from ._native import ADVICE, refusal
-from ._packages import Files, top_module
+from ._native import ADVICE, ON_CLIENT, refusal
+from ._packages import Files, module_name, top_module
 from ._source import Import, imports_of, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
+# A plan tells _job_imports how to import a module. It has the imports that become placeholders, the client's environment
+# variables that the module names, and whether the client has imported it.
+Missing = tuple[str, str, tuple[str, ...]]  # "module" or "module:member", the reason, and the names that * stands for
+Plan = tuple[tuple[Missing, ...], tuple[str, ...], bool]
 
+_VARIABLE = re.compile(rb"""environ\[["'](\w+)["']\](?! *=[^=])""")
 _SITES = frozenset({"site-packages", "dist-packages"})
 
 
 def is_importable(name: str) -> bool:
     """Report whether the definitions in a loaded module travel by name. Those of scripts travel as source."""
     return name not in ("__main__", "__mp_main__") and getattr(sys.modules.get(name), "__spec__", None) is not None
+
+
+def locations(files: Collection[str]) -> dict[str, str]:
+    """Return the paths of the script and of those of the user's modules that travel as the given files, by name."""
+    found = {name: getattr(_find_spec(name), "origin", None) for name in map(module_name, files)}
+    found["__main__"] = getattr(sys.modules.get("__main__"), "__file__", None)
+    return {name: os.path.abspath(path) for name, path in found.items() if path}
 
 
 def is_own(name: str) -> bool:
@@ -52,6 +65,7 @@ class Modules:
         self._installed = installed
         self._parsed: dict[str, tuple[Stamp, bytes, list[Import]]] = {}  # by path
         self._closures: dict[tuple[str, bool], tuple[list[Stamp], Files]] = {}
+        self._plans: dict[str, tuple[Files, dict[str, Plan]]] = {}  # Each is valid for that result of files_for.
 
     def in_base_runtime(self, name: str) -> bool:
         return name.partition(".")[0] in self._provided
@@ -71,6 +85,58 @@ class Modules:
             self._visit(name, required, set(), *cached)
             self._closures[name, required] = cached
         return cached[1]
+
+    def unavailable(self, name: str) -> str:
+        """Say why a job cannot import a library that the client has, or return ""."""
+        spec = _find_spec(name) or _find_spec(name.partition(".")[0])
+        if spec is None or (not _is_installed(spec) and (_is_local(spec) or spec.origin is None)):
+            return ""
+        try:
+            self.files_for(name, True)
+        except EncodeError as error:
+            return str(error)
+        return ""
+
+    def plans_for(self, name: str) -> dict[str, Plan]:
+        """Return the plans for the user's modules that importing one runs, or none if they need no placeholders."""
+        files = self.files_for(name, False)
+        if name not in self._plans or self._plans[name][0] is not files:
+            plans = dict(self._make_plans(name, files))
+            is_needed = any(missing or variables for missing, variables, _ in plans.values())
+            self._plans[name] = files, plans if is_needed else {}
+        return self._plans[name][1]
+
+    def _make_plans(self, first: str, files: Files) -> Iterator[tuple[str, Plan]]:
+        """An optional import is not followed. It fails in the job, which runs the fallback with a warning."""
+        unvisited = set(map(module_name, files))
+        pending = [first]
+        for name in filter(None, pending):
+            pending.append(name.rpartition(".")[0])
+            spec = _find_spec(name) if name in unvisited else None
+            if spec is None or spec.origin is None:
+                continue
+            unvisited.remove(name)
+            _, data, imports = self._read(name, spec.origin)
+            missing: list[Missing] = []
+            for found in imports:
+                if not found.optional:
+                    module = importlib.util.resolve_name(found.module, spec.parent)
+                    pending += module, *(f"{module}.{member}" for member in found.names)
+                    missing += self._missing(module, found)
+            variables = tuple(key for key in map(bytes.decode, _VARIABLE.findall(data)) if key in os.environ)
+            yield name, (tuple(missing), variables, name in sys.modules)
+
+    def _missing(self, module: str, found: Import) -> Iterator[Missing]:
+        if not found.names and (reason := self.unavailable(module)):
+            yield module, reason, ()
+        for member in found.names:
+            reason = self.unavailable(module) or self.unavailable(f"{module}.{member}")
+            if reason and member != "*":
+                yield f"{found.module}:{member}", reason, ()
+            elif reason and module in sys.modules:
+                variables = vars(sys.modules[module])
+                names = variables.get("__all__") or [name for name in variables if not name.startswith("_")]
+                yield f"{found.module}:*", reason, tuple(sorted(filter(str.isidentifier, names)))
 
     def _visit(self, name: str, required: bool, seen: set[tuple[str, bool]], stamps: list[Stamp], files: Files) -> None:
         top, parent = name.partition(".")[0], name.rpartition(".")[0]
@@ -105,11 +171,13 @@ class Modules:
         for found in imports:
             try:
                 module = importlib.util.resolve_name(found.module, name if is_package else parent)
-                self._visit(module, required and found.required, seen, stamps, files)
+                is_needed = required and found.required and not any(self._missing(module, found))
+                self._visit(module, is_needed, seen, stamps, files)
             except (EncodeError, ImportError) as error:
                 raise EncodeError(f"the module {name} imports {found.module}: {error}") from None
             for member in found.names:
-                self._visit(f"{module}.{member}", required and found.required and _find_spec(f"{module}.{member}") is not None, seen, stamps, files)
+                submodule = f"{module}.{member}"
+                self._visit(submodule, is_needed and _find_spec(submodule) is not None, seen, stamps, files)
 
     def _read(self, name: str, path: str) -> tuple[Stamp, bytes, list[Import]]:
         stamp = _stamp(path)
@@ -161,11 +229,11 @@ def _is_local(spec: importlib.machinery.ModuleSpec) -> bool:
 def _problem(name: str, spec: importlib.machinery.ModuleSpec | None) -> str:
     """Say why a module that the runtime lacks cannot travel by itself, or return ""."""
     if name in sys.stdlib_module_names and not (spec and _is_local(spec)):
-        return f"the module {name} is a part of the standard library that the job's interpreter lacks"
+        return f"the module {name} is a part of the standard library that the job's interpreter lacks: {ON_CLIENT}"
     if spec is None and name in ADVICE:
         return refusal(name, name)
     if spec is None:
         return f"the module {name} was not found; install it, or pass its directory or wheel in packages="
     if spec.origin is not None and not spec.origin.endswith(".py"):
-        return f"the module {name} has native code or no source ({spec.origin}), so a job cannot run it"
+        return f"the module {name} has native code or no source ({spec.origin}), so a job cannot run it: {ON_CLIENT}"
     return ""

@@ -9,6 +9,7 @@ from ._source import parse
 
 NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 
+ON_CLIENT = "do that step on the client, before or after the call"
 _REBUILD = "have the operator replace the runtime with one from `cmd/python-runtime/build.sh`"
 
 # These packages are known to need their native code, which saves reading them.
@@ -17,6 +18,8 @@ ADVICE = {
     "PIL": _REBUILD,
     "pandas": "run `cmd/python-runtime/build.sh --runtime python-pandas` in Shardy's repository; `shardy dev` finds "
     "the runtime by itself, and an operator registers it with `shardy runtime add DIRECTORY`",
+    "cv2": f"use Pillow or NumPy in the function, or {ON_CLIENT}",
+    "matplotlib": "return the data, and plot it on the client",
     "scipy": "use NumPy or the modules math and statistics in the function, or call SciPy on the client",
     "sklearn": "train the scikit-learn model on the client, export it to ONNX, and apply it with `shardy infer`",
     "tensorflow": "export the model to ONNX, and apply it with `shardy infer`",
@@ -25,7 +28,7 @@ ADVICE = {
 
 
 def refusal(package: str, needed: str) -> str:
-    advice = ADVICE.get(needed, "use it only on the client, or use a pure-Python package in the function")
+    advice = ADVICE.get(needed, f"{ON_CLIENT}, or use a pure-Python package in the function")
     detail = "" if needed == package else f" ({needed})"
     return f"the package {package} needs native code{detail}, which no runtime of the deployment has: {advice}"
 
@@ -79,3 +82,12 @@ def _required(statements: list[ast.stmt]) -> Iterator[str]:
             yield from (prefix + alias.name for alias in node.names)
         elif isinstance(node, ast.Try) and all(isinstance(handler.body[-1], ast.Raise) for handler in node.handlers):
             yield from _required(node.body)
+        elif isinstance(node, ast.If) and _ends_with_raise(node):  # psutil has a branch for each system that it supports.
+            yield from _required(node.body + node.orelse)
+
+
+def _ends_with_raise(node: ast.stmt) -> bool:
+    """Report whether the last else of a chain of conditions raises an exception."""
+    while isinstance(node, ast.If) and node.orelse:
+        node = node.orelse[-1]
+    return isinstance(node, ast.Raise)

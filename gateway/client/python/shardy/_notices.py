@@ -1,5 +1,6 @@
 """Shows the user what calls have printed, and where they depended on the job's machine. Workers supply both."""
 
+import functools
 import heapq
 import importlib.machinery
 import itertools
@@ -17,10 +18,12 @@ from collections.abc import Collection, Iterator, Mapping
 from ._choice import RUNTIME_OF
 from ._codec import DecodeError, decode
 from ._columns import infers_text
-from ._errors import PlatformWarning, VerificationWarning
+from ._declared import advice, client_path
+from ._errors import PlatformWarning, TransferError, VerificationWarning
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
-from ._native import ADVICE, refusal
+from ._native import ADVICE, ON_CLIENT, refusal
+from ._packages import read_packages
 from ._pages import split_last
 from ._report import CAUGHT
 from ._text import escape, escape_lines
@@ -29,16 +32,31 @@ MAX_PENDING_BYTES = 16 << 20
 
 Notes = dict[str, list[str]]
 
+_MISSING = {
+    "module": "tried to import a module that the job lacks: {}",
+    "unavailable": "used {}",
+    "attribute": f"needed {{}}, which a job lacks: {ON_CLIENT}",
+    "name": "looked for the global {}, which was not sent because only a string names it: pass it as an argument",
+    "statement": "imported {0} without the statements that a job cannot run: import {0} on the client before the call",
+    "process": f"tried to start a process or to use multiprocessing, which a job cannot do: {ON_CLIENT}",
+    "network": f"tried to use the network or an event loop, but a job has no sockets: {ON_CLIENT}",
+    "thread": "tried to start a thread, which a job cannot do: use a plain loop in the function",
+    "codec": "needed Pillow's codec {}, which a job lacks: use PNG or JPEG, and convert the image on the client",
+    "font": "needed FreeType, which a job lacks: pass font=ImageFont.load_default_imagefont()",
+}
 _MESSAGES = {
+    **_MISSING,
     "clock": "read the clock, which in a job starts in 1970 and does not follow real time: "
     "pass the date as an argument, and measure durations on the client",
     "environment": "read the environment ({}), which a job does not receive: pass the value as an argument",
-    "path": "looked for the path {}, but a job has none of the client's files: pass the content as an argument, "
-    "or name the package that contains it in Executor(packages=[...])",
-    "file": "left the file {} behind, which is discarded with the job: return its content, and write it on the client",
+    "path": "looked for the path {}, or to outputs=[...] if the call writes there",
+    "file": "left the file {} behind, which is discarded with the job: add it or its directory to outputs=[...]",
+    "setup file": "wrote {} in an import or an initializer, whose files are discarded: write it in the calls or on the client",
+    "temporary file": "left the temporary file {} behind, which is discarded: pass a directory of outputs=[...] as its dir",
+    "link": "tried to make a link to {}, which a job cannot: copy the file, or make the link on the client",
     "machine": "used {}, which differs on a job's 32-bit machine: compute it on the client, and pass it as an argument",
+    "mapped": "failed because it wrote to a numpy.memmap or to shared memory: return the values instead",
     "hash": "used hash() of a value whose hash differs in a job, such as a string: use zlib.crc32 or hashlib",
-    "module": "tried to import a module that the job lacks: {}",
     "text": f"printed more than {MAX_PRINTED >> 20} MiB in one call, and the rest was discarded: return the text",
     "seed": "has an initializer that seeds or uses a global random generator, but each call is seeded again: "
     "pass Executor(seed=...), or seed the generator in the function",
@@ -141,6 +159,14 @@ class Notices:
                 if detail is not None:
                     self._warned.add(kind)
                     self._warnings.append(PlatformWarning(f"{function} {message.format(escape(detail))}"))
+                    if kind in _MISSING and _ignores_all_warnings():
+                        logging.getLogger("shardy.platform").warning("PlatformWarning: %s", self._warnings[-1])
+
+    def import_advice(self, error: ImportError, notes: Notes) -> str:
+        """Return an addition to the message of a failed import. A library's own advice is to install the module."""
+        names = [name for name in notes.get("module", ()) if name and name in str(error)]
+        advice = next(self._differences("module", names), "")
+        return advice and f" (The client has the module, but the job does not: {escape(advice)}.)"
 
     def add_unverified(self, message: str) -> None:
         """Keep the first message that is not empty as a VerificationWarning. An earlier one does not hide a catch."""
@@ -184,10 +210,16 @@ class Notices:
             elif kind == "pandas":
                 if _differs_from_own_pandas(detail):
                     yield detail
+            elif kind in ("attribute", "name"):
+                module, _, name = detail.rpartition(".")
+                if name in getattr(sys.modules.get(module or "__main__"), "__dict__", ()):
+                    yield detail
             elif kind == "module":
                 yield from self._missing_module(detail)
-            elif kind != "path" or _may_exist(detail):
-                yield repr(detail) if kind in ("path", "file") else detail
+            elif kind != "path":
+                yield repr(detail) if kind.endswith("file") else detail
+            elif path := client_path(detail):
+                yield f"{detail!r}, which is not declared: {advice('inputs', path)}"
 
     def _missing_module(self, name: str) -> Iterator[str]:
         if name in self._refusals:
@@ -196,7 +228,26 @@ class Notices:
             yield refusal(name, name)
         elif name in sys.modules or _is_installed(name):
             can_be_listed = "." not in name and name not in sys.stdlib_module_names
-            yield f"pass Executor(packages=[{name!r}])" if can_be_listed else name
+            yield _listing_advice(name) if can_be_listed else f"{name}; {ON_CLIENT}"
+
+
+@functools.lru_cache(maxsize=256)
+def _listing_advice(package: str) -> str:
+    """Advise listing a package only if the executor would accept it."""
+    try:
+        if package not in RUNTIME_OF:
+            read_packages([package], {*sys.stdlib_module_names, "numpy", "PIL"})
+    except TransferError as error:
+        return str(error)
+    return f"pass Executor(packages=[{package!r}])"
+
+
+def _ignores_all_warnings() -> bool:
+    """Many programs silence their libraries in this way, and do not mean to hide that a result has changed."""
+    for action, message, category, module, _ in warnings.filters:
+        if issubclass(PlatformWarning, category) and not (message or module):
+            return action == "ignore" and category is not PlatformWarning
+    return False
 
 
 def _is_installed(module: str) -> bool:
@@ -209,14 +260,6 @@ def _differs_from_own_pandas(version: str) -> bool:
         return False
     releases = {".".join(text.split(".")[:2]) for text in (version, sys.modules["pandas"].__version__)}
     return len(releases) > 1 and (releases != {"2.2", "2.3"} or infers_text())
-
-
-def _may_exist(path: str) -> bool:
-    """Report whether the client has a path. A job's working directory also stands for those of the user's modules."""
-    if path.replace("\\", "/").startswith(("//", "/??/", "/net/")):  # Looking would contact a worker's chosen host.
-        return True
-    places = {os.path.join(directory, path) for directory in ("", *sys.path)}
-    return any(map(os.path.lexists, places))
 
 
 def _emit(name: str, level: int, text: str) -> None:

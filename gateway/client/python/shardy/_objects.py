@@ -20,7 +20,11 @@ from ._layout import Parts
 
 # The objects of these modules stand for resources of this process, even if they can be pickled.
 _LOCAL_MODULES = frozenset(
-    "asyncio concurrent logging multiprocessing os queue shardy socket ssl subprocess tempfile threading".split()
+    "asyncio concurrent logging os shardy socket ssl subprocess tempfile threading".split()
+)
+_NOT_SHARED = (
+    "because calls share nothing with the client or with each other: pass a plain copy of what the function reads, "
+    "return what it would store, and omit locks"
 )
 _STATE_HOOKS = {"__getstate__", "__setstate__"}
 
@@ -38,6 +42,8 @@ def take_apart(value: Any) -> Parts | str:
     is_file = isinstance(value, io.IOBase) and not isinstance(value, io.StringIO | io.BytesIO) and not hooks
     what = "an open file" if is_file else f"a value of type {type_name(value)}"
     refusal = f"{what} cannot be sent; create it inside the function, or pass its data instead"
+    if kind.__module__.partition(".")[0] in ("multiprocessing", "queue", "_queue"):
+        raise EncodeError(f"{what} cannot be sent, {_NOT_SHARED}")
     if is_file or (kind.__module__.partition(".")[0] in _LOCAL_MODULES and not isinstance(value, tuple)):
         raise EncodeError(refusal)
     try:

@@ -17,6 +17,7 @@ from typing import Any
 
 from . import _layout
 from ._codec import SCALARS, Decoder, Reader
+from ._job_missing import Unavailable
 from ._job_withheld import WithheldSecret, uses
 from ._library_state import LIBRARY_SETTINGS
 
@@ -101,12 +102,28 @@ class Builder(Reader):
     def step_import(self, name: str) -> Any:
         return importlib.import_module(name)
 
+    def step_plans(self, plans: tuple[tuple[str, Any], ...]) -> None:
+        from ._job_imports import importer  # Most jobs do not need it.
+
+        importer.plans.update(plans)
+
+    def step_unavailable(self, namespace: dict[str, Any], name: str, reason: str) -> None:
+        namespace[name] = Unavailable(name, reason)
+
+    def step_accessor(self, kind: str, name: str, accessor: type) -> None:
+        pandas = self.library("pandas")
+        if name in vars(getattr(pandas, kind)):  # pandas would warn of a second registration.
+            delattr(getattr(pandas, kind), name)
+        getattr(pandas.api.extensions, f"register_{kind.lower()}_accessor")(name)(accessor)
+
     def step_attribute(self, owner: Any, path: str) -> Any:
         value = functools.reduce(getattr, path.split("."), owner)
         self.imported.append((owner.__name__, value))
         return value
 
     def step_setting(self, root: Any, path: str, in_place: bool, value: Any) -> None:
+        if type(root) is Unavailable:
+            return
         *parents, name = path.split(".")
         owner = functools.reduce(getattr, parents, root)
         self.settings.append((owner, name))

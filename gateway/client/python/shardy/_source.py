@@ -28,6 +28,7 @@ class Import:
     module: str  # It begins with dots if it is relative.
     names: tuple[str, ...]  # those that are imported from the module, which may be submodules
     required: bool  # The import is always executed.
+    optional: bool  # The code continues in another way if the import fails.
 
 
 @dataclass(frozen=True)
@@ -141,6 +142,12 @@ def names_in(code: types.CodeType) -> Names:
     words = {name for nested in codes for name in nested.co_names}
     if not words.isdisjoint(("getattr", "hasattr", "attrgetter")):
         words |= strings
+    if not words.isdisjoint(("query", "eval")):  # pandas looks for @LIMIT among the caller's variables.
+        for path in (tuple(found.split(".")) for text in strings for found in re.findall(r"(?<!\w)@([\w.]+)", text)):
+            if path[0] not in (*code.co_varnames, *code.co_cellvars, *code.co_freevars):
+                loaded.add(path[0])
+                paths.add(path)
+                words.update(path)
     stored = {i.argval for i in operations if i.opname == "STORE_GLOBAL"}
     import_paths |= {origin for alias, origin in aliases if alias in stored}  # Other functions can read these.
     return Names(
@@ -296,16 +303,26 @@ def parse(text: str | bytes) -> ast.Module:
         return ast.parse(text)
 
 
-def imports_of(statements: list[ast.stmt], required: bool = True) -> Iterator[Import]:
+def imports_of(statements: list[ast.stmt], required: bool = True, optional: bool = False) -> Iterator[Import]:
     """Yield the imports in the statements, except those that only a script's main block or a type checker would execute."""
     for node in statements:
         if isinstance(node, ast.Import):
-            yield from (Import(alias.name, (), required) for alias in node.names)
+            yield from (Import(alias.name, (), required, optional) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
-            yield Import("." * node.level + (node.module or ""), tuple(alias.name for alias in node.names), required)
+            names = tuple(alias.name for alias in node.names)
+            yield Import("." * node.level + (node.module or ""), names, required, optional)
         elif isinstance(node, ast.If) and ast.unparse(node.test) in ("__name__ == '__main__'", "TYPE_CHECKING", "typing.TYPE_CHECKING"):
-            yield from imports_of(node.orelse, required)
+            yield from imports_of(node.orelse, required, optional)
         else:
             for child in ast.iter_child_nodes(node):
                 inner = child.body if isinstance(child, ast.ExceptHandler | ast.match_case) else [child] if isinstance(child, ast.stmt) else []
-                yield from imports_of(inner, False)
+                yield from imports_of(inner, False, optional or _has_fallback(node, child))
+
+
+def _has_fallback(node: ast.stmt, child: ast.AST) -> bool:
+    """Report whether a statement lets the program continue after an exception in one of its parts."""
+    if isinstance(node, ast.With):
+        return any("suppress(" in ast.unparse(item) for item in node.items)
+    if not isinstance(node, ast.Try) or child not in node.body:
+        return False
+    return not all(re.match(r"raise\b|(sys\.)?exit\(", ast.unparse(handler.body[-1])) for handler in node.handlers)

@@ -65,6 +65,26 @@ class WarningTest(unittest.TestCase):
                 found = self.warnings_of(function)
                 self.assertEqual([words in message for message in found], [True], found)
 
+    def test_caught_lack_of_a_capability_raises_one_warning(self) -> None:
+        def attempt(statement: str) -> None:
+            with contextlib.suppress(Exception):
+                exec(statement)
+
+        image = "import io; from PIL import Image; Image."
+        for statement, words in {
+            "import os; os.system('true')": ["start a process"],
+            "import socket; socket.socket()": ["no sockets"],
+            "import signal; signal.alarm(0)": ["signal.alarm"],
+            image + "open(io.BytesIO(b'RIFF0000WEBPVP8 '))": ["codec WEBP"],
+            image + "new('L', (1, 1)).save(io.BytesIO(), 'WEBP')": ["codec WEBP"],
+            image + "new('L', (1, 1)).save(io.BytesIO(), 'JPEG2000')": ["codec jpeg2k"],
+            "import os; hasattr(os, 'fork'); os.misspelt": [],
+        }.items():
+            with self.subTest(statement):
+                found = self.warnings_of(functools.partial(attempt, statement))
+                self.assertEqual(len(found), len(words), found)
+                self.assertIn("".join(words), "".join(found))
+
     def test_differences_of_numpy_raise_warnings(self) -> None:
         deployment.require_numpy()
         np = importlib.import_module("numpy")
@@ -171,6 +191,12 @@ class LimitTest(unittest.TestCase):
         with mock.patch.object(_content, "_put", wraps=_content._put) as put, executor() as pool:
             self.assertEqual(list(pool.map(look_up, range(-6, 0))), list(table[-6:]))
         self.assertLess(sum(len(blob) for call in put.call_args_list for blob in call.args[1]), 101e6)
+
+    def test_argument_of_100_mb(self) -> None:
+        deployment.require_numpy()
+        table = importlib.import_module("numpy").arange(12_500_000)
+        with executor() as pool:
+            self.assertEqual(pool.submit(lambda values, at: values[at], table, -1).result(), table[-1])
 
     def test_result_of_100_mb(self) -> None:
         deployment.require_numpy()

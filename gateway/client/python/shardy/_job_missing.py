@@ -1,0 +1,115 @@
+"""Runs in the job. It has the placeholder for what only the client has, and recognises errors that only a job gets."""
+
+import re
+import sys
+import types
+from collections.abc import Iterator
+from typing import Any, NoReturn
+
+from ._job_withheld import WithheldError, uses
+
+MAX_CAUSES = 16
+
+# For each module in which a missing capability fails: the kind of the note, and a pattern for the exception's text.
+FAILURES = {
+    "subprocess": ("process", "does not support processes"),
+    "multiprocessing.context": ("process", "module 'os' has no|_multiprocessing|sem_open"),
+    "concurrent.futures.process": ("process", "lacks multiprocessing"),
+    "socket": ("network", "Not supported|module '_socket' has no"),
+    "urllib.request": ("network", "unknown url type: https"),
+    "requests.adapters": ("network", "SSL module is not available"),
+    "threading": ("thread", "can't start new thread"),
+    "PIL.Image": ("codec", r"(?i)coder (\w+) not available|^'\.?(webp|avif|pdf)'$"),
+    "PIL.ImageFont": ("font", "no FreeType"),
+    # These two have tried the import earlier, so their exceptions do not have it as a cause.
+    "bs4": ("module", r"features you requested: (lxml|html5lib)"),
+    "pandas.io.parquet": ("module", r"usable engine; tried using: '(\w+)"),
+}
+LOOKUP_ERRORS = (ImportError, AttributeError, NameError)
+
+_KIND_OF = {"os.system": "process", "os.fork": "process", "os.pipe": "process", "_socket.getaddrinfo": "network"}
+_ANNOTATING_MODULES = ("typing", "dataclasses", "inspect")
+_OPERATORS = "add sub mul matmul truediv floordiv mod divmod pow lshift rshift and xor".split()
+_USES = """abs bool buffer call complex contains delitem enter exit float format fspath ge gt index instancecheck int
+invert iter le len lt mro_entries neg next pos reduce_ex round setattr setitem subclasscheck""".split()
+
+# For each top-level statement that _job_imports is running, the reason of a placeholder that it has used, or "".
+statements: list[str] = []
+
+
+class UnavailableError(WithheldError):
+    """A call has used a placeholder. It fails even if it catches this exception."""
+
+
+class Unavailable:
+    """Stands for any object. While a module is imported, it allows the operations that annotations need."""
+
+    def __init__(self, name: str, reason: str) -> None:
+        vars(self).update(_name=name, _reason=reason)
+
+    def _use(self, /, *_: object, **__: object) -> NoReturn:
+        error = UnavailableError(f"{self._name} cannot be used in a job, because {self._reason}")
+        if statements:
+            statements[-1] = self._reason
+            raise error
+        uses.note("unavailable", f"{self._name}, but {self._reason}")  # The program may discard the call's exception.
+        raise uses.record(error)
+
+    def _derive(self, _: object) -> Any:
+        return self if statements else self._use()
+
+    def _inspect(self, answer: Any) -> Any:
+        caller = str(sys._getframe(2).f_globals.get("__name__"))
+        return answer if statements and caller in _ANNOTATING_MODULES else self._use()
+
+    def __getattr__(self, name: str) -> Any:
+        # Python looks for optional protocols in the attributes and the annotations of a new class.
+        if statements and name.startswith("_") and name not in ("__version__", "__name__", "__file__"):
+            raise AttributeError(name)
+        return self._derive(name)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        is_exempt = statements or sys._getframe(1).f_globals.get("__package__") == __package__
+        return Unavailable if is_exempt else self._use()
+
+    def __eq__(self, other: object) -> Any:
+        return self._inspect(self is other)
+
+    def __hash__(self) -> Any:
+        return self._inspect(id(self))
+
+    def __repr__(self) -> Any:
+        return self._inspect(self._name)
+
+    __getitem__ = __or__ = __ror__ = _derive
+
+
+for _method in (*_USES, *_OPERATORS, *("r" + operator for operator in _OPERATORS)):
+    setattr(Unavailable, f"__{_method}__", Unavailable._use)
+
+
+def missing_capability(frame: types.FrameType, error: BaseException) -> tuple[str, str] | None:
+    """Return the note for an exception in one of the modules of FAILURES, unless it has an ordinary cause."""
+    kind, pattern = FAILURES[frame.f_globals["__name__"]]
+    if type(error).__name__ == "UnidentifiedImageError":  # Only the file's signature shows whether it is broken.
+        signature = frame.f_locals.get("prefix", b"")[8:12]
+        return (kind, signature.decode()) if signature in (b"WEBP", b"avif") else None
+    match = re.search(pattern, str(error))
+    return (kind, match[match.lastindex or 0]) if match else None
+
+
+def missing_names(error: BaseException | None) -> Iterator[tuple[str, str]]:
+    """Yield notes for the names whose lack has led to an exception. The client ignores those that it lacks too."""
+    for _ in range(MAX_CAUSES):
+        if error is None:
+            return
+        if isinstance(error, ImportError) and error.name:
+            member = getattr(error, "name_from", None)
+            yield ("attribute", f"{error.name}.{member}") if member else ("module", str(error.name))
+        elif isinstance(error, AttributeError) and type(error.obj) is types.ModuleType:
+            name = f"{error.obj.__name__}.{error.name}"
+            yield _KIND_OF.get(name, "attribute"), name
+        elif isinstance(error, NameError) and (match := re.search(r"'(\w+)' is not defined", str(error))):
+            yield "name", match[1]
+        error = error.__cause__ or error.__context__
