@@ -39,6 +39,8 @@ def failure_advice(failure: Failure, template: Message) -> str:
         if "segmentFuel" in template:  # MAX_FUEL does not apply, and the option fuel would not imply segments.
             more = f", or raise Options(time_limit=) above {fuel / FUEL_PER_SECOND:g}"
         return f"; divide the work into smaller calls{more}"
+    if "'=fshardy/" in failure.stderr:
+        return "; the Python runtime is too old for inputs and outputs: have the operator replace it"
     if lacked_memory(failure):
         return f"; {memory_advice(template)}"
     if failure.status == "bad_output":

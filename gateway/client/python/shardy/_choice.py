@@ -1,11 +1,11 @@
-"""Chooses among the Python runtimes of a deployment."""
+"""Describes the Python runtimes of a deployment. The orchestrator chooses among them."""
 
 from collections.abc import Collection, Mapping
 
 from ._codec import EncodeError
 
 BASE = "python"
-# "shardy dev" may list a runtime only after a client has asked for it by name.
+# These native packages come with a runtime that a deployment may lack.
 RUNTIME_OF = {"pandas": "python-pandas"}
 # That runtime has these small packages only because pandas requires them. Sending them is faster than compiling it.
 INCIDENTAL = ("dateutil", "pytz", "six")
@@ -17,10 +17,9 @@ def is_python(name: str) -> bool:
     return name == BASE or name.startswith(BASE + "-")
 
 
-def choose(catalog: Catalog, imports: Collection[str]) -> str:
-    """Return the smallest runtime that provides every import that any of them provides."""
-    wanted = {module for module in imports if any(module in provides for provides in catalog.values())}
-    fitting = [name for name, provides in catalog.items() if wanted <= provides]
-    if not fitting:
-        raise EncodeError(f"no single runtime provides {', '.join(sorted(wanted))}: use them in separate functions")
-    return min(fitting, key=lambda name: (len(catalog[name]), name))
+def first_with(catalog: Catalog, modules: Collection[str]) -> str:
+    """Return the first runtime that has all the modules, for when the orchestrator has named none."""
+    for name, provides in catalog.items():
+        if provides.issuperset(modules):
+            return name
+    raise EncodeError(f"no single runtime provides {', '.join(sorted(modules))}: use them in separate functions")

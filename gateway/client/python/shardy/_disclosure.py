@@ -55,7 +55,7 @@ class Disclosure:
         enabled = self._withholding.enabled
         files = dict(files)
         for name, data in files.items():
-            if name in modules or not _is_credential_file(name, data):
+            if name in modules or not is_credential_file(name, data):
                 continue
             if enabled and not _may_be_read(name, _literals.running_words(texts, named)):
                 self.withheld[f"the file {name}"] = None
@@ -128,7 +128,7 @@ def _decode(source: bytes) -> str:
         return ""
 
 
-def _is_credential_file(name: str, data: bytes) -> bool:
+def is_credential_file(name: str, data: bytes) -> bool:
     return len(data) <= MAX_SETTINGS_BYTES and (name.endswith(_KEY_SUFFIXES) or _has_credential(name, data))
 
 

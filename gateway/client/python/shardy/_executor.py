@@ -17,11 +17,14 @@ from ._batching import MAX_SIZE
 from ._calls import Function, Preparer, Setup
 from ._choice import RUNTIME_OF
 from ._client import Client
+from ._declared import Declared, Paths
 from ._disclosure import Mode, Preview
+from ._file_plan import Wishes
 from ._future import ITEM_BITS, Future
 from ._hold import HOLD_SECONDS, check_hold
 from ._installed import Installed
 from ._options import Options
+from ._outputs import Outputs
 from ._packages import read_packages
 from ._process import PerProcess
 from ._report import Report
@@ -40,6 +43,9 @@ class Executor(concurrent.futures.Executor):
 
     It takes the arguments of ProcessPoolExecutor, so a number in the place of client is max_workers. That and
     mp_context have no effect. initializer runs before each batch, and max_tasks_per_child limits a batch's calls.
+
+    inputs lists the files and directories that calls may read, and outputs those that they may change. Calls use their
+    usual paths. Workers can read all of inputs, and the names and sizes in outputs.
 
     client defaults to Client(). packages lists packages beyond those that the code imports, each as an installed name,
     a directory or a wheel. memory_bytes fixes the memory of a job. seed selects the random numbers of all calls. By
@@ -60,6 +66,8 @@ class Executor(concurrent.futures.Executor):
         *,
         max_workers: int | None = None,
         max_tasks_per_child: int | None = None,
+        inputs: Paths = (),
+        outputs: Paths = (),
         packages: Sequence[str | os.PathLike[str]] = (),
         options: Options | None = None,
         memory_bytes: int = 0,
@@ -84,18 +92,20 @@ class Executor(concurrent.futures.Executor):
             raise TypeError(f"packages is {packages!r}: pass a list")
         if seed not in (None, Default.SEED) and (type(seed) is not int or seed < 0):
             raise ValueError(f"seed is {seed!r}: want None or an integer that is not negative")
+        declared = Declared(inputs, outputs, credentials)
+        self._has_files = bool(declared.roots)
         self._client, self._owns_client = client or Client(), client is None
         channel = self._client._channel
         runtime = Runtime(channel, options or Options(), memory_bytes)
         listed = read_packages([name for name in packages if name not in RUNTIME_OF], runtime.provides)
-        installed = Installed(runtime.provides, listed, runtime.catalog)
+        installed = Installed(runtime.provides, listed, runtime.catalog, runtime.choose)
         for module in RUNTIME_OF.keys() & packages:
             installed.request(module)
         initialize = None if initializer is None else functools.partial(initializer, *initargs)
         calls = max_tasks_per_child or MAX_SIZE
         self._max_workers = max_workers or os.cpu_count() or 1  # Programs read this attribute of ProcessPoolExecutor.
         self._scheduler = PerProcess(
-            lambda: Scheduler(channel, runtime, options or Options(), installed, choose_seeds(seed), hold, calls)
+            lambda: Scheduler(channel, runtime, options or Options(), installed, choose_seeds(seed), hold, calls, Outputs(declared))
         )
         self._totals = runtime.totals
         self._submissions = itertools.count()
@@ -225,6 +235,8 @@ class Executor(concurrent.futures.Executor):
     def _queue(self, function: Function, futures: list[Future[Any]], more: More) -> None:
         with self._lock.get():
             setup, last = function.setup(), self._last_setup
+            if self._has_files:
+                setup = dataclasses.replace(setup, code=dataclasses.replace(setup.code, cwd=os.getcwd()))
             # Equal setups and equal code become one object, so that a loop of submit keeps one copy of a large value.
             if last and setup.code == last.code:
                 setup = dataclasses.replace(setup, code=last.code)
@@ -233,6 +245,8 @@ class Executor(concurrent.futures.Executor):
         for future in futures:
             future._setup = setup
             future._notices = notices
+            if self._has_files:
+                future._wishes = Wishes((future.item, future.keywords), future._size())
         self._scheduler.get().add(setup.code, futures, more)
 
     def _results(

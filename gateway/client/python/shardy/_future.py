@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from ._calls import Setup
+from ._file_plan import Wishes
 from ._notices import Notices
 
 T = TypeVar("T")
@@ -19,6 +20,7 @@ class Future(concurrent.futures.Future[T]):
     job: str | None = None  # the job that decided the outcome, for "shardy audit bundle"
     corrected = False  # The outcome was replaced after the call was done.
     _notices: Notices | None = None
+    _wishes: Wishes | None = None  # if the executor has declared files
     _seen = False  # The outcome has been read; guarded by _condition.
 
     def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
@@ -44,6 +46,9 @@ class Future(concurrent.futures.Future[T]):
         if self._notices:
             self._notices.show(self._ordinal)
         return error
+
+    def _size(self) -> int:
+        return len(self._argument) if type(self._argument) is bytes else 8
 
     def _wait(self, timeout: float | None) -> None:
         """Wait for the outcome without reading it."""

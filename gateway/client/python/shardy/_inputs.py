@@ -109,14 +109,14 @@ def chunks_of(given: Input, chunk_env: bool) -> Iterator[Chunk]:
         chunk = _as_chunk(item, index)
         if (chunk.env or chunk.args or chunk.files) and not chunk_env:
             raise ValueError(f"chunk {index} has variables, arguments or files, but the program does not read them: admit it with chunk_env=True")
-        data = _header(chunk) + chunk.data if chunk_env else chunk.data
+        data = b"".join(with_header(chunk)) if chunk_env else chunk.data
         if len(data) > MAX_CHUNK_BYTES:
             raise ValueError(f"{chunk.origin or f'chunk {index}'} exceeds {MAX_CHUNK_BYTES} bytes: split it with split_lines or split_bytes")
         yield Chunk(data, _clean_origin(chunk.origin))
 
 
-def _header(chunk: Chunk) -> bytes:
-    """Encode the settings of a chunk, as the Go package actors/x/chunkheader defines it."""
+def with_header(chunk: Chunk) -> list[bytes]:
+    """Return the parts of a chunk with its settings, as the Go package actors/x/chunkheader defines them."""
     if isinstance(chunk.args, str) or any("\0" in arg for arg in chunk.args):
         raise ValueError(f"args is {chunk.args!r}: want a list of strings without zero bytes")
     entries = [_entry(text) for text in (*variables(chunk.env), *(f"=a{arg}" for arg in chunk.args))]
@@ -124,7 +124,7 @@ def _header(chunk: Chunk) -> bytes:
         if "\0" in path or {"", ".", ".."} & set(path.split("/")):
             raise ValueError(f"the file name {path!r} is invalid: want a relative path such as a/b, without . or ..")
         entries += [_entry(f"=f{path}"), len(content).to_bytes(4, "little"), content]
-    return b"".join(entries) + b"\0"
+    return [*entries, b"\0", chunk.data]
 
 
 def _entry(text: str) -> bytes:

@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Callable, Collection
 
-from ._choice import BASE, INCIDENTAL, RUNTIME_OF, Catalog, choose
+from ._choice import BASE, INCIDENTAL, RUNTIME_OF, Catalog, first_with
 from ._codec import EncodeError
 from ._errors import TransferError
 from ._native import ADVICE, NativeImports, refusal
@@ -22,16 +22,21 @@ _announced: set[str] = set()
 class Installed:
     """The packages of one executor. Any thread may call files, and only one at a time the other methods.
 
-    provided names the modules of the base runtime. runtimes returns the others, and receives a module to look for.
+    provided names the modules of the base runtime. runtimes returns the others, and choose asks the orchestrator.
     """
 
     def __init__(
-        self, provided: Collection[str], listed: Files, runtimes: Callable[[str], Catalog] = lambda _: {}
+        self,
+        provided: Collection[str],
+        listed: Files,
+        runtimes: Callable[[], Catalog] = dict,
+        choose: Callable[[frozenset[str]], str | None] = lambda _: None,
     ) -> None:
         self.listed = frozenset(map(top_module, listed))  # the modules in the argument packages
         self.refusals: dict[str, str] = {}  # by module
         self._provided = self.listed.union(provided)
         self._runtimes = runtimes
+        self._choose = choose
         self._catalog = {BASE: frozenset(provided)}
         self._requested: set[str] = set()  # the modules that the runtime of every function must provide
         # The keys are top-level modules, and "" stands for the listed packages. An entry never changes.
@@ -43,7 +48,7 @@ class Installed:
         self._add("", listed)
 
     def in_runtime(self, top: str) -> bool:
-        self._catalog.update(self._runtimes(top))
+        self._catalog.update(self._runtimes())
         return any(top in provides for provides in self._catalog.values())
 
     def request(self, top: str) -> None:
@@ -73,7 +78,12 @@ class Installed:
     def runtime(self, modules: Collection[str]) -> str:
         """Return the runtime for the results of needs. The base runtime serves all code that needs no other."""
         wanted = self._requested.union(modules).difference(self._files)
-        return choose(self._catalog, wanted) if wanted else BASE
+        available = frozenset(filter(self.in_runtime, wanted))
+        if not available:
+            return BASE
+        chosen = self._choose(available)
+        self._catalog.update(self._runtimes())  # The chosen runtime may be new.
+        return chosen or first_with(self._catalog, available)
 
     def files(self, modules: Collection[str]) -> Files:
         """Return the files of the listed packages and of the top-level modules."""

@@ -5,16 +5,18 @@ number of a page and a list of groups, each (steps, initializer, function, ordin
 number, which stands for itself, or the encoding of (args, kwargs).
 
 The output is one page of (values, errors) and (notes, printed), each followed by its length. A value is a number or an
-encoding. errors and printed map the positions of calls to their exceptions and their text.
+encoding. errors and printed map the positions of calls to their exceptions and their text. With declared files, a third
+part has the calls' reports by position, and the needs that the batch has used; see _file_protocol.
 """
 
 import gc
 import importlib
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
+from ._arrays import mapped
 from ._codec import decode, encode
 from ._job_pandas import watch_pandas
 from ._job_random import Seeder
@@ -29,7 +31,8 @@ from ._rebuild import Builder
 
 CODE_FILE = "shardy/code"
 CHECK_GROWTH = 4  # Large shared values are compared after 1, 4, 16 and so on calls, and after the last.
-SEPARATE = b"\0"  # It begins (args, kwargs) in which each value is an encoding, or the index of a large step.
+SEPARATE = b"\0"  # It begins a list of the pieces of an argument, each bytes or the index of a large step.
+MAX_COPIED_BYTES = 12 << 20  # The steps of a larger argument become views of it, so that memory holds them once.
 SETUP_ORDINAL = 1 << 127  # It separates the random numbers of a group's imports from those of its first call.
 
 
@@ -37,6 +40,7 @@ def main() -> None:
     output = open(1, "wb", closefd=False)
     settings = decode(_take_file(CODE_FILE))
     page, groups = decode(sys.stdin.buffer.read())
+    mapped.in_job = True
     batch = _Batch(settings)
     for group in groups:
         batch.run(*group)
@@ -72,7 +76,13 @@ class _Batch:
             self._seeder.watch_numpy()
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
-        install(self._watch.note)
+        install(self._watch.note, self._watch.retract)
+        self._reports: dict[int, Any] = {}
+        self._files = None
+        if settings["files"]:
+            from ._job_os import redirect  # Only these jobs receive it.
+
+            self._files = redirect(self._watch.is_by_program, self._watch.note)
         numpy = sys.modules.get("numpy")
         if "indexes" in settings["traits"] and numpy and numpy.zeros(1).argsort().itemsize < 8:
             self._watch.note("old runtime", "")
@@ -92,6 +102,7 @@ class _Batch:
                 self._stale = True
                 self._discard(start + done)
                 description = self._describe_error(error)
+                self._report(error, range(start + done, start + len(arguments)))
                 for _ in arguments[done:]:
                     self._errors[len(self._values)] = description
                     self._finish(0)
@@ -102,6 +113,7 @@ class _Batch:
 
     def _set_up(self, steps: Any, initializer: Any, function: Any, ordinal: int) -> tuple[Any, Snapshot]:
         self._builder.forget()
+        mapped.copies.clear()
         if self._stale:
             for name in self._modules:
                 sys.modules.pop(name, None)
@@ -116,6 +128,8 @@ class _Batch:
             self._initialize(initializer, first=ordinal == 0)
         target = self._load(function)
         self._watch.sweep(remove=False)
+        if self._files:
+            self._files.end_setup()
         self._imported = self._loaded_modules()
         # A setup that makes a generator without a seed is repeated, so that each call gets its own numbers.
         is_random = self._seeder.has_drawn()
@@ -158,16 +172,28 @@ class _Batch:
     def _run_call(self, target: Any, ordinal: int, argument: Any) -> None:
         try:
             self._seeder.begin(ordinal)
-            value = self._call(target, argument)
+            of_setup = len(mapped.copies)
+            try:
+                value = self._call(target, argument)
+            finally:
+                if mapped.copies:
+                    mapped.check(of_setup, self._watch.note)
             if type(value) is not float and (type(value) is not int or value.bit_length() > 63):
                 value = self._describer.result(value)
             uses.check()
         except BaseException as error:
             value = 0
             self._errors[len(self._values)] = self._describe_error(error)
+            self._report(error, [len(self._values)])
+        else:
+            self._report(None, [len(self._values)])
         if self._seeder.used_numpy():
             self._watch.note("client seed", "")
         self._finish(value)
+
+    def _report(self, error: BaseException | None, positions: Sequence[int]) -> None:
+        if self._files:
+            self._reports.update(self._files.end_call(error, positions))
 
     def _describe_error(self, error: BaseException) -> Any:
         try:
@@ -180,6 +206,7 @@ class _Batch:
         for position in range(start, len(self._values)):
             self._errors.pop(position, None)
             self._texts.pop(position, None)
+            self._reports.pop(position, None)
         del self._values[start:]
 
     def parts(self) -> list[bytes]:
@@ -187,7 +214,8 @@ class _Batch:
         if self._printed.truncated:
             self._watch.note("text", "")
         self._large_steps.clear()
-        return with_lengths(encode((self._values, self._errors)), encode((self._watch.notes(), self._texts)))
+        files = [encode((self._reports, list(self._files.used)))] if self._files else []
+        return with_lengths(encode((self._values, self._errors)), encode((self._watch.notes(), self._texts)), *files)
 
     def _initialize(self, initializer: bytes | int, first: bool) -> None:
         function = self._load(initializer)
@@ -202,11 +230,20 @@ class _Batch:
         """Watch recognises this method by its name."""
         if type(argument) is not bytes:
             return function(argument)
-        if argument.startswith(SEPARATE):
-            args, kwargs = decode(argument[1:])
-            return function(*map(self._load, args), **{name: self._load(data) for name, data in kwargs.items()})
-        args, kwargs = self._load(argument)
+        args, kwargs = self._load(self._join(argument) if argument.startswith(SEPARATE) else argument)
         return function(*args, **kwargs)
+
+    def _join(self, argument: bytes) -> bytes:
+        steps: list[Any] = self._large_steps
+        pieces = decode(argument[1:])
+        data = b"".join(steps[piece] if type(piece) is int else piece for piece in pieces)
+        rest = memoryview(data)
+        for piece in pieces if len(data) > MAX_COPIED_BYTES else ():
+            size = len(steps[piece] if type(piece) is int else piece)
+            if type(piece) is int:
+                steps[piece] = rest[:size]
+            rest = rest[size:]
+        return data
 
     def _finish(self, value: Any) -> None:
         self._watch.sweep(remove=True)

@@ -16,13 +16,18 @@ from ._batching import Sample, split
 from ._calls import Code, call_text
 from ._channel import Channel
 from ._codec import DecodeError, decode, encode
+from ._declared import Item, missing_file_advice
 from ._errors import DataError, JobFailedError
+from ._file_plan import Planner
+from ._file_protocol import SETUP, FileReport
+from ._file_reports import Deliveries, split_reports
 from ._future import Future
 from ._hold import Hold
 from ._inputs import Chunk
 from ._job_watch import MAX_DETAIL
 from ._notices import Notices, split_notes
 from ._outcomes import RemoteError, decode_value, remote_error, split_output
+from ._outputs import Outputs
 from ._pages import MAX_PAGES, join_pages, read_page
 from ._pipeline import Pipeline, abandon
 from ._report import CAUGHT, NOT_COMPLETED, Report, Totals
@@ -43,6 +48,10 @@ class Owner(Protocol):
 
     code: Code
     notices: Notices
+    outputs: Outputs
+    planner: Planner | None
+    shared: frozenset[Item]
+    probed: bool
 
     def grow(self, template: Message, stop: Stop) -> bool: ...
     def started(self, fuel: int) -> None: ...
@@ -73,6 +82,7 @@ class Run:
         self, channel: Channel, owner: Owner, changed: threading.Condition, shipped: Collection[str], fuel_limit: int, totals: Totals
     ) -> None:
         self.stop = Stop()
+        self.shared = owner.shared
         self._channel = channel
         self._owner = owner
         self._shipped = shipped
@@ -81,13 +91,15 @@ class Run:
         # Only the run's thread writes these fields.
         self._delivered: dict[int, _Delivery] = {}  # by chunk, for those that are not open
         self._retries: list[Batch] = []  # those that the owner has not received yet
+        self._files = Deliveries(owner.outputs, owner.code.name) if owner.planner else None
+        self._asking = bool(owner.planner)  # Calls are likely to request further files.
         self._settling_since = math.inf  # the time at which the current call's callbacks began
         self._warning = NOT_COMPLETED  # It applies to the delivered outputs if the run ends now.
         self._changed = changed  # It guards changes of the fields below.
         self.input = Input(changed)
         self.open: dict[int, Batch] = {}  # the batches without an outcome, by chunk
         self.chunks = 0
-        self.bytes = 0
+        self.bytes = sum(item.size for item in self.shared)
         self.added_at = 0.0  # the time of the latest wave
         self.answered_at = 0.0  # the time of the latest result
         self.provisional: set[int] = set()  # the series that have received outcomes before the pipeline's end
@@ -96,9 +108,9 @@ class Run:
         self._doubtful: set[int] = set()  # those of them that are parts of a failed batch, and can be divided again
         self._unmeasured: dict[int, Wave] = {}  # the waves of the pending samples, by chunk
 
-    def add(self, batches: list[Batch], size: int, retried: bool) -> None:
+    def add(self, batches: list[Batch], files: list[set[Item] | None], size: int, retried: bool) -> None:
         """Append a wave, which takes size bytes, to an input that has not ended."""
-        wave = Wave(self.chunks, batches, sampled=not retried)
+        wave = Wave(self.chunks, batches, files, sampled=not retried or bool(self._files))
         on_cancel = self._stop_if_unwanted
         for chunk, batch in enumerate(batches, self.chunks):
             self.open[chunk] = batch
@@ -120,7 +132,7 @@ class Run:
         return len(self._computing)
 
     def expects_retries(self) -> bool:
-        return bool(self._doubtful)
+        return bool(self._doubtful) or self._asking
 
     def is_measuring(self) -> bool:
         return bool(self._unmeasured)
@@ -190,6 +202,8 @@ class Run:
 
     def finish(self) -> None:
         """Warn if outputs were delivered without a bound."""
+        if self._files:
+            self._files.close()
         if any(delivery.output and any(delivery.calls) for delivery in self._delivered.values()):
             self._owner.notices.add_unverified(self._warning)
 
@@ -206,6 +220,7 @@ class Run:
             self._split(batch)
             self._close_batch(result)
             self._send_retries()
+        self._asking = self._grant_requests(result)
         if wave := self._unmeasured.get(result.chunk):
             self._measure(wave, result)
         with self._changed:
@@ -214,6 +229,42 @@ class Run:
             self._doubtful.discard(result.chunk)
             if self.input.more and not self._computing:
                 self._changed.notify_all()
+
+    def _grant_requests(self, result: Result) -> bool:
+        """Send the calls of a batch that need further files again, and report whether there were any requests.
+
+        This need not wait for the referee, because a false request costs only work, and can name only declared files.
+        """
+        planner = self._owner.planner
+        if not (planner and self._files and result.ok and result.chunk in self.open):
+            return False
+        batch = self.open[result.chunk]
+        try:
+            _, reports, used = split_reports(self._read_output(result, divisible=True), len(batch))
+        except (DecodeError, DataError):  # The delivery deals with such an output, unless it has been corrected.
+            return False
+        again = []
+        for at, call in enumerate(batch):
+            if call.done() or not call._wishes:
+                continue
+            requests = reports[at].requests if at in reports else []
+            if requests and (refusal := planner.refusal(call._wishes, requests)):
+                self._files.refusals[result.job, at] = refusal
+                continue
+            with self._changed:
+                planner.learn(call._wishes, requests, used)
+                if requests:
+                    again.append(call)
+                    batch[at] = _vacancy()
+        with self._changed:
+            self._wanted[result.chunk] = batch.copy()
+            if SETUP in reports and reports[SETUP].requests:
+                self._owner.probed = False
+        if again:
+            if all(call.done() for call in batch):
+                self._close_batch(result)
+            self._owner.retry([again])
+        return any(report.requests for report in reports.values())
 
     def _receive_early(self, pipeline: str, result: Result) -> None:
         with self._changed:
@@ -224,6 +275,8 @@ class Run:
 
     def _receive_rest(self, pipeline: str, hold: Hold) -> None:
         report = hold.status.report
+        if self._files:
+            self._files.final = True
         if hold.status.state == "completed":
             self._warning = self._totals.warning_for(report)
         # A pipeline that was cancelled may still have the outputs of a caught worker.
@@ -281,12 +334,12 @@ class Run:
 
     def _measure(self, wave: Wave, result: Result) -> None:
         calls = wave.unmeasured[result.chunk]
-        if result._ref:
+        if result._ref and not self._asking:  # A call with a request has ended early.
             job = self._channel.call("JobService/GetJob", {"id": result.job}, stop=self.stop, patient=True)["job"]
             wave.samples.append(Sample(calls, int(job.get("verdict", {}).get("fuel", self._fuel_limit)), result._ref.size))
             if not calls:
                 self._owner.started(wave.samples[-1].fuel)
-        elif calls:
+        elif calls and not result.ok:
             wave.samples.append(Sample(calls, self._fuel_limit, 0))
         with self._changed:
             del self._unmeasured[result.chunk]
@@ -299,12 +352,19 @@ class Run:
 
         With retry, calls that may have failed because of others are sent again instead.
         """
+        calls = [call if call and call._setup else None for call in calls]
         batch = list(filter(None, calls))
+        if self._files:
+            self._files.begin(result.chunk, calls)
         if not result.ok:
             yield from self._failures(batch, result, retry)
             return
         try:
-            output, notes, printed = split_notes(self._read_output(result, retry), len(calls))
+            output = self._read_output(result, retry)
+            reports: dict[int, FileReport] = {}
+            if self._files:
+                output, reports, _ = split_reports(output, len(calls))
+            output, notes, printed = split_notes(output, len(calls))
             values, errors = split_output(output, len(calls))
         except DecodeError as error:
             if retry:
@@ -313,19 +373,24 @@ class Run:
             yield from [(call, None, _unreadable(call, result.job, error)) for call in batch]
             return
         self._owner.notices.add_notes(self._owner.code.name, self._owner.code.traits, notes)
+        refused = self._files.deliver(result.chunk, result.job, reports) if self._files else {}
         for position, (call, value) in enumerate(zip(calls, values, strict=True)):
             if call is None:
                 continue
-            raised = None
-            if type(value) is bytes or position in errors:
+            raised: Exception | None = refused.get(position)
+            if raised:
+                value = None
+            elif type(value) is bytes or position in errors:
                 value, raised = self._decode(call, result.job, value, errors.get(position, _NO_ERROR))
             if isinstance(raised, MemoryError) and isinstance(raised, RemoteError):
                 if retry or self._grow(result):  # In a batch, the other calls may have taken the memory.
                     self._retries.append([call])
                     continue
                 raised._remote_message = f"{raised._remote_message or 'out of memory'}; {memory_advice(self._template)}"
-            if isinstance(raised, ModuleNotFoundError) and raised.name:  # The job notes only the user's own imports.
+            if isinstance(raised, ModuleNotFoundError) and raised.name:  # The job does not note those of its setup.
                 self._owner.notices.add_notes(self._owner.code.name, (), {"module": [raised.name[:MAX_DETAIL]]})
+            if isinstance(raised, ImportError) and isinstance(raised, RemoteError):
+                raised._remote_message += self._owner.notices.import_advice(raised, notes)
             if position in printed:
                 self._owner.notices.add_text(call._ordinal, printed[position])
             yield call, value, raised
@@ -342,8 +407,9 @@ class Run:
         if divisible or count > MAX_PAGES:
             raise DecodeError(f"it needs {count} outputs, and the limit is {MAX_PAGES}; return less from each call")
         wave = next(wave for wave in reversed(self.input.waves) if wave.first <= result.chunk)
-        _, groups = decode(wave.chunks()[result.chunk - wave.first].data)
-        chunks = [Chunk(encode((page, groups))) for page in range(1, count)]
+        chunk = wave.chunks()[result.chunk - wave.first]
+        _, groups = decode(chunk.data)
+        chunks = [Chunk(encode((page, groups)), files=chunk.files) for page in range(1, count)]
         submitted = _submit.submit(self._channel, self._spec, chunks, Stop(), patient=True)["id"]
         number = self._totals.submitted(len(chunks))
         try:
@@ -367,6 +433,8 @@ class Run:
             error = remote_error(description, _text(call), job, call._setup, self._shipped)
         except Exception as malformed:  # The __hash__ or __eq__ of the user's class may raise anything.
             return None, _unreadable(call, job, malformed)
+        if isinstance(error, FileNotFoundError) and not self._files:
+            error._remote_message += missing_file_advice(error.filename)
         vars(error).setdefault("item", call.item)
         vars(error).setdefault("keywords", call.keywords)
         return None, error
@@ -386,7 +454,15 @@ class Run:
             yield call, None, JobFailedError(f"{_text(call)} failed in job {result.job}: {failure.cause}{remedy}{details}", failure)
 
     def _split(self, batch: Batch) -> None:
-        self._retries += [batch[part.start : part.stop] for part in split(len(batch))]
+        if calls := [call for call in batch if call._setup]:
+            self._retries += [calls[part.start : part.stop] for part in split(len(calls))]
+
+
+def _vacancy() -> Future[Any]:
+    """Return a cancelled future without a setup, which keeps the position of a call that has left its batch."""
+    future: Future[Any] = Future((), {}, 0, 0)
+    future.cancel()
+    return future
 
 
 def _text(call: Future[Any]) -> str:

@@ -1,6 +1,5 @@
 """Finds the Python runtimes, and makes the job template for a function's code."""
 
-import contextlib
 import itertools
 import json
 import sys
@@ -13,9 +12,9 @@ from typing import Any
 from . import _content, _submit
 from ._calls import Code, sent_packages
 from ._channel import Channel, Kind, log
-from ._choice import BASE, RUNTIME_OF, Catalog, is_python
+from ._choice import BASE, Catalog, is_python
 from ._codec import encode
-from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, NotFoundError, TransferError
+from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, TransferError
 from ._inputs import MAX_CHUNK_BYTES, Chunk
 from ._job import CODE_FILE
 from ._options import Options, fuel_limit, pipeline_spec
@@ -35,15 +34,18 @@ COMPILE_CHUNK_BYTES = 1 << 20
 MAX_COMPILE_CHUNKS = 16  # Each adds two shared blobs.
 CHECK_ALL = 1  # The referee can establish this bound, in wrong chunks per million, only by computing every chunk.
 MAX_SHARED = 64
+SEPARATE_FILES = 4
 MAX_COMPILED = 64  # sets of files whose references are remembered
 FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memory.
 LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
 PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
-JOB_MODULES = """_arrays _codec _compounds _job _job_numpy _job_pandas _job_random _job_results _job_snapshot _job_state
-_job_text _job_watch _job_withheld _layout _library_state _pages _rebuild _times""".split()
+JOB_MODULES = """_arrays _codec _compounds _job _job_imports _job_missing _job_numpy _job_pandas _job_random
+_job_results _job_snapshot _job_state _job_text _job_watch _job_withheld _layout _library_state _pages _rebuild
+_times""".split()
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.
 LIBRARY_MODULES = {"_columns": "pandas", "_frames": "pandas", "_expressions": "sympy"}
+FILE_MODULES = "_file_protocol", "_job_files", "_job_os"
 MAIN = "shardy_job.py"  # By this name, the runtime knows that the clock must not depend on the chunk.
 
 
@@ -55,9 +57,10 @@ def record(kind: bytes, name: str, data: bytes) -> bytes:
 _COMPILE_JOB = record(b"J", "", b'{"mode": "compile"}')
 
 
-def _support_files(libraries: Collection[str] = ()) -> Files:
+def _support_files(libraries: Collection[str] = (), has_files: bool = False) -> Files:
     package = resources.files("shardy")
     names = JOB_MODULES + [name for name, library in LIBRARY_MODULES.items() if library in libraries]
+    names += FILE_MODULES if has_files else ()
     prefix = b"from __future__ import annotations; "  # Every job would otherwise spend time on evaluating them.
     files = {f"shardy/{name}.py": prefix + package.joinpath(f"{name}.py").read_bytes() for name in names}
     return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
@@ -82,6 +85,13 @@ def _data_pieces(files: Files) -> list[bytes]:
     return _content.pieces(b"".join(records))
 
 
+def _given_pieces(files: Files) -> list[bytes]:
+    """The largest files have blobs of their own, so that a change of any other does not upload them again."""
+    records = sorted((record(b"F", name, data) for name, data in files.items()), key=len, reverse=True)
+    groups = *records[:SEPARATE_FILES], b"".join(records[SEPARATE_FILES:])
+    return [piece for group in groups for piece in _content.pieces(group)]
+
+
 def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> bytes:
     """Return the content of CODE_FILE."""
     settings = {
@@ -95,6 +105,7 @@ def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> 
         "log_level": code.log_level,
         "recursion_limit": sys.getrecursionlimit(),
         "page_bytes": page_bytes,
+        "files": bool(code.cwd),
     }
     return encode(settings)
 
@@ -114,9 +125,10 @@ class Runtime:
         self._channel = channel
         self._options = options
         self._memory_bytes = memory_bytes
-        # These two need no lock: a race costs one further request.
+        # These three need no lock: a race costs one further request.
         self._resolved: dict[tuple[str, int, bool], _Resolved] = {}  # by the arguments of _resolve
         self._catalog: Catalog = {}
+        self._chosen: dict[frozenset[str], str | None] = {}
         base = self._resolve(BASE, 0, Stop())
         self.provides = base.provides
         self.fuel_limit = fuel_limit(options.fuel, options.time_limit) or int(base.template["fuelLimit"])
@@ -125,29 +137,41 @@ class Runtime:
         self._locks: PerProcess[dict[str, threading.Lock]] = PerProcess(dict)
         self._stored: dict[tuple[Any, ...], list[BlobRef]] = {}  # by runtime and files
 
-    def catalog(self, module: str) -> Catalog:
-        """Return the runtimes, after waiting for one that is being prepared and is known to provide the module."""
+    def catalog(self) -> Catalog:
+        """Return the runtimes, including those that "shardy dev" prepares on first use."""
         if not self._catalog:
             listed = self._channel.call("RuntimeService/ListRuntimes", {}, patient=True).get("runtimes", ())
             usable = [found for found in listed if is_python(found["name"]) and found.get("protocol") == PROTOCOL]
             self._catalog = {found["name"]: frozenset(found.get("provides", ())) for found in usable}
-        if module in RUNTIME_OF and not any(module in provides for provides in self._catalog.values()):
-            with contextlib.suppress(NotFoundError):
-                runtime = self._resolve(RUNTIME_OF[module], 0, Stop())
-                self._catalog = {**self._catalog, runtime.name: runtime.provides}
         return self._catalog
 
-    def template(self, code: Code, packages: Files, seeds: Seeds, large: bool, stop: Stop) -> Message:
-        """Upload and compile all that the code needs, and return its JobSpec. large selects LARGE_MEMORY."""
+    def choose(self, modules: frozenset[str]) -> str | None:
+        """Return the orchestrator's choice of a runtime, or None if that lacks a module or its release cannot choose."""
+        if modules not in self._chosen:
+            request = {"language": BASE, "protocol": PROTOCOL, "imports": sorted(modules)}
+            try:
+                found = self._channel.call("RuntimeService/ChooseRuntime", request, patient=True).get("runtime", {})
+            except APIError as error:
+                if error.code != "unimplemented":
+                    raise
+                found = {}
+            provides = frozenset(found.get("provides", ()))
+            if found:
+                self._catalog = {**self.catalog(), found["name"]: provides}
+            self._chosen[modules] = found.get("name") if modules <= provides else None
+        return self._chosen[modules]
+
+    def template(self, code: Code, packages: Files, given: Files, seeds: Seeds, large: bool, stop: Stop) -> Message:
+        """Upload and compile all that the code needs, and return its JobSpec. given has data files, and large selects LARGE_MEMORY."""
         runtime = self._resolve(code.runtime, 0, stop)
         packages = sent_packages(code, packages, runtime.provides)
         # The values have blobs of their own, so that other settings or an edited function do not upload them again.
         values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
         last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(stop)))
-        last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
-        support = _support_files(runtime.provides.union(map(top_module, packages)))
+        last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN} | ({"chunk_env": True} if given else {})).encode())
+        support = _support_files(runtime.provides.union(map(top_module, packages)), bool(given))
         shared = self._store(runtime, (support, packages, dict(code.files)), stop)
-        shared += _content.store(self._channel, _content.pieces(values) + _content.pieces(last), stop)
+        shared += _content.store(self._channel, _content.pieces(values) + _given_pieces(given) + _content.pieces(last), stop)
         memory = _memory_for(runtime.memory_bytes, sum(ref.size for ref in shared), len(values), large)
         template = _with_shared(self._template_with(runtime, self._memory_bytes or memory, stop), shared)
         if len(template["shared"]) > MAX_SHARED:

@@ -9,6 +9,7 @@ import collections
 import concurrent.futures
 import contextlib
 import enum
+import itertools
 import math
 import os
 import threading
@@ -19,17 +20,20 @@ from typing import Any
 from ._batching import STALL, Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
+from ._declared import Item
 from ._errors import APIError, CorrectedError, Error
+from ._file_plan import Planner
 from ._future import Future
 from ._installed import Installed
 from ._notices import Notices
 from ._options import Options, pipeline_spec
+from ._outputs import Outputs
 from ._pipeline import CANCEL_TIMEOUT
 from ._run import Run
 from ._runtime import Runtime
 from ._seeds import Seeds
 from ._stop import Stop
-from ._wave import Batch
+from ._wave import Batch, shared_files
 from ._wire import Message
 
 MAX_RUNS = 64  # Each has a stream, and a token may have 256.
@@ -38,6 +42,7 @@ MAX_WAITING_CALLS = 1 << 17
 MAX_WAITING_BYTES = 256 << 20
 MAX_LANES = 64  # Idle lanes beyond this number are forgotten.
 BATCH_BYTES = 512 << 10
+BATCH_FILE_BYTES = 4 << 20
 WAVE_BYTES = 32 << 20
 WAVE_BATCHES = 1024
 WAVE_CALLS = 1 << 17
@@ -47,16 +52,14 @@ CALL_BYTES = 100  # the memory that a run needs for each call beyond its argumen
 READ_SECONDS = 1.0  # the time for which an idle run waits for a map's next slice, whose items may depend on its results
 OPEN_SECONDS = 12 * 3600  # The orchestrator fails a pipeline whose open input gets no part for a day.
 LINGER = 0.002  # seconds for which a loop of submit can fill a wave
+GATHER_GAP = 0.05  # While single calls follow each other within so many seconds, a batch waits until it is full.
+GATHER_SECONDS = 1.0  # the limit of that wait
 BATCHES_PER_WORKER = 8
 MAX_RECOVERIES = 2
 STOP_SECONDS = 2 * CANCEL_TIMEOUT  # A run must finish its submission before it can cancel the pipeline.
 NAMED_CORRECTIONS = 10
 # These reasons say that a restore or a deletion has removed something that the executor remembers.
 LOST = frozenset({"RESTORED", "BLOB_UNKNOWN", "MODULE_UNKNOWN"})
-
-
-def _size(call: Future[Any]) -> int:
-    return len(call._argument) if type(call._argument) is bytes else 8
 
 
 class More(enum.Enum):
@@ -81,7 +84,7 @@ def open_until(more: More, added_at: float, answered_at: float, hold: float) -> 
 
 
 class Lane:
-    """The calls that have the same code. The scheduler's lock guards all fields but template and large."""
+    """The calls that have the same code. The scheduler's lock guards all fields but those of the template."""
 
     def __init__(self, scheduler: "Scheduler", code: Code, fuel_limit: int) -> None:
         self.code = code
@@ -94,11 +97,17 @@ class Lane:
         self.admitted = 0  # the value of newest when the latest run began
         self.position = 0  # the number of calls that have left waiting
         self.last_sent = 0.0
+        self.last_added = -math.inf
+        self.gather_until = 0.0
         self.probed = False  # The empty batch has been sent.
         self.template_lock = threading.Lock()
         self.template: Message | None = None  # guarded by template_lock
+        self.template_files = frozenset[Item]()  # those in its shared data; guarded by template_lock
         self.large = False  # A call has needed more memory; guarded by template_lock.
         self.notices = scheduler.notices
+        self.outputs = scheduler.outputs
+        self.planner = Planner(self.outputs.declared, code.cwd) if code.cwd else None
+        self.shared = frozenset[Item]()  # the files that the next wave needs as shared data
         self._scheduler = scheduler
 
     def is_idle(self) -> bool:
@@ -114,9 +123,30 @@ class Lane:
 
     def is_stalled(self, now: float) -> bool:
         """Report whether the samples are slow because of their calls, and not because workers are still starting."""
+        if self._is_gathering(now):
+            return False
         if not (self.waiting and self.template) or any(run.is_probing() for run in self.runs):
             return False
         return now - self.last_sent >= self.sizer.stall_seconds()
+
+    def plan_wave(self) -> None:
+        """Look at the files of the next calls."""
+        calls = [self.retries[0][0], self.retries[-1][-1]] if self.retries else []
+        calls += [self.waiting[0], self.waiting[-1]] if self.waiting else []
+        if self.planner and calls:
+            self.shared = self.planner.begin_wave([call._wishes for call in calls if call._wishes])
+
+    def _file_bytes(self, call: Future[Any]) -> float:
+        """Return the size of a call's files in its chunk, or infinity if it needs other shared data than the wave has."""
+        if not (self.planner and call._wishes):
+            return 0
+        plan = self.planner.plan(call._wishes)
+        return plan.size if plan.shared is self.shared or plan.shared == self.shared else math.inf
+
+    def files_of(self, batch: Batch) -> set[Item] | None:
+        if not self.planner:
+            return None
+        return self.planner.chunk_items([call._wishes for call in batch if call._wishes])
 
     def take_batches(self) -> tuple[list[Batch], int]:
         """Remove the batches of the next wave from the waiting calls, and return them with their size."""
@@ -124,6 +154,10 @@ class Lane:
         size = calls = 0
         allowed = min(self.sizer.allowed(len(self.waiting)), WAVE_BATCHES)
         while self.next_is_admitted() and len(batches) < allowed and size < WAVE_BYTES and calls < WAVE_CALLS:
+            if self._is_gathering(time.monotonic()):
+                break
+            if self._file_bytes(self.waiting[0]) == math.inf:
+                break
             batch, batch_bytes = self._take_batch()
             if batch:
                 batches.append(batch)
@@ -134,29 +168,52 @@ class Lane:
             batches.insert(0, [])
         return batches, size + CALL_BYTES * calls
 
+    def add(self, calls: Batch, now: float) -> None:
+        self.waiting += calls
+        self.gather_until = now + GATHER_GAP if len(calls) == 1 and now - self.last_added < GATHER_GAP else 0.0
+        self.last_added = now
+
+    def _is_gathering(self, now: float) -> bool:
+        is_short = len(self.waiting) < min(self.sizer.next_size(self.position), self._scheduler.batch_calls)
+        return is_short and now < min(self.gather_until, self.last_sent + GATHER_SECONDS)
+
     def _take_batch(self) -> tuple[Batch, int]:
         batch: Batch = []
         size, setup = 0, None
+        files = 0
         for _ in range(min(self.sizer.next_size(self.position), len(self.waiting), self._scheduler.batch_calls)):
             call = self.waiting[0]
-            size += _size(call)
+            size += call._size()
             if call._setup is not setup and call._setup is not None:
                 setup = call._setup
                 parts = (*setup.steps, setup.initializer, setup.function)
                 size += sum(len(part) if type(part) is bytes else 9 for part in parts)
             if (batch and size > BATCH_BYTES) or call._series > self.admitted:
                 break
+            if (added := self._file_bytes(call)) == math.inf or (batch and files + added > BATCH_FILE_BYTES):
+                break
+            files += int(added)
             self.waiting.popleft()
             self.position += 1
             self._scheduler.waiting_calls -= 1
-            self._scheduler.waiting_bytes -= _size(call)
+            self._scheduler.waiting_bytes -= call._size()
             if not call.done():
                 batch.append(call)
-        return batch, size
+        return batch, size + files
 
     def take_retries(self) -> tuple[list[Batch], int]:
-        batches = [self.retries.popleft() for _ in range(min(len(self.retries), WAVE_BATCHES))]
-        return batches, sum(_size(call) + CALL_BYTES for batch in batches for call in batch)
+        """Like take_batches. A batch is divided if its calls now have too many files."""
+        batches: list[Batch] = []
+        size = 0
+        while self.retries and len(batches) < WAVE_BATCHES and size < WAVE_BYTES and self._file_bytes(self.retries[0][0]) < math.inf:
+            batch = self.retries.popleft()
+            totals = itertools.accumulate(map(self._file_bytes, batch))
+            count = max(len(list(itertools.takewhile(lambda total: total <= BATCH_FILE_BYTES, totals))), 1)
+            if batch[count:]:
+                self.retries.appendleft(batch[count:])
+            batches.append(batch[:count])
+            size += sum(call._size() + CALL_BYTES + int(self._file_bytes(call)) for call in batches[-1])
+        return batches, size
 
     def started(self, fuel: int) -> None:
         with self._scheduler.changed:
@@ -212,7 +269,9 @@ class Scheduler:
         seeds: Seeds,
         hold: float,
         batch_calls: int,
+        outputs: Outputs,
     ) -> None:
+        self.outputs = outputs
         self.batch_calls = batch_calls  # the most calls in a batch
         self.notices = Notices(packages.refusals)
         weakref.finalize(self, self.notices.show)  # A program may neither read its futures nor shut down.
@@ -247,12 +306,12 @@ class Scheduler:
             lane = self._lane(code)
             if not lane.waiting:
                 self.changed.notify_all()
-            lane.waiting += calls
+            lane.add(calls, time.monotonic())
             lane.newest = max(lane.newest, calls[0]._series)
             if more is not More.NEVER:
                 lane.expected[calls[0]._series] = more
             self.waiting_calls += len(calls)
-            self.waiting_bytes += sum(map(_size, calls))
+            self.waiting_bytes += sum(map(Future._size, calls))
             if not self._dispatching:
                 threading.Thread(target=self._dispatch, name="shardy-dispatcher", daemon=True).start()
                 self._dispatching = True
@@ -333,6 +392,7 @@ class Scheduler:
         while True:
             time.sleep(LINGER)
             with self.changed:
+                gathering = any(lane.gather_until > time.monotonic() for lane in self._lanes.values())
                 for lane in self._lanes.values():
                     self._send_waves(lane)
                 if all(lane.is_idle() for lane in self._lanes.values()):
@@ -340,7 +400,7 @@ class Scheduler:
                     atexit.unregister(self._cancel_at_exit)
                     self.changed.notify_all()
                     return
-                self.changed.wait(STALL)
+                self.changed.wait(GATHER_GAP if gathering else STALL)
                 stalled = [lane for lane in self._lanes.values() if lane.is_stalled(time.monotonic())]
             if stalled:
                 self._relieve(stalled)
@@ -359,8 +419,9 @@ class Scheduler:
         if all(run.is_blocked() or not run.is_measuring() for run in lane.runs):
             lane.sizer.sent = min(lane.sizer.sent, 0)  # A run that has failed, was cancelled or is blocked reports no samples.
         while True:
+            lane.plan_wave()
             run = lane.filling()
-            if run and not self._continues(lane, run):
+            if run and (run.shared != lane.shared or not self._continues(lane, run)):
                 run.input.end()
                 run = None
             if not run:
@@ -374,7 +435,7 @@ class Scheduler:
             batches, size = lane.take_retries() if retried else lane.take_batches()
             if batches:
                 run = run or self._start_run(lane)
-                run.add(batches, size, retried)
+                run.add(batches, list(map(lane.files_of, batches)), size, retried)
                 lane.last_sent = time.monotonic()
             elif lane.position == position:  # Otherwise cancelled calls were removed, which may end the input.
                 return
@@ -425,10 +486,12 @@ class Scheduler:
                         lane.template = None
                         self.runtime.refresh()
                     template = lane.template
-                    if template is None:
+                    if template is None or lane.template_files != run.shared:
                         packages = self._packages.files(lane.code.installed)
-                        template = self.runtime.template(lane.code, packages, self._seeds, lane.large, run.stop)
+                        given = shared_files(lane.code, self.outputs.declared, run.shared)
+                        template = self.runtime.template(lane.code, packages, given, self._seeds, lane.large, run.stop)
                     lane.template = template
+                    lane.template_files = run.shared
                 spec = pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}
                 run.compute(spec, self._hold)
                 return

@@ -2,15 +2,20 @@
 
 import itertools
 import threading
+from collections.abc import Iterable
 from typing import Any
 
 from . import _submit
 from ._batching import SAMPLES, Sample
+from ._calls import Code
 from ._channel import Channel
 from ._codec import encode
+from ._declared import Declared, Item, pack
 from ._errors import APIError
+from ._file_protocol import CHUNK_INDEX, SHARED_INDEX, STORE
 from ._future import Future
 from ._inputs import Chunk
+from ._modules import locations
 from ._report import Totals
 from ._stop import Stop, Stopped
 from ._wire import Message
@@ -34,22 +39,39 @@ def encode_batch(batch: Batch, last: Batch) -> bytes:
     return encode((0, groups))
 
 
+def shared_files(code: Code, declared: Declared, items: Iterable[Item]) -> dict[str, bytes]:
+    if not code.cwd:
+        return {}
+    index, files = pack(items)
+    return files | {f"{STORE}/{SHARED_INDEX}": encode((code.cwd, sorted(declared.roots), locations(dict(code.files)), index))}
+
+
+def chunk_files(items: Iterable[Item] | None) -> dict[str, bytes]:
+    if items is None:
+        return {}
+    index, files = pack(items)
+    return files | {f"{STORE}/{CHUNK_INDEX}": encode(index)}
+
+
 class Wave:
     """Batches that are sent together. first is the chunk of the first one."""
 
-    def __init__(self, first: int, batches: list[Batch], sampled: bool) -> None:
+    def __init__(self, first: int, batches: list[Batch], files: list[set[Item] | None], sampled: bool) -> None:
         self.first = first
         self.probe = not batches[0]  # The first batch is the empty one.
         measured = batches[: SAMPLES + self.probe] if sampled else []
         self.unmeasured = dict(enumerate(map(len, measured), first))  # the number of calls in each pending sample, by chunk
         self.samples: list[Sample] = []
         self._batches = batches
+        self._files = files
         self._chunks: list[Chunk] = []
 
     def chunks(self) -> list[Chunk]:
         """Encode the batches once. After that, the wave does not keep their calls in memory."""
         if self._batches:
-            self._chunks = [Chunk(encode_batch(batch, self._batches[-1])) for batch in self._batches]
+            pairs = zip(self._batches, self._files, strict=True)
+            self._chunks = [Chunk(encode_batch(batch, self._batches[-1]), files=chunk_files(items)) for batch, items in pairs]
+            self._files = []
             self._batches = []
         return self._chunks
 
@@ -90,6 +112,11 @@ class Upload:
         self._error: BaseException | None = None
         self.refusal: APIError | None = None  # the reason why the pipeline lacks the last waves
         chunks, more = source.part(0, self._stop)
+        # Files can be stored singly only once there is a pipeline with which they are deleted.
+        self._postponed = chunks[1:] if chunks[0].files else []
+        if self._postponed:
+            chunks = chunks[:1]
+            more = True
         spec = {**spec, "moreChunks": more, "maxFailures": ANY_FAILURES if more else len(chunks)}
         # The submission is not interrupted, because only its response tells which pipeline to cancel.
         self.pipeline: str = _submit.submit(channel, spec, chunks, Stop(), patient=True)["id"]
@@ -124,6 +151,8 @@ class Upload:
     def _add_waves(self) -> None:
         indexes = itertools.count(1)
         try:
+            if self._postponed:
+                self._add(self._postponed, more=True)
             while not self.complete:
                 self._add(*self._source.part(next(indexes), self._stop))
         except APIError as error:  # If a quota refuses this wave, for example, the earlier ones can still complete.

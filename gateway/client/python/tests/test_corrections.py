@@ -62,12 +62,12 @@ class ScriptedChannel:
     def ordered(self: Any, hold: float) -> Iterator[bytes]:
         return (result.data for result in shardy.Pipeline(self, "P", owned=False).results(ordered=True, hold=hold, timeout=TIMEOUT))
 
-    def executor(self, hold: float, **options: Any) -> shardy.Executor:
+    def executor(self, hold: float, inputs: Any = (), outputs: Any = (), **options: Any) -> shardy.Executor:
         runtime = mock.Mock(provides=frozenset({"builtins"}), fuel_limit=10**12, totals=Totals())
         runtime.catalog.return_value = {}
         runtime.template.return_value = {}
         with mock.patch("shardy._executor.Runtime", return_value=runtime):
-            return shardy.Executor(mock.Mock(shardy.Client, _channel=self), hold=hold, options=shardy.Options(**options))
+            return shardy.Executor(mock.Mock(shardy.Client, _channel=self), hold=hold, inputs=inputs, outputs=outputs, options=shardy.Options(**options))
 
 
 class OrderedResultsTest(unittest.TestCase):

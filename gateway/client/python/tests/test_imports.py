@@ -9,8 +9,7 @@ from unittest import mock
 
 import shardy
 from shardy import _calls, _installed
-from shardy._choice import Catalog, choose
-from shardy._codec import EncodeError
+from shardy._choice import Catalog
 from shardy._packages import read_packages
 
 from . import deployment
@@ -50,7 +49,7 @@ class ImportTest(unittest.TestCase):
         return variables["work"]
 
     def code(self, module: str, *listed: str, catalog: Catalog = CATALOG) -> _calls.Code:
-        installed = _installed.Installed(BASE, read_packages(listed, BASE), lambda _: catalog)
+        installed = _installed.Installed(BASE, read_packages(listed, BASE), lambda: catalog)
         return _calls.Function(_calls.Preparer(BASE, installed), self.importer(module)).setup().code
 
     def test_required_imports_select_the_smallest_runtime(self) -> None:
@@ -60,6 +59,8 @@ class ImportTest(unittest.TestCase):
         self.install("optional", "try:\n    import pandas\nexcept ImportError:\n    pass\n", requires="pandas")
         for module in ("pandas", "own_report", "declared", "undeclared"):
             self.assertEqual(self.code(module).runtime, "python-pandas", module)
+        self.assertEqual(self.code("own_report", catalog={}).runtime, "python")  # It gets a placeholder.
+        for module in ("pandas", "declared", "undeclared"):
             with self.assertRaisesRegex(shardy.TransferError, "build.sh .* `shardy runtime add"):
                 self.code(module, catalog={})
         self.assertEqual(self.code("declared", "declared").runtime, "python-pandas")
@@ -68,10 +69,6 @@ class ImportTest(unittest.TestCase):
         self.install("six")
         self.assertEqual(self.code("six").runtime, "python")
         self.assertEqual(self.code("json").runtime, "python")
-
-    def test_imports_of_different_runtimes_are_refused(self) -> None:
-        with self.assertRaisesRegex(EncodeError, "no single runtime provides a, b"):
-            choose({"python-a": frozenset("a"), "python-b": frozenset("b")}, "abc")
 
     def test_user_is_told_once_of_the_packages(self) -> None:
         self.install("outer", requires="inner")

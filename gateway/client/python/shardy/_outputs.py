@@ -1,0 +1,143 @@
+"""Applies the changes that calls have made to files. Their names come from workers, and are not trusted."""
+
+import contextlib
+import os
+import shutil
+import tempfile
+import threading
+import time
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from ._declared import PARTIAL_PREFIX, Declared, advice, shown
+from ._errors import TransferError
+from ._file_protocol import Change, ancestors, root_of
+
+
+class Writer(NamedTuple):
+    """A call that changes files."""
+
+    ordinal: int
+    series: int
+    submitted: float
+    text: str
+
+
+class Journal:
+    """Holds what some changes have replaced, so that a correction can take them back."""
+
+    def __init__(self) -> None:
+        self.entries: list[tuple[str, Writer, str | bool]] = []  # A path had this saved file, a directory or nothing.
+        self._saved: tempfile.TemporaryDirectory[str] | None = None
+
+    def record(self, path: str, writer: Writer) -> None:
+        if not os.path.isfile(path):
+            self.entries.append((path, writer, os.path.isdir(path)))
+            return
+        self._saved = self._saved or tempfile.TemporaryDirectory(prefix="shardy-replaced-")
+        copy = os.path.join(self._saved.name, str(len(self.entries)))
+        try:
+            os.link(path, copy)
+        except OSError:  # The directories may be on different file systems.
+            shutil.copy2(path, copy)
+        self.entries.append((path, writer, copy))
+
+    def close(self) -> None:
+        if self._saved:
+            self._saved.cleanup()
+
+
+class Outputs:
+    """The written files of one executor. It is safe for concurrent use."""
+
+    def __init__(self, declared: Declared) -> None:
+        self.declared = declared
+        self._above = {above for root in declared.writable for above in ancestors(root)}
+        self._lock = threading.Lock()  # It guards the files and _written.
+        self._written: dict[str, tuple[Writer, float]] = {}  # the last writer of each file, and the time
+
+    def apply(self, writer: Writer, changes: Mapping[str, Change], journal: Journal | None) -> None:
+        """Apply a call's changes, or raise TransferError. No file is replaced before all new content has been written."""
+        with self._lock, contextlib.ExitStack() as cleanup:
+            targets = {self._target(writer, path, change): change for path, change in changes.items()}
+            partial = {}
+            try:
+                for path, change in targets.items():
+                    if change:
+                        _make_directory(path if change is True else os.path.dirname(path), writer, journal)
+                    if isinstance(change, tuple):
+                        partial[path] = _partial_name(path, cleanup)
+                        _write(partial[path], *change, like=path)
+                # Removals come last, and that of a directory after those of its files.
+                for path in (*partial, *sorted((path for path, change in targets.items() if not change), reverse=True)):
+                    if journal:
+                        journal.record(path, writer)
+                    if path in partial:
+                        os.replace(partial[path], path)
+                    else:
+                        _remove(path)
+                    self._written[path] = writer, time.monotonic()
+            except OSError as error:
+                raise TransferError(f"{shown(path)} cannot be changed: {error.strerror}") from None
+
+    def _target(self, writer: Writer, path: str, change: Change) -> str:
+        real = os.path.realpath(path) if root_of(path, self.declared.roots) else path
+        root = root_of(real, self.declared.writable)
+        if not root and not (change is True and real in self._above):
+            raise TransferError(f"it has changed {shown(real)}, which is not declared: {advice('outputs', real if change is not True else real + '/')}")
+        if root and "/." in os.path.dirname(real)[len(root.rstrip("/")) :]:  # A file in .git, for example, could run code.
+            raise TransferError(f"it has changed {shown(real)} in a hidden directory: {advice('outputs', real)}")
+        if change is True:
+            return real
+        if os.path.islink(path) and real != root:
+            raise TransferError(f"it has changed the link {shown(path)}: use its target {shown(real)}")
+        if change and os.path.lexists(real) and not os.path.isfile(real):
+            raise TransferError(f"it has written {shown(real)}, which is not a regular file")
+        other, at = self._written.get(real, (writer, 0))
+        if other != writer and (other.series == writer.series or at > writer.submitted):
+            raise TransferError(f"{other.text} has changed {shown(real)} too: give each call its own file, or return the content")
+        return real
+
+    def undo(self, journal: Journal) -> None:
+        """Take changes back, except where a later call has changed the file again."""
+        with self._lock, contextlib.ExitStack() as cleanup:
+            for path, writer, before in reversed(journal.entries):
+                if self._written.get(path, (writer, 0))[0] != writer:
+                    continue
+                self._written.pop(path, None)
+                if isinstance(before, str):
+                    os.replace(shutil.copy2(before, _partial_name(path, cleanup)), path)
+                elif before:
+                    os.makedirs(path, exist_ok=True)
+                elif not os.path.isdir(path) or not os.listdir(path):
+                    _remove(path)
+        journal.close()
+
+
+def _make_directory(path: str, writer: Writer, journal: Journal | None) -> None:
+    for missing in reversed([] if os.path.isdir(path) else [path, *ancestors(path)]):
+        if not os.path.isdir(missing):
+            if journal:
+                journal.record(missing, writer)
+            os.makedirs(missing, exist_ok=True)
+
+
+def _partial_name(path: str, cleanup: contextlib.ExitStack) -> str:
+    name = os.path.join(os.path.dirname(path), PARTIAL_PREFIX + os.urandom(8).hex())
+    cleanup.callback(_remove, name)
+    return name
+
+
+def _write(path: str, data: bytes, mtime_ns: int, like: str) -> None:
+    with open(path, "xb") as file:
+        if os.path.exists(like):
+            os.close(os.open(like, os.O_WRONLY))  # Renaming would replace a file that is protected against writing.
+            shutil.copymode(like, path)
+        file.write(data)
+    if mtime_ns:
+        os.utime(path, ns=(mtime_ns, mtime_ns))
+
+
+def _remove(path: str) -> None:
+    if os.path.lexists(path):
+        (os.rmdir if os.path.isdir(path) else os.remove)(path)
