@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from ._codec import encode
 from ._disclosure import Mode, is_credential_file
 from ._errors import TransferError
-from ._file_protocol import CONTENT, LISTING, STATUS, STORE, Entry, absolute, root_of
+from ._file_protocol import CONTENT, LISTING, STATUS, STORE, Entry, absolute, ancestors, root_of
 from ._secrets import MAX_SETTINGS_BYTES
 
 Paths = Iterable[str | os.PathLike[str]]
@@ -37,9 +37,16 @@ class Item(NamedTuple):
         return self.entry.size if self.real else len(self.listing)
 
 
+def _cwd() -> str:
+    try:
+        return os.getcwd()
+    except OSError:  # It has been removed.
+        return "/"
+
+
 def shown(path: str) -> str:
     """Return the literal with which the program would name a path."""
-    return repr("." if path == os.getcwd() else path.removeprefix(os.getcwd() + "/"))
+    return repr("." if path == _cwd() else path.removeprefix(_cwd() + "/"))
 
 
 def _is_remote(path: str) -> bool:
@@ -54,7 +61,7 @@ def may_exist(path: str) -> bool:
 def advice(argument: str, path: str) -> str:
     """Say how to declare a path and those beside it, without suggesting that all of a project or a home be shared."""
     parent = os.path.dirname(path)
-    is_wide = root_of(os.getcwd(), {parent}) or parent in ("/tmp", os.path.expanduser("~"))
+    is_wide = root_of(_cwd(), {parent}) or parent in ("/tmp", os.path.expanduser("~"))
     return f"add {shown(path if is_wide or _is_remote(path) or os.path.isdir(path) else parent)} to {argument}=[...]"
 
 
@@ -97,7 +104,9 @@ class Declared:
         self.outputs = _roots("outputs", outputs)
         self.writable = set(map(os.path.realpath, self.outputs))
         self._readable = set(map(os.path.realpath, readable))
-        self.roots = {*readable, *self.outputs, *self._readable, *self.writable}
+        # Calls may create the directories above an output, and so must be able to ask whether they exist.
+        self._missing = {above for path in self.outputs for above in ancestors(path) if not os.path.lexists(above)}
+        self.roots = {*readable, *self.outputs, *self._readable, *self.writable, *self._missing}
         self._credentials = credentials
         for path in readable:
             if not os.path.exists(path) and not root_of(os.path.realpath(path), self.writable):
@@ -117,8 +126,9 @@ class Declared:
     def _look(self, path: str, need: int, named: bool) -> Item:
         real = os.path.realpath(path)
         root = root_of(real, self._readable)
-        if not root and not root_of(real, self.writable):
-            raise TransferError(f"{shown(path)} leads to {shown(real)}, which is not declared: {advice('inputs', real)}")
+        if not root and not root_of(real, self.writable) and not (need == STATUS and path in self._missing):
+            through = "" if real == path else f" leads to {shown(real)}, which"
+            raise TransferError(f"{shown(path)}{through} is not declared: {advice('inputs', real)}")
         status = os.lstat(real)
         entry = _entry(status, real if real != path and os.path.islink(path) else "")
         is_directory = stat.S_ISDIR(entry.mode)
@@ -132,7 +142,7 @@ class Declared:
         if not stat.S_ISREG(entry.mode):
             raise TransferError(f"{shown(path)} is not a regular file: read it on the client")
         if "/." in real[len(root.rstrip("/")) :] and not named and self._credentials != "send":
-            raise TransferError(f"{shown(path)} is hidden: if workers may read it, add {shown(real)} to inputs=[...]")
+            raise TransferError(f"{shown(path)} is hidden: if workers may read it, add {shown(real)} to inputs=[...], or pass credentials='send'")
         searched = self._credentials == "refuse" or (self._credentials == "warn" and real != root)
         return Item(path, entry, real, _version(status), searched)
 

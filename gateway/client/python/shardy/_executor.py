@@ -121,6 +121,7 @@ class Executor(concurrent.futures.Executor):
         self._shutdown(wait=True, cancel=error is not None)
         if error is None or (isinstance(error, SystemExit) and not error.code):
             self._check_corrections()
+            self._scheduler.get().outputs.raise_unnoticed()
 
     @property
     def report(self) -> Report:
@@ -185,6 +186,8 @@ class Executor(concurrent.futures.Executor):
         """Refuse further calls. cancel_futures cancels all that are not done. Raise CorrectedError if a delivered result was wrong."""
         self._shutdown(wait, cancel_futures)
         self._check_corrections()
+        if wait:
+            self._scheduler.get().outputs.raise_unnoticed()
 
     def _shutdown(self, wait: bool, cancel: bool) -> None:
         self._scheduler.get().close()

@@ -4,6 +4,7 @@ A call gets all that it has requested. Everything else is a guess, which saves a
 result. The guesses follow rules that are derived from earlier requests, and a rule is dropped while it is mostly wrong.
 """
 
+import bisect
 import collections
 import contextlib
 import itertools
@@ -16,7 +17,7 @@ from typing import NamedTuple
 from ._codec import decode
 from ._declared import Declared, Item, check
 from ._errors import TransferError
-from ._file_protocol import CONTENT, LISTING, STATUS, Need, absolute, ancestors, root_of
+from ._file_protocol import CONTENT, LISTING, STATUS, Entry, Need, absolute, ancestors, root_of
 from ._path_patterns import Pattern, derive, fill, is_constant, whole, words_of
 
 MAX_CALL_BYTES = 160 << 20  # A job holds its files twice, and has at most 512 MiB by default.
@@ -78,16 +79,18 @@ class Planner:
         # These fields last for one wave, so that it sees each file in one version.
         self._shared = frozenset[Item]()
         self._items: dict[tuple[Need, bool], Item | None] = {}
+        self._children: dict[str, list[tuple[str, Entry]]] = {}  # sorted
         self._plans: dict[Wishes, Plan] = {}
 
     def begin_wave(self, examples: Sequence[Wishes]) -> frozenset[Item]:
         """Return the shared data for the first example. The files that all of them need become common to the function."""
         self._items.clear()
         self._plans.clear()
+        self._children.clear()
         self._first = self._first or examples[0]
         common = {need: item for need in self._common if (item := self._look(need)) and item.size}
         first, *others = (self._gather(wishes)[0] for wishes in dict.fromkeys((*examples, self._first)))
-        new = {need: item for need, item in first.items() if item.size and need not in common and all(need in o for o in others)}
+        new = {need: item for need, item in first.items() if self._is_stable(item) and need not in common and all(need in o for o in others)}
         if others and SMALL_COMMON_BYTES < _bytes(new.values()) <= MAX_COMMON_BYTES:
             common |= new
         if _bytes(common.values()) > MAX_COMMON_BYTES:
@@ -95,6 +98,10 @@ class Planner:
         self._common = dict.fromkeys(common)
         self._shared = frozenset(common.values())
         return self.plan(examples[0]).shared
+
+    def _is_stable(self, item: Item) -> bool:
+        """Report whether an item has a body that can be common. The listing of an output changes with every call."""
+        return bool(item.real or (item.listing and not root_of(item.path, self._declared.writable)))
 
     def plan(self, wishes: Wishes) -> Plan:
         if wishes not in self._plans:
@@ -167,10 +174,14 @@ class Planner:
         if not item or not item.listing:
             return
         yield directory, LISTING
-        entries = {os.path.join(directory, name): entry for name, entry in decode(item.listing).items() if entry}
-        for path in sorted(entries, key=lambda path: (path < start[: len(path)], path)):
-            mode, _, _, link, _ = entries[path]
-            if stat.S_ISDIR(mode) and not link:
+        if directory not in self._children:
+            listed = decode(item.listing).items()
+            self._children[directory] = sorted((os.path.join(directory, name), Entry(*entry)) for name, entry in listed if entry)
+        children = self._children[directory]
+        after = bisect.bisect(children, start, key=lambda child: child[0])
+        for at in range(len(children)):
+            path, entry = children[(max(after - 1, 0) + at) % len(children)]
+            if stat.S_ISDIR(entry.mode) and not entry.link:
                 yield from self._below(path, suffix, start)
             elif _suffix(path) == suffix:
                 yield path, CONTENT

@@ -1,7 +1,7 @@
 """Decodes the reports of a run's jobs on their files, and turns them into changes and errors on the client."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from ._calls import call_text
@@ -58,6 +58,7 @@ class Deliveries:
     def __init__(self, outputs: Outputs, function: str) -> None:
         self.final = False  # No correction can follow.
         self.refusals: dict[tuple[str, int], str] = {}  # why requests were not granted, by job and position
+        self.changing: set[int] = set()  # the chunks that have changed files
         self._outputs = outputs
         self._function = function
         self._writers: dict[int, list[Writer | None]] = {}  # by chunk; a correction also concerns the futures that are gone
@@ -75,19 +76,19 @@ class Deliveries:
             return None
         return Writer(call._ordinal, call._series, call._wishes.submitted, call_text(self._function, call.item, call.keywords))
 
-    def deliver(self, chunk: int, job: str, reports: Mapping[int, FileReport]) -> dict[int, TransferError]:
-        """Apply the changes of a batch. Return the errors that replace the outcomes of calls, by position."""
-        journal = None if self.final else self._journals.setdefault(chunk, Journal())
-        errors = {}
-        for at, writer in enumerate(self._writers[chunk]):
-            if not writer or at not in reports:
-                continue
-            try:
-                _check(reports[at], self.refusals.get((job, at), "its result was wrong: repeat the call"))
-                self._outputs.apply(writer, reports[at].changes, journal)
-            except TransferError as error:
-                errors[at] = TransferError(f"{writer.text} failed in job {job}: {error}")
-        return errors
+    def deliver(self, chunk: int, job: str, position: int, report: FileReport) -> TransferError | None:
+        """Apply the changes of a call, or return the error that replaces its outcome."""
+        writer = self._writers[chunk][position]
+        if not writer:
+            return None
+        if report.changes:
+            self.changing.add(chunk)
+        try:
+            _check(report, self.refusals.get((job, position), "its result was wrong: repeat the call"))
+            self._outputs.apply(writer, report.changes, None if self.final else self._journals.setdefault(chunk, Journal()))
+        except TransferError as error:
+            return TransferError(f"{writer.text} failed in job {job}: {error}")
+        return None
 
     def close(self) -> None:
         for journal in self._journals.values():

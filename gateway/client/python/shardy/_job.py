@@ -157,6 +157,8 @@ class _Batch:
             self._run_call(target, *calls[done])
             done += 1
             snapshot.restore_frequent()
+            if self._files and self._files.substituted:
+                snapshot.lost = True
             if len(self._imported) < len(self._modules) and self._loaded_modules() != self._imported:
                 self._imported = self._loaded_modules()  # The snapshot lacks a module that the call has imported.
                 snapshot.lost = True

@@ -8,7 +8,7 @@ import stat
 import weakref
 from collections.abc import Callable, Sequence
 from io import FileIO
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._codec import decode
 from ._file_protocol import CHUNK_INDEX, CONTENT, LISTING, SETUP, SHARED_INDEX, STATUS, STORE, Change, Entry, FileReport, Need, ancestors, root_of
@@ -38,6 +38,14 @@ def _read(body: str) -> bytes:
         return file.readall()
 
 
+class _State(NamedTuple):
+    cwd: str
+    changed: dict[str, Entry]
+    originals: dict[str, tuple[str, str]]
+    requests: dict[Need, None]
+    undeclared: dict[str, bool]
+
+
 class View:
     """by_program reports whether the current operation is the program's, as opposed to a library's own."""
 
@@ -48,10 +56,12 @@ class View:
         self.modules: dict[str, str] = modules  # the paths of the user's own
         self.used: dict[Need, None] = {}  # by the whole batch
         self.writers: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._by_program = by_program
+        self.substituted = False  # The last call has caught a request, and may have cached a substitute for the file.
         self.note = note
+        self._by_program = by_program
         self._given = {path: Entry(*entry) for path, entry in (decode(_read(CHUNK_INDEX)) | shared).items()}
         self._directories = {cwd, "/tmp"}.union(*map(ancestors, (cwd, *roots, *modules.values())))
+        self._directories -= self.roots - {"/"}  # These may not exist yet.
         self._listings: dict[str, dict[str, Any]] = {}
         self._names = map(str, itertools.count())
         self._changed = {TEMPORARY: DIRECTORY}
@@ -66,7 +76,7 @@ class View:
             if entry.body and not self._is_unchanged(path, entry):
                 self.note("setup file", path)
                 self._originals.pop(entry.body, None)
-        self._start = self.cwd, dict(self._changed), dict(self._undeclared), dict(self._originals)
+        self._start = _State(self.cwd, dict(self._changed), dict(self._originals), dict(self._requests), dict(self._undeclared))
 
     def end_call(self, error: BaseException | None, positions: Sequence[int]) -> dict[int, tuple[Any, ...]]:
         """Undo the changes of a call or of a failed setup, and return its report for the positions, unless that is empty."""
@@ -75,20 +85,21 @@ class View:
                 file.flush()
         is_void = self._requests or isinstance(error, MemoryError)
         report = FileReport(list(self._requests), self._undeclared, {} if is_void else self._changes())
-        self.cwd, changed, undeclared, originals = self._start
-        for body in self._originals.keys() - originals.keys():
+        start = self._start
+        self.substituted = self._requests != start.requests and not isinstance(error, FileRequest)
+        for body in self._originals.keys() - start.originals.keys():
             _remove(stored(body))
-        self._changed = dict(changed)
-        self._undeclared = dict(undeclared)
-        self._originals = dict(originals)
-        if isinstance(error, FileRequest):  # Code that has caught it may have cached a substitute for the later calls.
-            self._requests.clear()
+        self.cwd = start.cwd
+        self._changed = dict(start.changed)
+        self._originals = dict(start.originals)
+        self._requests = dict(start.requests)
+        self._undeclared = dict(start.undeclared)
         return dict.fromkeys(positions or [SETUP], tuple(report)) if any(report) else {}
 
     def _changes(self) -> dict[str, Change]:
         changes: dict[str, Change] = {}
         for path, entry in self._changed.items():
-            is_old = entry is self._start[1].get(path) and entry.body not in self._originals
+            is_old = entry is self._start.changed.get(path) and entry.body not in self._originals
             if is_old or self._is_unchanged(path, entry):
                 continue
             if path.startswith(TEMPORARY):
@@ -177,6 +188,8 @@ class View:
             self.directory(os.path.dirname(path), writing=True)
         if old.body not in self._originals:
             self._create(path, old.body if keeps else "")
+        elif old.mtime_ns:
+            self._changed[path] = old._replace(mtime_ns=0)
         return stored(self._changed[path].body)
 
     def _create(self, path: str, original: str) -> None:
@@ -206,14 +219,15 @@ class View:
     def remove(self, path: str) -> None:
         body = self.file(path, STATUS, writing=True).body
         self._forget(path)
-        if body not in self._start[3] and body in self._originals:
+        if body not in self._start.originals and body in self._originals:
             del self._originals[body]
             _remove(stored(body))
 
     def _forget(self, path: str) -> None:
         """Record a removal, unless the path was only the call's scratch space."""
         self._changed.pop(path, None)
-        if (self._known(path) or ABSENT).mode:
+        known = self._known(path)
+        if known.mode if known else root_of(path, self.roots):
             self._changed[path] = ABSENT
 
     def rename(self, source: str, target: str) -> None:

@@ -7,11 +7,15 @@ import tempfile
 import threading
 import time
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from ._declared import PARTIAL_PREFIX, Declared, advice, shown
+from ._channel import log
+from ._declared import PARTIAL_PREFIX, Declared, advice, may_exist, shown
 from ._errors import TransferError
 from ._file_protocol import Change, ancestors, root_of
+from ._future import Future
+
+MAX_FAILED = 1 << 14
 
 
 class Writer(NamedTuple):
@@ -53,13 +57,14 @@ class Outputs:
     def __init__(self, declared: Declared) -> None:
         self.declared = declared
         self._above = {above for root in declared.writable for above in ancestors(root)}
-        self._lock = threading.Lock()  # It guards the files and _written.
+        self._lock = threading.Lock()  # It guards the files and the fields below.
+        self._failed: list[Future[Any]] = []
         self._written: dict[str, tuple[Writer, float]] = {}  # the last writer of each file, and the time
 
     def apply(self, writer: Writer, changes: Mapping[str, Change], journal: Journal | None) -> None:
         """Apply a call's changes, or raise TransferError. No file is replaced before all new content has been written."""
         with self._lock, contextlib.ExitStack() as cleanup:
-            targets = {self._target(writer, path, change): change for path, change in changes.items()}
+            targets = {self._target(writer, path, change): change for path, change in changes.items() if change or may_exist(path)}
             partial = {}
             try:
                 for path, change in targets.items():
@@ -84,12 +89,12 @@ class Outputs:
         real = os.path.realpath(path) if root_of(path, self.declared.roots) else path
         root = root_of(real, self.declared.writable)
         if not root and not (change is True and real in self._above):
-            raise TransferError(f"it has changed {shown(real)}, which is not declared: {advice('outputs', real if change is not True else real + '/')}")
+            raise TransferError(f"it has changed {shown(real)}, which is not declared: {advice('outputs', real)}")
         if root and "/." in os.path.dirname(real)[len(root.rstrip("/")) :]:  # A file in .git, for example, could run code.
             raise TransferError(f"it has changed {shown(real)} in a hidden directory: {advice('outputs', real)}")
         if change is True:
             return real
-        if os.path.islink(path) and real != root:
+        if os.path.islink(path) and not (change and real == root):
             raise TransferError(f"it has changed the link {shown(path)}: use its target {shown(real)}")
         if change and os.path.lexists(real) and not os.path.isfile(real):
             raise TransferError(f"it has written {shown(real)}, which is not a regular file")
@@ -105,13 +110,33 @@ class Outputs:
                 if self._written.get(path, (writer, 0))[0] != writer:
                     continue
                 self._written.pop(path, None)
-                if isinstance(before, str):
-                    os.replace(shutil.copy2(before, _partial_name(path, cleanup)), path)
-                elif before:
-                    os.makedirs(path, exist_ok=True)
-                elif not os.path.isdir(path) or not os.listdir(path):
-                    _remove(path)
+                try:
+                    _restore(path, before, cleanup)
+                except OSError as error:  # The correction itself must still be delivered.
+                    log.warning("%s is from a wrong result, and cannot be restored: %s", shown(path), error.strerror)
         journal.close()
+
+    def note_failure(self, call: Future[Any]) -> None:
+        with self._lock:
+            if self.declared.outputs and len(self._failed) < MAX_FAILED:
+                self._failed.append(call)
+
+    def raise_unnoticed(self) -> None:
+        """Raise the error of a call that has lost its files, unless the program has seen one. Many never read their futures."""
+        with self._lock:
+            failed = [call for call in self._failed if not call.cancelled()]
+            self._failed = []
+        if failed and not any(call._seen for call in failed):
+            failed[0].result()
+
+
+def _restore(path: str, before: str | bool, cleanup: contextlib.ExitStack) -> None:
+    if isinstance(before, str):
+        os.replace(shutil.copy2(before, _partial_name(path, cleanup)), path)
+    elif before:
+        os.makedirs(path, exist_ok=True)
+    elif not os.path.isdir(path) or not os.listdir(path):
+        _remove(path)
 
 
 def _make_directory(path: str, writer: Writer, journal: Journal | None) -> None:

@@ -1,14 +1,16 @@
 """Describes a path in terms of a call's arguments, so that the corresponding path of another call can be guessed."""
 
+import contextlib
 import itertools
-import numbers
 import os
 import re
 from collections.abc import Callable, Iterator
+from numbers import Real
 from posixpath import basename, dirname, normpath, splitext
 from typing import Any
 
 MAX_VALUES = 4096  # that are examined in one call's arguments
+MAX_NUMBERS = 32
 MAX_DEPTH = 5
 MAX_FIELDS = 16  # A longer tuple or dict counts as a list.
 MAX_EXAMPLES = 64  # of a list's items
@@ -52,18 +54,25 @@ def is_constant(pattern: Pattern) -> bool:
 
 def words_of(arguments: object) -> Words:
     words: Words = {}
-    for place, value in itertools.islice(_values(arguments, ()), MAX_VALUES):
-        if isinstance(value, str | os.PathLike) or (isinstance(value, numbers.Real) and value < 10**20 and not value < -(10**20)):
-            word = str(value)
+    numbers = 0
+    with contextlib.suppress(Exception):  # The arguments' own methods may raise anything, and guesses are optional.
+        for place, value in itertools.islice(_values(arguments, ()), MAX_VALUES):
+            word = ""
+            if isinstance(value, str | os.PathLike):
+                word = os.fsdecode(value)
+            elif numbers < MAX_NUMBERS and isinstance(value, Real):
+                numbers += 1
+                word = str(value)
             if 0 < len(word) <= MAX_WORD and word.isprintable():
                 words.setdefault(place, []).append(word)
     return words
 
 
-def _values(value: Any, place: Place) -> Iterator[tuple[Place, Any]]:
+def _values(value: Any, place: Place) -> Iterator[tuple[Place, object]]:
     yield place, value
-    if type(value).__name__ in ("ndarray", "Series") and value.size <= MAX_VALUES:
-        value = value.tolist()
+    if type(value).__module__.startswith(("numpy", "pandas")):
+        is_small = getattr(value, "ndim", 0) == 1 and value.size <= (MAX_VALUES if value.dtype.kind in "OU" else MAX_NUMBERS)
+        value = value.tolist() if is_small else None
     elif not isinstance(value, dict | list | tuple) and not callable(value):
         value = getattr(value, "__dict__", None)
     if len(place) == MAX_DEPTH or not isinstance(value, dict | list | tuple):

@@ -303,6 +303,8 @@ class Run:
     def _settle(self, call: Future[Any], job: str | None, value: Any, error: BaseException | None) -> None:
         self._settling_since = time.monotonic()
         call._settle(job, value, error)
+        if error is not None and not isinstance(error, RemoteError):
+            self._owner.outputs.note_failure(call)
         self._settling_since = math.inf
 
     def _close_batch(self, result: Result) -> None:
@@ -329,7 +331,7 @@ class Run:
         seen = [call for call, value, error in self._outcomes(calls, result, retry=False) if call._correct(result.job, value, error)]
         delivery.output = result._ref
         dropped = calls.count(None) > delivery.calls.count(None)  # The program may have read a future that no longer exists.
-        if seen or dropped:
+        if seen or dropped or (self._files and result.chunk in self._files.changing):
             self._owner.corrected(pipeline, result.chunk, _text(seen[0]) if seen else f"a call of {self._owner.code.name}")
 
     def _measure(self, wave: Wave, result: Result) -> None:
@@ -373,11 +375,12 @@ class Run:
             yield from [(call, None, _unreadable(call, result.job, error)) for call in batch]
             return
         self._owner.notices.add_notes(self._owner.code.name, self._owner.code.traits, notes)
-        refused = self._files.deliver(result.chunk, result.job, reports) if self._files else {}
         for position, (call, value) in enumerate(zip(calls, values, strict=True)):
+            raised: Exception | None = None
+            if self._files and position in reports and not (call and call.cancelled()):
+                raised = self._files.deliver(result.chunk, result.job, position, reports[position])
             if call is None:
                 continue
-            raised: Exception | None = refused.get(position)
             if raised:
                 value = None
             elif type(value) is bytes or position in errors:

@@ -133,7 +133,7 @@ class Lane:
         """Look at the files of the next calls."""
         calls = [self.retries[0][0], self.retries[-1][-1]] if self.retries else []
         calls += [self.waiting[0], self.waiting[-1]] if self.waiting else []
-        if self.planner and calls:
+        if self.planner and calls and (self.retries or self.sizer.allowed(len(self.waiting))):
             self.shared = self.planner.begin_wave([call._wishes for call in calls if call._wishes])
 
     def _file_bytes(self, call: Future[Any]) -> float:
@@ -374,9 +374,13 @@ class Scheduler:
         return hasattr(self._local, "run")
 
     def _cancel_at_exit(self) -> None:
-        """Cancel the remaining calls. They have no effects, and nobody can read their results."""
+        """Cancel the remaining calls. Finishing them would need new threads, which Python does not start at exit."""
         if os.getpid() != self._pid:  # The child of a fork inherits the handler, but the calls are its parent's.
             return
+        with self.changed:
+            pending = any(lane.waiting or lane.retries or any(run.open for run in lane.runs) for lane in self._lanes.values())
+        if pending and self.outputs.declared.outputs and not self.cancelled:
+            log.warning("the program has ended before its calls, whose files are not written: use a with block, or call shutdown")
         self.cancel_all()
         self.join(cancelled=True)
 
@@ -477,7 +481,7 @@ class Scheduler:
                 self.changed.notify_all()
 
     def _compute(self, lane: Lane, run: Run) -> None:
-        """Compute a run. Calls have no effects, so it is repeated if the orchestrator has lost the pipeline or its code."""
+        """Compute a run. Calls take effect only on delivery, so it is repeated if the orchestrator has lost the pipeline or its code."""
         template = None
         for attempt in range(MAX_RECOVERIES + 1):
             try:

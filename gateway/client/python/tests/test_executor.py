@@ -354,7 +354,7 @@ class ExecutorTest(unittest.TestCase):
 
     def test_examples_of_the_manual(self) -> None:
         """Each Python block runs as a script. A text block that follows it directly is its output."""
-        page = (deployment.ROOT / "../../../docs/reference/python-client.md").read_text()
+        page = "".join((deployment.ROOT / f"../../../docs/reference/python-{name}.md").read_text() for name in ("client", "files"))
         examples = re.findall(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", page, re.DOTALL)
         self.assertGreaterEqual(len(examples), 3)
         for source, output in examples:

@@ -52,7 +52,7 @@ class LiarTest(InDirectory):
 
     def test_changes_cannot_leave_the_outputs(self) -> None:
         before = tree(".")
-        for path in ("data/a", "out2", "out/../x", "out/link/x", "out/file", "out/.git/config", "out/\ud800"):
+        for path in ("data/a", "data2", "out/../x", "out/link/secret", "out/file", "out/.git/config", "out/\ud800"):
             for change in ((b"new", 0), True, False):
                 with self.subTest(path=ascii(path), change=change):
                     self.assertIsInstance(self.error([], {"out/old": (b"new", 0), path: change}), shardy.TransferError | shardy.DataError)

@@ -1,5 +1,6 @@
 """Tests calls that read and write declared files, on a real deployment."""
 
+import functools
 import glob
 import gzip
 import os
@@ -161,3 +162,30 @@ class FilesTest(InDirectory):
             for size in (10_000, 20_000, 40_000):
                 pool.submit(double, Path("a")).result()
                 self.assertEqual(os.path.getsize("a"), size)
+
+    def test_unread_refusal_is_raised_at_shutdown(self) -> None:
+        with self.assertRaisesRegex(shardy.TransferError, "add 'a' to outputs"):
+            with shardy.Executor(deployment.with_runtime().client(), outputs=["out"]) as pool:
+                pool.submit(Path("a").write_text, "x")
+
+    def test_caught_request_leaves_no_substitute_behind(self) -> None:
+        @functools.cache
+        def read(group: int) -> str:
+            try:
+                return Path("data", chr(97 + group)).read_text()
+            except BaseException:
+                return "substitute"
+
+        create({f"data/{chr(97 + group)}": group for group in range(20)})
+        self.assertEqual(self.map(lambda n: read(n // 10), range(200), inputs=["data"]), [str(n // 10) for n in range(200)])
+
+    def test_overwritten_file_moves_to_a_new_directory(self) -> None:
+        def work(_: int) -> None:
+            os.mkdir("new")
+            os.mkdir("new/inner")
+            Path("out/a").write_text("new")
+            os.rename("out/a", "new/inner/a")
+
+        create({"out/a": "old"})
+        self.map(work, [0], outputs=["out", "new/inner"])
+        self.assertEqual(tree("out") | tree("new/inner"), {"new/inner/a": b"new"})
