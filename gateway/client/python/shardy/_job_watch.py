@@ -72,7 +72,7 @@ class Watch:
 
     def __init__(self, packages: Collection[str], watch_hash: bool) -> None:
         self._packages = packages
-        self._notes: dict[str, dict[str, None]] = {}
+        self._notes: dict[str, dict[str, int]] = {}
         self._written: dict[str, bool] = {}  # for each path since the last sweep, whether it was new
         self._explained = _read_clock()  # All readings of the clock up to this time are accounted for.
         self._explained_dates = _date_readings()
@@ -99,11 +99,13 @@ class Watch:
 
     def note(self, kind: str, detail: str) -> None:
         details = self._notes.setdefault(kind, {})
-        details[detail[:MAX_DETAIL] if len(details) < MAX_DETAILS else ""] = None
+        key = detail[:MAX_DETAIL] if len(details) < MAX_DETAILS else ""
+        details[key] = details.get(key, 0) + 1
 
     def retract(self, kind: str, detail: str) -> None:
-        """Remove a note whose cause has had no effect."""
-        self._notes.get(kind, {}).pop(detail, None)
+        """Remove a note whose only cause has had no effect."""
+        if self._notes.get(kind, {}).get(detail) == 1:
+            del self._notes[kind][detail]
 
     def notes(self) -> dict[str, list[str]]:
         self._check_ticks()

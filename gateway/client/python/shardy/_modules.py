@@ -118,8 +118,9 @@ class Modules:
             unvisited.remove(name)
             _, data, imports = self._read(name, spec.origin)
             missing: list[Missing] = []
+            optional = {(found.module, found.names) for found in imports if found.optional}
             for found in imports:
-                if not found.optional:
+                if found.required or (found.module, found.names) not in optional:  # The job replaces all equal imports.
                     module = importlib.util.resolve_name(found.module, spec.parent)
                     pending += module, *(f"{module}.{member}" for member in found.names)
                     missing += self._missing(module, found)

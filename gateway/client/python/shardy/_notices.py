@@ -38,6 +38,8 @@ _MISSING = {
     "attribute": f"needed {{}}, which a job lacks: {ON_CLIENT}",
     "name": "looked for the global {}, which was not sent because only a string names it: pass it as an argument",
     "statement": "imported {0} without the statements that a job cannot run: import {0} on the client before the call",
+    "effects": "ran without the statement in {}, which a job cannot run, and may lack its effects: "
+    "move it into the script's main block, and pass what the calls need as arguments",
     "process": f"tried to start a process or to use multiprocessing, which a job cannot do: {ON_CLIENT}",
     "network": f"tried to use the network or an event loop, but a job has no sockets: {ON_CLIENT}",
     "thread": "tried to start a thread, which a job cannot do: use a plain loop in the function",
@@ -239,6 +241,8 @@ def _listing_advice(package: str) -> str:
             read_packages([package], {*sys.stdlib_module_names, "numpy", "PIL"})
     except TransferError as error:
         return str(error)
+    except ValueError:  # A module that the program has made, such as __main__, has no spec.
+        return f"{package}; {ON_CLIENT}"
     return f"pass Executor(packages=[{package!r}])"
 
 
