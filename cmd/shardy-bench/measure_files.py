@@ -27,7 +27,7 @@ def task_bytes(client: shardy.Client, since_us: int) -> int:
     call = client._channel.call
     runtime = call("RuntimeService/ResolveRuntime", {"name": "python"})["template"]["shared"]
     inputs = 0
-    shared = {}
+    shared: dict[str, int] = {}
     token = ""
     while True:
         page = call("JobService/ListJobs", {"pageSize": 500, "pageToken": token})

@@ -107,6 +107,8 @@ class Declared:
         # Calls may create the directories above an output, and so must be able to ask whether they exist.
         self._missing = {above for path in self.outputs for above in ancestors(path) if not os.path.lexists(above)}
         self.roots = {*readable, *self.outputs, *self._readable, *self.writable, *self._missing}
+        home = os.path.expanduser("~")
+        self.home = home if any(root_of(root, {home}) for root in self.roots) else ""  # The roots disclose it anyway.
         self._credentials = credentials
         for path in readable:
             if not os.path.exists(path) and not root_of(os.path.realpath(path), self.writable):

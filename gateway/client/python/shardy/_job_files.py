@@ -50,7 +50,9 @@ class View:
     """by_program reports whether the current operation is the program's, as opposed to a library's own."""
 
     def __init__(self, by_program: Callable[[], object], note: Callable[[str, str], None]) -> None:
-        cwd, roots, modules, shared = decode(_read(SHARED_INDEX))
+        cwd, home, roots, modules, shared = decode(_read(SHARED_INDEX))
+        if home:
+            os.environ["HOME"] = home
         self.cwd: str = cwd
         self.roots = set(roots)
         self.modules: dict[str, str] = modules  # the paths of the user's own
@@ -173,12 +175,14 @@ class View:
         present.update((os.path.basename(child), e.mode) for child, e in self._changed.items() if os.path.dirname(child) == path)
         return [name for name, mode in present.items() if mode]
 
-    def open(self, path: str, flags: int) -> str:
-        """Return the job's own file that stands for a path which is opened with the flags of os.open."""
+    def open(self, path: str, flags: int, *, is_random: bool = False) -> str:
+        """Return the job's own file that stands for a path which is opened with the flags of os.open.
+
+        A random name is taken to be new, because asking for it would repeat every call.
+        """
         if flags & os.O_ACCMODE == os.O_RDONLY and not flags & os.O_CREAT:
             return stored(self.file(path, CONTENT).body)
-        # The random names of tempfile would cost each call a request.
-        if flags & os.O_EXCL and (path in self._changed or self._by_program()) and self.find(path, writing=True).mode:
+        if flags & os.O_EXCL and (path in self._changed or not is_random) and self.find(path, writing=True).mode:
             raise failure(errno.EEXIST)
         keeps = not flags & (os.O_TRUNC | os.O_EXCL)
         old = self.find(path, CONTENT, writing=True) if keeps else self._changed.get(path, ABSENT)

@@ -20,6 +20,7 @@ from ._job_missing import Unavailable, statements
 from ._job_withheld import uses
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+_STORES = frozenset({"STORE_ATTR", "STORE_GLOBAL", "STORE_SUBSCR"})
 _REPORTING_METHODS = ("debug", "error", "exit", "info", "warn", "warning")
 # The decorators and the base classes of these modules register nothing.
 _PURE_MODULES = ("abc", "contextlib", "dataclasses", "enum", "functools", "typing")
@@ -94,12 +95,12 @@ def _keeps_state(value: Any) -> bool:
 
 
 def _skips_effects(traceback: types.TracebackType | None) -> bool:
-    """Report whether an interrupted function of the user had yet to set a global, or to make a call for its effect."""
+    """Report whether an interrupted function of the user had yet to store a value outside its frame, or to make a call for its effect."""
     while traceback and (traceback := traceback.tb_next):
         frame = traceback.tb_frame
         if frame.f_globals.get("__name__") in importer.plans:
             rest = [step.opname for step in dis.get_instructions(frame.f_code) if step.offset > traceback.tb_lasti]
-            if "STORE_GLOBAL" in rest or any(a.startswith("CALL") and b == "POP_TOP" for a, b in itertools.pairwise(rest)):
+            if not _STORES.isdisjoint(rest) or any(a.startswith("CALL") and b == "POP_TOP" for a, b in itertools.pairwise(rest)):
                 return True
     return False
 
@@ -156,7 +157,8 @@ def _replace_imports(node: ast.AST, missing: dict[str, Any]) -> None:
 
 def _replacements(node: ast.stmt, missing: dict[str, Any]) -> Iterator[ast.stmt]:
     if not isinstance(node, ast.Import | ast.ImportFrom):
-        _replace_imports(node, missing)
+        if not isinstance(node, _FUNCTIONS):  # A function's caller may have a fallback for the ImportError.
+            _replace_imports(node, missing)
         yield node
         return
     for alias in node.names:
@@ -187,6 +189,10 @@ def _acted_on(node: ast.AST) -> list[ast.expr]:
             return [node]
         case ast.Expr(value=ast.Call(func=function)) if getattr(function, "attr", "") not in _REPORTING_METHODS:
             return [function]
+        case ast.Call(func=ast.Name(id="setattr"), args=[owner, *_]):
+            return [owner]
+        case ast.Call(func=ast.Name()) if any(isinstance(argument, ast.Call) for argument in node.args):
+            return [node.func]  # It never runs if its argument fails.
     return []
 
 

@@ -127,7 +127,8 @@ class Redirection:
         return file
 
     def open(self, path: str, _: Any, flags: int, mode: int = 0, *, dir_fd: None = None) -> int:
-        return _os_open(self._view.open(path, flags), flags & ~os.O_EXCL)
+        is_random = sys._getframe(2).f_globals is vars(tempfile)
+        return _os_open(self._view.open(path, flags, is_random=is_random), flags & ~os.O_EXCL)
 
     def stat(self, path: str, _: Any, *, dir_fd: None = None, follow_symlinks: bool = True) -> os.stat_result:
         entry = self._view.existing(path)

@@ -165,7 +165,7 @@ class Watch:
                 origin = "package"
             elif top == "__main__" or file.startswith((_SITE, "<shardy")):
                 return origin
-            if (top in libraries) != through or frame.f_code.co_name == "<module>":
+            if (top in libraries) != through or (frame.f_code.co_name == "<module>" and "__spec__" in frame.f_globals):
                 return ""
             frame = frame.f_back
         return ""

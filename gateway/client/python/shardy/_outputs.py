@@ -95,7 +95,7 @@ class Outputs:
         if change is True:
             return real
         if os.path.islink(path) and not (change and real == root):
-            raise TransferError(f"it has changed the link {shown(path)}: use its target {shown(real)}")
+            raise TransferError(f"it has changed the link {shown(path)}, which a job cannot: do that on the client")
         if change and os.path.lexists(real) and not os.path.isfile(real):
             raise TransferError(f"it has written {shown(real)}, which is not a regular file")
         other, at = self._written.get(real, (writer, 0))

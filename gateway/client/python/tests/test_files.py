@@ -189,3 +189,15 @@ class FilesTest(InDirectory):
         create({"out/a": "old"})
         self.map(work, [0], outputs=["out", "new/inner"])
         self.assertEqual(tree("out") | tree("new/inner"), {"new/inner/a": b"new"})
+
+    def test_evaluated_code_counts_as_the_program(self) -> None:
+        create({"out/old": "kept", "other": ""})
+        for text, error in (("open('out/old', 'x')", FileExistsError), ("open('other')", shardy.TransferError)):
+            self.assertRaises(error, self.map, lambda text: exec(text, {}), [text], outputs=["out"])
+        self.assertEqual(tree("out"), {"out/old": b"kept"})
+
+    def test_home_directory(self) -> None:
+        create({"data/a": "x"})
+        client = deployment.with_runtime().client()
+        with mock.patch.dict(os.environ, HOME=os.getcwd()), shardy.Executor(client, inputs=["data"]) as pool:
+            self.assertEqual(pool.submit(lambda: Path("~/data/a").expanduser().read_text()).result(), "x")

@@ -30,6 +30,9 @@ class PlaceholderTest(unittest.TestCase):
         for text in (
             "g = functools.singledispatch(f)\n@g.register(int)\ndef _(x, n=psutil.cpu_count()): pass",
             "class Base: pass\nclass Plugin(Base): n = psutil.cpu_count()",
+            "X = f(psutil.cpu_count())",
+            "setattr(f, 'n', psutil.cpu_count())",
+            "def g(): f.n = psutil.cpu_count()\nX = g()",
             SETUP + "setup()",
             SETUP + "DONE = setup()",
         ):
@@ -47,6 +50,10 @@ class PlaceholderTest(unittest.TestCase):
     def test_optional_import_is_not_replaced_with_an_equal_one(self) -> None:
         text = "try: import psutil\nexcept ImportError: psutil = None\ndef g(): import psutil\n"
         self.assertEqual(self.call(text + "def f(x): return not psutil or psutil.cpu_count() > 0", head="")[0], [True])
+
+    def test_caller_can_catch_the_import_error_of_a_function(self) -> None:
+        text = "def g():\n    import psutil\n    return psutil.cpu_count()\ndef f(x):\n    try: return g()\n    except ImportError: return 0"
+        self.assertEqual(self.call(text, head="")[0], [0])
 
     def test_note_may_name_a_module_without_a_spec(self) -> None:
         notices = _notices.Notices({})
