@@ -91,6 +91,7 @@ type Client struct {
 	op.PipelineOutcomeServiceClient
 	op.ModuleServiceClient
 	op.ContentServiceClient
+	op.BlobJoinServiceClient
 	op.TenantServiceClient
 	op.WorkerServiceClient
 	op.PoolServiceClient
@@ -105,6 +106,7 @@ type Client struct {
 	op.ClusterServiceClient
 	op.TokenServiceClient
 	op.RuntimeServiceClient
+	op.RuntimeChoiceServiceClient
 	op.ModerationServiceClient
 
 	addresses addressList
@@ -152,6 +154,7 @@ func New(cfg Config) (*Client, error) {
 	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)
 	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
+	c.BlobJoinServiceClient = op.NewBlobJoinServiceClient(h, at, opts)
 	c.TenantServiceClient = op.NewTenantServiceClient(h, at, opts)
 	c.WorkerServiceClient = op.NewWorkerServiceClient(h, at, opts)
 	c.DeletionServiceClient = op.NewDeletionServiceClient(h, at, opts)
@@ -166,6 +169,7 @@ func New(cfg Config) (*Client, error) {
 	c.TokenServiceClient = op.NewTokenServiceClient(h, at, opts)
 	c.ModerationServiceClient = op.NewModerationServiceClient(h, at, opts)
 	c.RuntimeServiceClient = op.NewRuntimeServiceClient(h, at, opts)
+	c.RuntimeChoiceServiceClient = op.NewRuntimeChoiceServiceClient(h, at, opts)
 	return c, nil
 }
 

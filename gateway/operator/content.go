@@ -23,6 +23,15 @@ const parallelBlobs = 16
 // MaxBlobBytes. The others wait, and Config.MaxRequests bounds their number.
 const parallelJoins = 16
 
+var blobJoinServiceDecl = service{
+	name: op.BlobJoinServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewBlobJoinServiceHandler(a.contentService, opts)
+	},
+	procedures: map[string]procedure{op.BlobJoinServiceJoinBlobsProcedure: {roles: access.Submitters}},
+	limits:     fieldLimits{"shardy.operator.v1.JoinBlobsRequest.parts": MaxInputs},
+}
+
 var contentServiceDecl = service{
 	name: op.ContentServiceName,
 	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
@@ -30,12 +39,10 @@ var contentServiceDecl = service{
 	},
 	procedures: map[string]procedure{
 		op.ContentServiceFindBlobsProcedure: {roles: access.Submitters},
-		op.ContentServiceJoinBlobsProcedure: {roles: access.Submitters},
 		op.ContentServicePutBlobsProcedure:  {roles: access.Submitters},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.FindBlobsRequest.sha256": MaxInputs,
-		"shardy.operator.v1.JoinBlobsRequest.parts":  MaxInputs,
 		"shardy.operator.v1.PutBlobsRequest.data":    MaxInputs,
 	},
 }

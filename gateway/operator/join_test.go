@@ -27,7 +27,8 @@ func contentAs(w *operatortest.World, token string) op.ContentServiceClient {
 }
 
 func joinAs(t *testing.T, w *operatortest.World, token, pipeline string, parts ...*blobPart) (*eventv1.BlobRef, error) {
-	res, err := contentAs(w, token).JoinBlobs(t.Context(), &operatorv1.JoinBlobsRequest{Parts: parts, Pipeline: pipeline})
+	client := op.NewBlobJoinServiceClient(operatortest.Client(token), w.URL)
+	res, err := client.JoinBlobs(t.Context(), &operatorv1.JoinBlobsRequest{Parts: parts, Pipeline: pipeline})
 	return res.GetRef(), err
 }
 

@@ -83,6 +83,15 @@ func (a *localCalls) RequestBackup(ctx context.Context, req *operatorv1.RequestB
 	return a.localServices.RequestBackup(ctx, req)
 }
 
+// JoinBlobs calls the procedure of that name in BlobJoinService. See [API.Act] for the context.
+func (a *localCalls) JoinBlobs(ctx context.Context, req *operatorv1.JoinBlobsRequest) (*operatorv1.JoinBlobsResponse, error) {
+	ctx, err := a.authorizeLocal(ctx, op.BlobJoinServiceJoinBlobsProcedure)
+	if err != nil {
+		return nil, err
+	}
+	return a.localServices.JoinBlobs(ctx, req)
+}
+
 // DrainNode calls the procedure of that name in ClusterService. See [API.Act] for the context.
 func (a *localCalls) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ClusterServiceDrainNodeProcedure)
@@ -108,15 +117,6 @@ func (a *localCalls) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsReq
 		return nil, err
 	}
 	return a.localServices.FindBlobs(ctx, req)
-}
-
-// JoinBlobs calls the procedure of that name in ContentService. See [API.Act] for the context.
-func (a *localCalls) JoinBlobs(ctx context.Context, req *operatorv1.JoinBlobsRequest) (*operatorv1.JoinBlobsResponse, error) {
-	ctx, err := a.authorizeLocal(ctx, op.ContentServiceJoinBlobsProcedure)
-	if err != nil {
-		return nil, err
-	}
-	return a.localServices.JoinBlobs(ctx, req)
 }
 
 // PutBlobs calls the procedure of that name in ContentService. See [API.Act] for the context.
@@ -614,6 +614,15 @@ func (a *localCalls) SubmitRestrictedPipeline(ctx context.Context, req *operator
 	return a.localServices.SubmitRestrictedPipeline(ctx, req)
 }
 
+// ChooseRuntime calls the procedure of that name in RuntimeChoiceService. See [API.Act] for the context.
+func (a *localCalls) ChooseRuntime(ctx context.Context, req *operatorv1.ChooseRuntimeRequest) (*operatorv1.ChooseRuntimeResponse, error) {
+	ctx, err := a.authorizeLocal(ctx, op.RuntimeChoiceServiceChooseRuntimeProcedure)
+	if err != nil {
+		return nil, err
+	}
+	return a.localServices.ChooseRuntime(ctx, req)
+}
+
 // AddRuntime calls the procedure of that name in RuntimeService. See [API.Act] for the context.
 func (a *localCalls) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.RuntimeServiceAddRuntimeProcedure)
@@ -621,15 +630,6 @@ func (a *localCalls) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeR
 		return nil, err
 	}
 	return a.localServices.AddRuntime(ctx, req)
-}
-
-// ChooseRuntime calls the procedure of that name in RuntimeService. See [API.Act] for the context.
-func (a *localCalls) ChooseRuntime(ctx context.Context, req *operatorv1.ChooseRuntimeRequest) (*operatorv1.ChooseRuntimeResponse, error) {
-	ctx, err := a.authorizeLocal(ctx, op.RuntimeServiceChooseRuntimeProcedure)
-	if err != nil {
-		return nil, err
-	}
-	return a.localServices.ChooseRuntime(ctx, req)
 }
 
 // ListRuntimes calls the procedure of that name in RuntimeService. See [API.Act] for the context.

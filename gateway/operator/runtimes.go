@@ -34,6 +34,15 @@ var errRuntime = errors.New("the deployment has no such runtime")
 // providerName is the caller that adds the runtimes of a RuntimeProvider.
 const providerName = "shardy dev"
 
+var runtimeChoiceServiceDecl = service{
+	name: op.RuntimeChoiceServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewRuntimeChoiceServiceHandler(a.runtimeService, opts)
+	},
+	procedures: map[string]procedure{op.RuntimeChoiceServiceChooseRuntimeProcedure: {roles: access.Everyone}},
+	limits:     fieldLimits{"shardy.operator.v1.ChooseRuntimeRequest.imports": MaxInputs},
+}
+
 var runtimeServiceDecl = service{
 	name: op.RuntimeServiceName,
 	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
@@ -41,13 +50,11 @@ var runtimeServiceDecl = service{
 	},
 	procedures: map[string]procedure{
 		op.RuntimeServiceAddRuntimeProcedure:     {roles: access.Staff},
-		op.RuntimeServiceChooseRuntimeProcedure:  {roles: access.Everyone},
 		op.RuntimeServiceListRuntimesProcedure:   {roles: access.Everyone},
 		op.RuntimeServiceResolveRuntimeProcedure: {roles: access.Submitters},
 	},
 	requestBytes: moduleRequestBytes,
 	limits: fieldLimits{
-		"shardy.operator.v1.ChooseRuntimeRequest.imports": MaxInputs,
 		"shardy.operator.v1.ResolveRuntimeRequest.shared": maxParts,
 		"shardy.event.v1.Runtime.shared":                  maxParts,
 		"shardy.event.v1.Runtime.provides":                runtimes.MaxProvides,

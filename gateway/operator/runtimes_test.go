@@ -198,7 +198,8 @@ func TestChooseRuntimeTakesTheSmallestWithTheMostImports(t *testing.T) {
 		"lua":                 "",
 	} {
 		words := strings.Fields(request)
-		res, err := runtimesOf(w, "alice").ChooseRuntime(t.Context(), &operatorv1.ChooseRuntimeRequest{
+		client := op.NewRuntimeChoiceServiceClient(operatortest.Client("alice"), w.URL)
+		res, err := client.ChooseRuntime(t.Context(), &operatorv1.ChooseRuntimeRequest{
 			Language: words[0], Protocol: 1, Imports: words[1:],
 		})
 		if err != nil || res.Runtime.GetName() != want {

@@ -89,7 +89,7 @@ def _join(channel: Channel, parts: list[bytes], stop: Stop, pipeline: str) -> Bl
             listed += ({"ref": next(refs).message()} for _ in group)
         else:
             listed.append({"data": to_base64(b"".join(group))})
-    return BlobRef.parse(channel.call("ContentService/JoinBlobs", {"parts": listed, "pipeline": pipeline}, Kind.UPLOAD, stop)["ref"])
+    return BlobRef.parse(channel.call("BlobJoinService/JoinBlobs", {"parts": listed, "pipeline": pipeline}, Kind.UPLOAD, stop)["ref"])
 
 
 def download(channel: Channel, job: str, ref: BlobRef, stop: Stop) -> bytes:

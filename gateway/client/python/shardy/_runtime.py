@@ -150,7 +150,7 @@ class Runtime:
         if modules not in self._chosen:
             request = {"language": BASE, "protocol": PROTOCOL, "imports": sorted(modules)}
             try:
-                found = self._channel.call("RuntimeService/ChooseRuntime", request, patient=True).get("runtime", {})
+                found = self._channel.call("RuntimeChoiceService/ChooseRuntime", request, patient=True).get("runtime", {})
             except APIError as error:
                 if error.code != "unimplemented":
                     raise

@@ -36,6 +36,13 @@ class PandasTest(unittest.TestCase):
         print(f"\n{counts.total()} programs with pandas: {dict(counts)}", file=sys.stderr)
         self.assertGreaterEqual(counts["same"], 10)
 
+    def test_patterns_of_public_uses(self) -> None:
+        for program in read_programs("public/*.txt"):
+            with self.subTest(program.name), mock.patch.object(sys, "executable", os.environ["PANDAS_3_PYTHON"]):
+                outcome, text = classify(self.site, program)
+                self.assertEqual(outcome, program.outcome, text)
+                self.assertIn(program.words, text)
+
     def test_pandas_3_gets_its_result_with_a_warning(self) -> None:
         programs = {program.name: program.text for program in read_programs("pandas/*.txt")}
         for name in ("sales_by_region", "merge_with_global", "resample_sensors"):

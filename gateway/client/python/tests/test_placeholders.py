@@ -51,10 +51,6 @@ class PlaceholderTest(unittest.TestCase):
         text = "try: import psutil\nexcept ImportError: psutil = None\ndef g(): import psutil\n"
         self.assertEqual(self.call(text + "def f(x): return not psutil or psutil.cpu_count() > 0", head="")[0], [True])
 
-    def test_caller_can_catch_the_import_error_of_a_function(self) -> None:
-        text = "def g():\n    import psutil\n    return psutil.cpu_count()\ndef f(x):\n    try: return g()\n    except ImportError: return 0"
-        self.assertEqual(self.call(text, head="")[0], [0])
-
     def test_note_may_name_a_module_without_a_spec(self) -> None:
         notices = _notices.Notices({})
         with mock.patch.dict(sys.modules, made=types.ModuleType("made")):

@@ -376,10 +376,11 @@ const file_shardy_operator_v1_content_proto_rawDesc = "" +
 	"\x05parts\x18\x01 \x03(\v2\x1c.shardy.operator.v1.BlobPartR\x05parts\x12\x1a\n" +
 	"\bpipeline\x18\x02 \x01(\tR\bpipeline\"?\n" +
 	"\x11JoinBlobsResponse\x12*\n" +
-	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref2\xaa\x02\n" +
+	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref2\xcb\x01\n" +
 	"\x0eContentService\x12]\n" +
 	"\tFindBlobs\x12$.shardy.operator.v1.FindBlobsRequest\x1a%.shardy.operator.v1.FindBlobsResponse\"\x03\x90\x02\x02\x12Z\n" +
-	"\bPutBlobs\x12#.shardy.operator.v1.PutBlobsRequest\x1a$.shardy.operator.v1.PutBlobsResponse\"\x03\x90\x02\x02\x12]\n" +
+	"\bPutBlobs\x12#.shardy.operator.v1.PutBlobsRequest\x1a$.shardy.operator.v1.PutBlobsResponse\"\x03\x90\x02\x022p\n" +
+	"\x0fBlobJoinService\x12]\n" +
 	"\tJoinBlobs\x12$.shardy.operator.v1.JoinBlobsRequest\x1a%.shardy.operator.v1.JoinBlobsResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
@@ -412,10 +413,10 @@ var file_shardy_operator_v1_content_proto_depIdxs = []int32{
 	7, // 3: shardy.operator.v1.JoinBlobsResponse.ref:type_name -> shardy.event.v1.BlobRef
 	0, // 4: shardy.operator.v1.ContentService.FindBlobs:input_type -> shardy.operator.v1.FindBlobsRequest
 	2, // 5: shardy.operator.v1.ContentService.PutBlobs:input_type -> shardy.operator.v1.PutBlobsRequest
-	5, // 6: shardy.operator.v1.ContentService.JoinBlobs:input_type -> shardy.operator.v1.JoinBlobsRequest
+	5, // 6: shardy.operator.v1.BlobJoinService.JoinBlobs:input_type -> shardy.operator.v1.JoinBlobsRequest
 	1, // 7: shardy.operator.v1.ContentService.FindBlobs:output_type -> shardy.operator.v1.FindBlobsResponse
 	3, // 8: shardy.operator.v1.ContentService.PutBlobs:output_type -> shardy.operator.v1.PutBlobsResponse
-	6, // 9: shardy.operator.v1.ContentService.JoinBlobs:output_type -> shardy.operator.v1.JoinBlobsResponse
+	6, // 9: shardy.operator.v1.BlobJoinService.JoinBlobs:output_type -> shardy.operator.v1.JoinBlobsResponse
 	7, // [7:10] is the sub-list for method output_type
 	4, // [4:7] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
@@ -436,7 +437,7 @@ func file_shardy_operator_v1_content_proto_init() {
 			NumEnums:      0,
 			NumMessages:   7,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_shardy_operator_v1_content_proto_goTypes,
 		DependencyIndexes: file_shardy_operator_v1_content_proto_depIdxs,

@@ -441,13 +441,14 @@ const file_shardy_operator_v1_runtime_proto_rawDesc = "" +
 	"\x06shared\x18\x04 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\x82\x01\n" +
 	"\x16ResolveRuntimeResponse\x122\n" +
 	"\aruntime\x18\x01 \x01(\v2\x18.shardy.event.v1.RuntimeR\aruntime\x124\n" +
-	"\btemplate\x18\x02 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate2\xb3\x03\n" +
+	"\btemplate\x18\x02 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate2\xc8\x02\n" +
 	"\x0eRuntimeService\x12`\n" +
 	"\n" +
 	"AddRuntime\x12%.shardy.operator.v1.AddRuntimeRequest\x1a&.shardy.operator.v1.AddRuntimeResponse\"\x03\x90\x02\x02\x12f\n" +
-	"\fListRuntimes\x12'.shardy.operator.v1.ListRuntimesRequest\x1a(.shardy.operator.v1.ListRuntimesResponse\"\x03\x90\x02\x01\x12i\n" +
-	"\rChooseRuntime\x12(.shardy.operator.v1.ChooseRuntimeRequest\x1a).shardy.operator.v1.ChooseRuntimeResponse\"\x03\x90\x02\x01\x12l\n" +
-	"\x0eResolveRuntime\x12).shardy.operator.v1.ResolveRuntimeRequest\x1a*.shardy.operator.v1.ResolveRuntimeResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
+	"\fListRuntimes\x12'.shardy.operator.v1.ListRuntimesRequest\x1a(.shardy.operator.v1.ListRuntimesResponse\"\x03\x90\x02\x01\x12l\n" +
+	"\x0eResolveRuntime\x12).shardy.operator.v1.ResolveRuntimeRequest\x1a*.shardy.operator.v1.ResolveRuntimeResponse\"\x03\x90\x02\x022\x81\x01\n" +
+	"\x14RuntimeChoiceService\x12i\n" +
+	"\rChooseRuntime\x12(.shardy.operator.v1.ChooseRuntimeRequest\x1a).shardy.operator.v1.ChooseRuntimeResponse\"\x03\x90\x02\x01BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
 	file_shardy_operator_v1_runtime_proto_rawDescOnce sync.Once
@@ -487,12 +488,12 @@ var file_shardy_operator_v1_runtime_proto_depIdxs = []int32{
 	11, // 7: shardy.operator.v1.ResolveRuntimeResponse.template:type_name -> shardy.event.v1.JobSpec
 	0,  // 8: shardy.operator.v1.RuntimeService.AddRuntime:input_type -> shardy.operator.v1.AddRuntimeRequest
 	2,  // 9: shardy.operator.v1.RuntimeService.ListRuntimes:input_type -> shardy.operator.v1.ListRuntimesRequest
-	4,  // 10: shardy.operator.v1.RuntimeService.ChooseRuntime:input_type -> shardy.operator.v1.ChooseRuntimeRequest
-	6,  // 11: shardy.operator.v1.RuntimeService.ResolveRuntime:input_type -> shardy.operator.v1.ResolveRuntimeRequest
+	6,  // 10: shardy.operator.v1.RuntimeService.ResolveRuntime:input_type -> shardy.operator.v1.ResolveRuntimeRequest
+	4,  // 11: shardy.operator.v1.RuntimeChoiceService.ChooseRuntime:input_type -> shardy.operator.v1.ChooseRuntimeRequest
 	1,  // 12: shardy.operator.v1.RuntimeService.AddRuntime:output_type -> shardy.operator.v1.AddRuntimeResponse
 	3,  // 13: shardy.operator.v1.RuntimeService.ListRuntimes:output_type -> shardy.operator.v1.ListRuntimesResponse
-	5,  // 14: shardy.operator.v1.RuntimeService.ChooseRuntime:output_type -> shardy.operator.v1.ChooseRuntimeResponse
-	7,  // 15: shardy.operator.v1.RuntimeService.ResolveRuntime:output_type -> shardy.operator.v1.ResolveRuntimeResponse
+	7,  // 14: shardy.operator.v1.RuntimeService.ResolveRuntime:output_type -> shardy.operator.v1.ResolveRuntimeResponse
+	5,  // 15: shardy.operator.v1.RuntimeChoiceService.ChooseRuntime:output_type -> shardy.operator.v1.ChooseRuntimeResponse
 	12, // [12:16] is the sub-list for method output_type
 	8,  // [8:12] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
@@ -514,7 +515,7 @@ func file_shardy_operator_v1_runtime_proto_init() {
 			NumEnums:      0,
 			NumMessages:   8,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_shardy_operator_v1_runtime_proto_goTypes,
 		DependencyIndexes: file_shardy_operator_v1_runtime_proto_depIdxs,

@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// ContentServiceName is the fully-qualified name of the ContentService service.
 	ContentServiceName = "shardy.operator.v1.ContentService"
+	// BlobJoinServiceName is the fully-qualified name of the BlobJoinService service.
+	BlobJoinServiceName = "shardy.operator.v1.BlobJoinService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -38,9 +40,9 @@ const (
 	ContentServiceFindBlobsProcedure = "/shardy.operator.v1.ContentService/FindBlobs"
 	// ContentServicePutBlobsProcedure is the fully-qualified name of the ContentService's PutBlobs RPC.
 	ContentServicePutBlobsProcedure = "/shardy.operator.v1.ContentService/PutBlobs"
-	// ContentServiceJoinBlobsProcedure is the fully-qualified name of the ContentService's JoinBlobs
+	// BlobJoinServiceJoinBlobsProcedure is the fully-qualified name of the BlobJoinService's JoinBlobs
 	// RPC.
-	ContentServiceJoinBlobsProcedure = "/shardy.operator.v1.ContentService/JoinBlobs"
+	BlobJoinServiceJoinBlobsProcedure = "/shardy.operator.v1.BlobJoinService/JoinBlobs"
 )
 
 // ContentServiceClient is a client for the shardy.operator.v1.ContentService service.
@@ -50,9 +52,6 @@ type ContentServiceClient interface {
 	FindBlobs(context.Context, *v1.FindBlobsRequest) (*v1.FindBlobsResponse, error)
 	// PutBlobs stores blobs like ModuleService.PutBlob.
 	PutBlobs(context.Context, *v1.PutBlobsRequest) (*v1.PutBlobsResponse, error)
-	// JoinBlobs stores the concatenation of its parts like PutBlobs. It fails with BLOB_UNKNOWN if a
-	// part refers to a blob that FindBlobs would not find for the caller.
-	JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error)
 }
 
 // NewContentServiceClient constructs a client for the shardy.operator.v1.ContentService service. By
@@ -80,13 +79,6 @@ func NewContentServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithIdempotency(connect.IdempotencyIdempotent),
 			connect.WithClientOptions(opts...),
 		),
-		joinBlobs: connect.NewClient[v1.JoinBlobsRequest, v1.JoinBlobsResponse](
-			httpClient,
-			baseURL+ContentServiceJoinBlobsProcedure,
-			connect.WithSchema(contentServiceMethods.ByName("JoinBlobs")),
-			connect.WithIdempotency(connect.IdempotencyIdempotent),
-			connect.WithClientOptions(opts...),
-		),
 	}
 }
 
@@ -94,7 +86,6 @@ func NewContentServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 type contentServiceClient struct {
 	findBlobs *connect.Client[v1.FindBlobsRequest, v1.FindBlobsResponse]
 	putBlobs  *connect.Client[v1.PutBlobsRequest, v1.PutBlobsResponse]
-	joinBlobs *connect.Client[v1.JoinBlobsRequest, v1.JoinBlobsResponse]
 }
 
 // FindBlobs calls shardy.operator.v1.ContentService.FindBlobs.
@@ -115,15 +106,6 @@ func (c *contentServiceClient) PutBlobs(ctx context.Context, req *v1.PutBlobsReq
 	return nil, err
 }
 
-// JoinBlobs calls shardy.operator.v1.ContentService.JoinBlobs.
-func (c *contentServiceClient) JoinBlobs(ctx context.Context, req *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
-	response, err := c.joinBlobs.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
 // ContentServiceHandler is an implementation of the shardy.operator.v1.ContentService service.
 type ContentServiceHandler interface {
 	// FindBlobs reports which of the blobs are stored and need no upload. A client finds only the
@@ -131,9 +113,6 @@ type ContentServiceHandler interface {
 	FindBlobs(context.Context, *v1.FindBlobsRequest) (*v1.FindBlobsResponse, error)
 	// PutBlobs stores blobs like ModuleService.PutBlob.
 	PutBlobs(context.Context, *v1.PutBlobsRequest) (*v1.PutBlobsResponse, error)
-	// JoinBlobs stores the concatenation of its parts like PutBlobs. It fails with BLOB_UNKNOWN if a
-	// part refers to a blob that FindBlobs would not find for the caller.
-	JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error)
 }
 
 // NewContentServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -157,21 +136,12 @@ func NewContentServiceHandler(svc ContentServiceHandler, opts ...connect.Handler
 		connect.WithIdempotency(connect.IdempotencyIdempotent),
 		connect.WithHandlerOptions(opts...),
 	)
-	contentServiceJoinBlobsHandler := connect.NewUnaryHandlerSimple(
-		ContentServiceJoinBlobsProcedure,
-		svc.JoinBlobs,
-		connect.WithSchema(contentServiceMethods.ByName("JoinBlobs")),
-		connect.WithIdempotency(connect.IdempotencyIdempotent),
-		connect.WithHandlerOptions(opts...),
-	)
 	return "/shardy.operator.v1.ContentService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case ContentServiceFindBlobsProcedure:
 			contentServiceFindBlobsHandler.ServeHTTP(w, r)
 		case ContentServicePutBlobsProcedure:
 			contentServicePutBlobsHandler.ServeHTTP(w, r)
-		case ContentServiceJoinBlobsProcedure:
-			contentServiceJoinBlobsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -189,6 +159,82 @@ func (UnimplementedContentServiceHandler) PutBlobs(context.Context, *v1.PutBlobs
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.ContentService.PutBlobs is not implemented"))
 }
 
-func (UnimplementedContentServiceHandler) JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.ContentService.JoinBlobs is not implemented"))
+// BlobJoinServiceClient is a client for the shardy.operator.v1.BlobJoinService service.
+type BlobJoinServiceClient interface {
+	// JoinBlobs stores the concatenation of its parts like PutBlobs. It fails with BLOB_UNKNOWN if a
+	// part refers to a blob that FindBlobs would not find for the caller.
+	JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error)
+}
+
+// NewBlobJoinServiceClient constructs a client for the shardy.operator.v1.BlobJoinService service.
+// By default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped
+// responses, and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewBlobJoinServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) BlobJoinServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	blobJoinServiceMethods := v1.File_shardy_operator_v1_content_proto.Services().ByName("BlobJoinService").Methods()
+	return &blobJoinServiceClient{
+		joinBlobs: connect.NewClient[v1.JoinBlobsRequest, v1.JoinBlobsResponse](
+			httpClient,
+			baseURL+BlobJoinServiceJoinBlobsProcedure,
+			connect.WithSchema(blobJoinServiceMethods.ByName("JoinBlobs")),
+			connect.WithIdempotency(connect.IdempotencyIdempotent),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// blobJoinServiceClient implements BlobJoinServiceClient.
+type blobJoinServiceClient struct {
+	joinBlobs *connect.Client[v1.JoinBlobsRequest, v1.JoinBlobsResponse]
+}
+
+// JoinBlobs calls shardy.operator.v1.BlobJoinService.JoinBlobs.
+func (c *blobJoinServiceClient) JoinBlobs(ctx context.Context, req *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
+	response, err := c.joinBlobs.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// BlobJoinServiceHandler is an implementation of the shardy.operator.v1.BlobJoinService service.
+type BlobJoinServiceHandler interface {
+	// JoinBlobs stores the concatenation of its parts like PutBlobs. It fails with BLOB_UNKNOWN if a
+	// part refers to a blob that FindBlobs would not find for the caller.
+	JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error)
+}
+
+// NewBlobJoinServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewBlobJoinServiceHandler(svc BlobJoinServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	blobJoinServiceMethods := v1.File_shardy_operator_v1_content_proto.Services().ByName("BlobJoinService").Methods()
+	blobJoinServiceJoinBlobsHandler := connect.NewUnaryHandlerSimple(
+		BlobJoinServiceJoinBlobsProcedure,
+		svc.JoinBlobs,
+		connect.WithSchema(blobJoinServiceMethods.ByName("JoinBlobs")),
+		connect.WithIdempotency(connect.IdempotencyIdempotent),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/shardy.operator.v1.BlobJoinService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case BlobJoinServiceJoinBlobsProcedure:
+			blobJoinServiceJoinBlobsHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedBlobJoinServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedBlobJoinServiceHandler struct{}
+
+func (UnimplementedBlobJoinServiceHandler) JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.BlobJoinService.JoinBlobs is not implemented"))
 }

@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// RuntimeServiceName is the fully-qualified name of the RuntimeService service.
 	RuntimeServiceName = "shardy.operator.v1.RuntimeService"
+	// RuntimeChoiceServiceName is the fully-qualified name of the RuntimeChoiceService service.
+	RuntimeChoiceServiceName = "shardy.operator.v1.RuntimeChoiceService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -39,12 +41,12 @@ const (
 	// RuntimeServiceListRuntimesProcedure is the fully-qualified name of the RuntimeService's
 	// ListRuntimes RPC.
 	RuntimeServiceListRuntimesProcedure = "/shardy.operator.v1.RuntimeService/ListRuntimes"
-	// RuntimeServiceChooseRuntimeProcedure is the fully-qualified name of the RuntimeService's
-	// ChooseRuntime RPC.
-	RuntimeServiceChooseRuntimeProcedure = "/shardy.operator.v1.RuntimeService/ChooseRuntime"
 	// RuntimeServiceResolveRuntimeProcedure is the fully-qualified name of the RuntimeService's
 	// ResolveRuntime RPC.
 	RuntimeServiceResolveRuntimeProcedure = "/shardy.operator.v1.RuntimeService/ResolveRuntime"
+	// RuntimeChoiceServiceChooseRuntimeProcedure is the fully-qualified name of the
+	// RuntimeChoiceService's ChooseRuntime RPC.
+	RuntimeChoiceServiceChooseRuntimeProcedure = "/shardy.operator.v1.RuntimeChoiceService/ChooseRuntime"
 )
 
 // RuntimeServiceClient is a client for the shardy.operator.v1.RuntimeService service.
@@ -54,9 +56,6 @@ type RuntimeServiceClient interface {
 	AddRuntime(context.Context, *v1.AddRuntimeRequest) (*v1.AddRuntimeResponse, error)
 	// ListRuntimes lists the runtimes by name.
 	ListRuntimes(context.Context, *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error)
-	// ChooseRuntime returns the smallest of the listed runtimes that provide the most of the imports.
-	// It does not wait for "shardy dev" to register that runtime.
-	ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error)
 	// ResolveRuntime returns the template for jobs that use a runtime. It fails with RUNTIME_UNKNOWN if
 	// there is none, and with RUNTIME_PREPARING while "shardy dev" is registering it.
 	ResolveRuntime(context.Context, *v1.ResolveRuntimeRequest) (*v1.ResolveRuntimeResponse, error)
@@ -87,13 +86,6 @@ func NewRuntimeServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
-		chooseRuntime: connect.NewClient[v1.ChooseRuntimeRequest, v1.ChooseRuntimeResponse](
-			httpClient,
-			baseURL+RuntimeServiceChooseRuntimeProcedure,
-			connect.WithSchema(runtimeServiceMethods.ByName("ChooseRuntime")),
-			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
-			connect.WithClientOptions(opts...),
-		),
 		resolveRuntime: connect.NewClient[v1.ResolveRuntimeRequest, v1.ResolveRuntimeResponse](
 			httpClient,
 			baseURL+RuntimeServiceResolveRuntimeProcedure,
@@ -108,7 +100,6 @@ func NewRuntimeServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 type runtimeServiceClient struct {
 	addRuntime     *connect.Client[v1.AddRuntimeRequest, v1.AddRuntimeResponse]
 	listRuntimes   *connect.Client[v1.ListRuntimesRequest, v1.ListRuntimesResponse]
-	chooseRuntime  *connect.Client[v1.ChooseRuntimeRequest, v1.ChooseRuntimeResponse]
 	resolveRuntime *connect.Client[v1.ResolveRuntimeRequest, v1.ResolveRuntimeResponse]
 }
 
@@ -124,15 +115,6 @@ func (c *runtimeServiceClient) AddRuntime(ctx context.Context, req *v1.AddRuntim
 // ListRuntimes calls shardy.operator.v1.RuntimeService.ListRuntimes.
 func (c *runtimeServiceClient) ListRuntimes(ctx context.Context, req *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error) {
 	response, err := c.listRuntimes.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// ChooseRuntime calls shardy.operator.v1.RuntimeService.ChooseRuntime.
-func (c *runtimeServiceClient) ChooseRuntime(ctx context.Context, req *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error) {
-	response, err := c.chooseRuntime.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -155,9 +137,6 @@ type RuntimeServiceHandler interface {
 	AddRuntime(context.Context, *v1.AddRuntimeRequest) (*v1.AddRuntimeResponse, error)
 	// ListRuntimes lists the runtimes by name.
 	ListRuntimes(context.Context, *v1.ListRuntimesRequest) (*v1.ListRuntimesResponse, error)
-	// ChooseRuntime returns the smallest of the listed runtimes that provide the most of the imports.
-	// It does not wait for "shardy dev" to register that runtime.
-	ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error)
 	// ResolveRuntime returns the template for jobs that use a runtime. It fails with RUNTIME_UNKNOWN if
 	// there is none, and with RUNTIME_PREPARING while "shardy dev" is registering it.
 	ResolveRuntime(context.Context, *v1.ResolveRuntimeRequest) (*v1.ResolveRuntimeResponse, error)
@@ -184,13 +163,6 @@ func NewRuntimeServiceHandler(svc RuntimeServiceHandler, opts ...connect.Handler
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	runtimeServiceChooseRuntimeHandler := connect.NewUnaryHandlerSimple(
-		RuntimeServiceChooseRuntimeProcedure,
-		svc.ChooseRuntime,
-		connect.WithSchema(runtimeServiceMethods.ByName("ChooseRuntime")),
-		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
-		connect.WithHandlerOptions(opts...),
-	)
 	runtimeServiceResolveRuntimeHandler := connect.NewUnaryHandlerSimple(
 		RuntimeServiceResolveRuntimeProcedure,
 		svc.ResolveRuntime,
@@ -204,8 +176,6 @@ func NewRuntimeServiceHandler(svc RuntimeServiceHandler, opts ...connect.Handler
 			runtimeServiceAddRuntimeHandler.ServeHTTP(w, r)
 		case RuntimeServiceListRuntimesProcedure:
 			runtimeServiceListRuntimesHandler.ServeHTTP(w, r)
-		case RuntimeServiceChooseRuntimeProcedure:
-			runtimeServiceChooseRuntimeHandler.ServeHTTP(w, r)
 		case RuntimeServiceResolveRuntimeProcedure:
 			runtimeServiceResolveRuntimeHandler.ServeHTTP(w, r)
 		default:
@@ -225,10 +195,87 @@ func (UnimplementedRuntimeServiceHandler) ListRuntimes(context.Context, *v1.List
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.RuntimeService.ListRuntimes is not implemented"))
 }
 
-func (UnimplementedRuntimeServiceHandler) ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.RuntimeService.ChooseRuntime is not implemented"))
-}
-
 func (UnimplementedRuntimeServiceHandler) ResolveRuntime(context.Context, *v1.ResolveRuntimeRequest) (*v1.ResolveRuntimeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.RuntimeService.ResolveRuntime is not implemented"))
+}
+
+// RuntimeChoiceServiceClient is a client for the shardy.operator.v1.RuntimeChoiceService service.
+type RuntimeChoiceServiceClient interface {
+	// ChooseRuntime returns the smallest of the listed runtimes that provide the most of the imports.
+	// It does not wait for "shardy dev" to register that runtime.
+	ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error)
+}
+
+// NewRuntimeChoiceServiceClient constructs a client for the shardy.operator.v1.RuntimeChoiceService
+// service. By default, it uses the Connect protocol with the binary Protobuf Codec, asks for
+// gzipped responses, and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply
+// the connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewRuntimeChoiceServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) RuntimeChoiceServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	runtimeChoiceServiceMethods := v1.File_shardy_operator_v1_runtime_proto.Services().ByName("RuntimeChoiceService").Methods()
+	return &runtimeChoiceServiceClient{
+		chooseRuntime: connect.NewClient[v1.ChooseRuntimeRequest, v1.ChooseRuntimeResponse](
+			httpClient,
+			baseURL+RuntimeChoiceServiceChooseRuntimeProcedure,
+			connect.WithSchema(runtimeChoiceServiceMethods.ByName("ChooseRuntime")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// runtimeChoiceServiceClient implements RuntimeChoiceServiceClient.
+type runtimeChoiceServiceClient struct {
+	chooseRuntime *connect.Client[v1.ChooseRuntimeRequest, v1.ChooseRuntimeResponse]
+}
+
+// ChooseRuntime calls shardy.operator.v1.RuntimeChoiceService.ChooseRuntime.
+func (c *runtimeChoiceServiceClient) ChooseRuntime(ctx context.Context, req *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error) {
+	response, err := c.chooseRuntime.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RuntimeChoiceServiceHandler is an implementation of the shardy.operator.v1.RuntimeChoiceService
+// service.
+type RuntimeChoiceServiceHandler interface {
+	// ChooseRuntime returns the smallest of the listed runtimes that provide the most of the imports.
+	// It does not wait for "shardy dev" to register that runtime.
+	ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error)
+}
+
+// NewRuntimeChoiceServiceHandler builds an HTTP handler from the service implementation. It returns
+// the path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewRuntimeChoiceServiceHandler(svc RuntimeChoiceServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	runtimeChoiceServiceMethods := v1.File_shardy_operator_v1_runtime_proto.Services().ByName("RuntimeChoiceService").Methods()
+	runtimeChoiceServiceChooseRuntimeHandler := connect.NewUnaryHandlerSimple(
+		RuntimeChoiceServiceChooseRuntimeProcedure,
+		svc.ChooseRuntime,
+		connect.WithSchema(runtimeChoiceServiceMethods.ByName("ChooseRuntime")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/shardy.operator.v1.RuntimeChoiceService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case RuntimeChoiceServiceChooseRuntimeProcedure:
+			runtimeChoiceServiceChooseRuntimeHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedRuntimeChoiceServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedRuntimeChoiceServiceHandler struct{}
+
+func (UnimplementedRuntimeChoiceServiceHandler) ChooseRuntime(context.Context, *v1.ChooseRuntimeRequest) (*v1.ChooseRuntimeResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.RuntimeChoiceService.ChooseRuntime is not implemented"))
 }
