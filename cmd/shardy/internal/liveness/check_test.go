@@ -107,11 +107,13 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 	return problems
 }
 
-// awaitIdle waits until the system is idle, and checks that it stays idle without using the log.
+// awaitIdle waits until the system is idle, and checks that it stays idle without using the log. A worker in
+// quarantine offers no credits, so the limit counts again from the end of the last quarantine.
 func (s *simulation) awaitIdle(limit time.Duration) {
 	const idleTime = 7 * time.Second // longer than every periodic timer of a process
 	var problems []string
-	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(2 * time.Second) {
+	end := time.Now().Add(limit)
+	for ; time.Now().Before(end) || time.Now().Before(s.quarantinesEnd().Add(limit)); time.Sleep(2 * time.Second) {
 		if problems = s.idleViolations(); len(problems) > 0 {
 			continue
 		}

@@ -40,7 +40,7 @@ func (r referee) Spot(_ context.Context, _ *eventv1.JobSpec, accepted actors.Can
 // correctVerdict lets colluding workers decide a chunk, which further pipelines may reuse, and then has the referee
 // check it. The right outcome is sometimes a trap. A process is often killed as soon as it sees the correction.
 func (s *simulation) correctVerdict(random *rand.Rand) {
-	if s.colluding.Swap(true) { // More wrong results would put the workers into quarantine.
+	if s.colluding.Swap(true) { // More wrong results would put all workers into quarantine.
 		return
 	}
 	bad := s.blobs.put(input(collusionMark, between(random, 0, 200*time.Millisecond), random.IntN(3) == 0))
@@ -140,6 +140,42 @@ func (s *simulation) checkCorrections() {
 	for stream, id := range suppliers {
 		if corrected[actors.JobAddress(id).Stream()] {
 			s.t.Errorf("%s keeps the output that job %s has corrected", stream, id)
+		}
+	}
+}
+
+// quarantinesEnd returns the time at which the last quarantine ends. It is in the past if there has been none.
+func (s *simulation) quarantinesEnd() time.Time {
+	var untilUs int64
+	for _, r := range s.records(events.Filter{Types: []string{"WorkerQuarantined"}}) {
+		fact, err := events.Decode(r)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		untilUs = max(untilUs, fact.(*eventv1.WorkerQuarantined).UntilUs)
+	}
+	return time.UnixMicro(untilUs)
+}
+
+// checkQuarantines checks that only forged outputs have put a worker into quarantine, and that each has counted once.
+// A worker can return several, because pipelines that do not reuse the chunk compute it again.
+func (s *simulation) checkQuarantines() {
+	forged := s.blobs.put(forgedOutput)
+	forgeries := map[string]uint64{} // by the worker's stream
+	for _, r := range s.records(events.Filter{Types: []string{"ReplicaReturned", "WorkerQuarantined"}}) {
+		fact, err := events.Decode(r)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		switch f := fact.(type) {
+		case *eventv1.ReplicaReturned:
+			if proto.Equal(f.Output, forged) {
+				forgeries[actors.WorkerAddress(f.Worker).Stream()]++
+			}
+		case *eventv1.WorkerQuarantined:
+			if f.Cause != eventv1.QuarantineCause_QUARANTINE_CAUSE_WRONG_RESULTS || f.Count > forgeries[r.Stream] {
+				s.t.Errorf("%s is in quarantine after %d forged outputs: %v", r.Stream, forgeries[r.Stream], f)
+			}
 		}
 	}
 }

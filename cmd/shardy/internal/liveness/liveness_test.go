@@ -114,6 +114,7 @@ func simulate(t *testing.T, seed uint64, shape topology) {
 	s.awaitIdle(recoveryTime)
 	s.checkHistory()
 	s.checkCorrections()
+	s.checkQuarantines()
 	s.checkElections()
 }
 
