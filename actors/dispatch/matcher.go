@@ -443,11 +443,11 @@ func (m *Matcher) Release(r actors.Release) {
 	}
 	// A decided job recalls its remaining tasks, which says nothing about their workers.
 	recalled := j.decided && !r.Returned
+	if j.terms.segment && !r.Returned && !recalled && !sl.task.asked {
+		m.preferences.bookDropOut(j, sl.worker)
+	}
 	if l := sl.lease; !l.worker.gone && !recalled {
 		m.stays.noteRelease(l, r.Returned, m.clock.nowUs)
-		if j.terms.segment && !r.Returned && !l.task.asked {
-			m.preferences.bookSegments(j, l.worker, handBackSegments)
-		}
 		defer m.roster.updateTraits(l.worker)
 	}
 	if !r.Returned {

@@ -14,9 +14,11 @@ const (
 	// maxBookedAhead limits a network's debt, as a multiple of booking.aheadUs. An overbooked network still continues its
 	// chunks, perhaps for days.
 	maxBookedAhead = 16
-	// handBackSegments is booked when a connected worker gives up a segment, which would otherwise free its share for
-	// further draws.
-	handBackSegments = 3
+	// dropOutSegments is booked when a worker hands a segment back or leaves with it, which would otherwise free its
+	// network's share for further draws.
+	dropOutSegments = 3
+	// lastingSegments is the age of the median worker, in segments, from which departures are rare.
+	lastingSegments = 16
 )
 
 // A booking is the time that some weight needs for the tasks that it has received.
@@ -27,29 +29,49 @@ type booking struct {
 
 func (b booking) overbooked(nowUs int64) bool { return b.bookedUs-b.aheadUs > nowUs }
 
+// A segmentBooking is the booking of a network.
+type segmentBooking struct {
+	booking
+	power int64 // the network's weight when it last had an available worker
+}
+
 func newStays() *stays {
-	segments, _ := simplelru.NewLRU[identity, booking](maxDebtors, nil) // fails only for a size below 1
+	segments, _ := simplelru.NewLRU[identity, segmentBooking](maxDebtors, nil) // fails only for a size below 1
 	return &stays{segments: segments}
 }
 
-// bookSegments adds n segments of a job to the booking of a worker's network.
+// bookSegments adds n segments of a job to the booking of a worker's network. The worker may have paused or left.
 func (pr *preferences) bookSegments(j *job, w *worker, n int64) {
-	if w.peers == nil || pr.stays.inUse&traitWithinShare == 0 || !pr.index.usesWeights() || w.cap.independent {
+	if pr.stays.inUse&traitWithinShare == 0 || !pr.index.usesWeights() || w.cap.independent {
 		return
 	}
-	var power int64
-	for _, c := range w.peers.network.groups {
-		power += c.tally.power
+	b, _ := pr.stays.segments.Peek(w.networkID())
+	if w.peers != nil {
+		b.power = 0
+		for _, c := range w.peers.network.groups {
+			b.power += c.tally.power
+		}
+	}
+	if b.power == 0 {
+		return
 	}
 	nowUs := pr.clock.nowUs + pr.stays.forgivenUs
 	lengthUs := 1000 * int64(pr.watch.lengthMs(j.terms))
-	b, _ := pr.stays.segments.Peek(w.peers.id)
 	if b.bookedUs <= nowUs {
-		b = booking{bookedUs: nowUs}
+		b.booking = booking{bookedUs: nowUs}
 	}
 	b.aheadUs = max(b.aheadUs, lengthUs*int64(max(pr.fleet.medianCredits, 2)))
-	b.bookedUs = min(b.bookedUs+n*lengthUs*unit/power, nowUs+maxBookedAhead*b.aheadUs)
-	pr.stays.segments.Add(w.peers.id, b)
+	b.bookedUs = min(b.bookedUs+n*lengthUs*unit/b.power, nowUs+maxBookedAhead*b.aheadUs)
+	pr.stays.segments.Add(w.networkID(), b)
+}
+
+// bookDropOut books a segment that a worker has given up. A departure counts only in a fleet where it is rare. In any
+// other, it would mostly count against honest networks, and raise the share of colluders who stay.
+func (pr *preferences) bookDropOut(j *job, w *worker) {
+	lastingUs := 1000 * lastingSegments * float64(pr.watch.lengthMs(j.terms))
+	if w.peers != nil || pr.stays.ages.oldest(0.5) >= bandOf(lastingUs) {
+		pr.bookSegments(j, w, dropOutSegments)
+	}
 }
 
 func (s *stays) hasTooManySegments(w *worker, nowUs int64) bool {

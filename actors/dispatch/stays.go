@@ -58,8 +58,8 @@ type stays struct {
 	lastUs, nextUs   int64 // the times of the last review and of the next one
 	establishUntilUs int64 // the time until which traitEstablished is in use
 
-	segments   *simplelru.LRU[identity, booking] // by network; see bookSegments
-	forgivenUs int64                             // how far the clock of those bookings is ahead
+	segments   *simplelru.LRU[identity, segmentBooking] // by network; see bookSegments
+	forgivenUs int64                                    // how far the clock of those bookings is ahead
 
 	// A review computes the following fields.
 	ages       ageHistogram     // of the available workers

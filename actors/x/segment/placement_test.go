@@ -2,6 +2,7 @@ package segment_test
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"strings"
 	"testing"
@@ -98,6 +99,8 @@ func TestOnlyALackOfWorkersRemovesAddedReplicas(t *testing.T) {
 	}
 }
 
+var fleetSeed = flag.Uint64("seed", 1, "the seed of the simulated fleets")
+
 var attacks = []attack{stay, rename, dawdle, leave, handBack, stall, dissent}
 
 // halfLoad is a number of open chunks that keeps most workers computing, and fullLoad is a pipeline's least window.
@@ -105,9 +108,18 @@ const halfLoad, fullLoad = 50, 256
 
 func simulate(t *testing.T, s scenario) float64 {
 	t.Helper()
-	percent := s.wrongPercent(1)
+	percent := s.wrongPercent(*fleetSeed)
 	t.Logf("%+v: %.1f%% wrong", s, percent)
 	return percent
+}
+
+// checkDroppingOutGainsNothing compares the attacks that give up a task with those that finish each one.
+func checkDroppingOutGainsNothing(t *testing.T, wrong map[attack]float64) {
+	t.Helper()
+	const standardError = 0.5 // in points, of the difference between two shares near 1.5% of 1,000 chunks
+	if max(wrong[leave], wrong[handBack], wrong[stall]) > max(wrong[stay], wrong[rename], wrong[dawdle])+standardError {
+		t.Errorf("dropping out gains more than staying: %v", wrong)
+	}
 }
 
 // The attacker chooses the best attack against either design.
@@ -117,13 +129,16 @@ func TestSegmentsAreAsSafeAsWholeChunksOnAStableFleet(t *testing.T) {
 	t.Parallel()
 	for _, open := range soaktest.Size(nil, []int{halfLoad}, []int{halfLoad, fullLoad}) {
 		var whole, segmented float64
+		wrong := map[attack]float64{}
 		for _, a := range attacks {
 			s := scenario{chunks: soaktest.Size(0, 300, 1000), open: open, stay: 4, attack: a}
-			segmented = max(segmented, simulate(t, s))
+			wrong[a] = simulate(t, s)
+			segmented = max(segmented, wrong[a])
 			s.whole = true
 			s.chunks *= 4
 			whole = max(whole, simulate(t, s))
 		}
+		checkDroppingOutGainsNothing(t, wrong)
 		if segmented > 1.5*whole {
 			t.Errorf("%d open: %.1f%% are wrong in segments, and %.1f%% whole", open, segmented, whole)
 		}
@@ -150,9 +165,11 @@ func TestFewChunksAreWrongUnderHeavyChurn(t *testing.T) {
 			t.Errorf("the attack %q gains more than staying", a)
 		}
 	}
+	wrong := map[attack]float64{}
 	for _, a := range soaktest.Size(nil, attacks[:2], attacks) {
-		check(fullLoad, a)
+		wrong[a] = check(fullLoad, a)
 	}
+	checkDroppingOutGainsNothing(t, wrong)
 	s.alike = true
 	check(fullLoad, stay)
 }
