@@ -142,10 +142,11 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 const admissionNice = 3
 
 // sandbox creates a sandbox that lives as long as the orchestrator. Its memory limit for modules is
-// the larger of the limits configured for sandboxes and the API. nice
-// applies unless the configuration sets a nice value; 0 selects the sandbox's default.
-func (o *Orchestrator) sandbox(nice int, cache referee.CodeCache) (*sandbox.Sandbox, error) {
+// the larger of the limits configured for sandboxes and the API. engine and nice
+// apply unless the configuration sets them; a nice value of 0 selects the sandbox's default.
+func (o *Orchestrator) sandbox(engine string, nice int, cache referee.CodeCache) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
+	cfg.Engine = cmp.Or(cfg.Engine, engine)
 	cfg.CPUTime = true
 	cfg.Log = o.cfg.Logger
 	cfg.CacheDir = cmp.Or(cfg.CacheDir, string(cache))
@@ -289,7 +290,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 }
 
 func (o *Orchestrator) buildAPI(ctx context.Context) error {
-	box, err := o.sandbox(admissionNice, "")
+	box, err := o.sandbox(sandbox.Wazero, admissionNice, "")
 	if err != nil {
 		return err
 	}

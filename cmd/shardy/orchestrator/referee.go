@@ -33,18 +33,26 @@ func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.R
 		nices = append(nices, slices.Repeat([]int{idleNice}, min(max(runtime.GOMAXPROCS(0)-1, 1), maxIdleCores))...)
 	}
 	var boxes []*sandbox.Sandbox
+	faster := map[*sandbox.Sandbox]*sandbox.Sandbox{}
 	for _, nice := range nices {
-		box, err := o.sandbox(nice, o.refereeCache())
+		box, err := o.sandbox(sandbox.Wazero, nice, o.refereeCache())
 		if err != nil {
 			return nil, err
 		}
 		boxes = append(boxes, box)
+		if fastest := sandbox.Engines()[0]; fastest != sandbox.Wazero {
+			faster[box], err = o.sandbox(fastest, nice, o.refereeCache())
+			if err != nil {
+				return nil, err
+			}
+		}
 	}
 	defaultBudget := policy.Default().RefereeCpuMsPerMinute
 	return referee.New(referee.Config{
 		Sandbox:       boxes[0],
 		LongSandbox:   boxes[1],
 		IdleSandboxes: boxes[2:],
+		Faster:        faster,
 		UseIdleCores:  func() bool { return o.policy.Load().RefereeCpuMsPerMinute == defaultBudget },
 		CPUPerMinute: func() time.Duration {
 			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond

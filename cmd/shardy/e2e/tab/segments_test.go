@@ -79,8 +79,8 @@ func TestChunkOutlivesItsWorkers(t *testing.T) {
 	s.CheckLog()
 }
 
-// awaitReferee waits for the end of the only pipeline, for as long as its check advances. The referee always uses wazero
-// and leaves the CPU to the workers, so it can finish much later than they do.
+// awaitReferee waits for the end of the only pipeline, for as long as its check advances. The referee computes the whole
+// chunk too, and leaves the CPU to the workers, so on two cores it mostly runs after them.
 func awaitReferee(s *site.Site) {
 	types := []string{"SegmentsConfirmed", "PipelineCompleted", "PipelineFailed"}
 	for position, checking := uint64(0), true; checking; {

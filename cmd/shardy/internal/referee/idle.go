@@ -77,10 +77,11 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 	if hasBudget() && (q.Interrupted || !mayBeLong && !r.isOccupied()) {
 		return a, false
 	}
-	box := r.idle.take(hasBudget() || q.Interrupted)
-	if box == nil {
+	core := r.idle.take(hasBudget() || q.Interrupted)
+	if core == nil {
 		return a, false
 	}
+	box := r.sandboxFor(q, core)
 	running, stop := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	began := time.Now()
@@ -97,7 +98,7 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 	a.Interrupted = a.Ruling == nil && running.Err() != nil
 	stop()
 	watch.Wait()
-	r.idle.release(box, a.Interrupted || a.Delayed > starvedFactor*a.Used)
+	r.idle.release(core, a.Interrupted || a.Delayed > starvedFactor*a.Used)
 	return a, true
 }
 

@@ -34,6 +34,8 @@ type Config struct {
 	// IdleSandboxes have the lowest priority, and compute samples while UseIdleCores returns true.
 	IdleSandboxes []*sandbox.Sandbox
 	UseIdleCores  func() bool
+	// Faster maps each of those sandboxes to one with a faster engine, if the binary has one. See [Referee.sandboxFor].
+	Faster map[*sandbox.Sandbox]*sandbox.Sandbox
 	// Cache is the directory in which the sandboxes keep compiled code, or empty.
 	Cache CodeCache
 	// Blobs holds modules, inputs and outputs.
@@ -77,6 +79,9 @@ type Referee struct {
 	longBox    *sandbox.Sandbox
 	longBudget *cpuBudget
 
+	faster     map[*sandbox.Sandbox]*sandbox.Sandbox
+	loadFailed *lru.Cache[string, struct{}] // the modules that a sample could not load
+
 	idle  *idleCores
 	cache CodeCache
 	kinds *lru.Cache[[32]byte, moduleKind]
@@ -92,11 +97,12 @@ var (
 // New returns a referee. Call [Referee.Attach] before using it.
 func New(cfg Config) *Referee {
 	kinds, _ := lru.New[[32]byte, moduleKind](maxKinds) // fails only for a size below 1
+	loadFailed, _ := lru.New[string, struct{}](maxKinds)
 	return &Referee{
 		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
 		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), kinds: kinds,
-		cache: cfg.Cache,
-		idle:  &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
+		cache: cfg.Cache, faster: cfg.Faster, loadFailed: loadFailed,
+		idle: &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
 	}
 }
 

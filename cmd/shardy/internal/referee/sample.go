@@ -49,6 +49,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	if wait > 0 || wanted.Err() != nil {
 		return q.Later(wait)
 	}
+	box = r.sandboxFor(q, box)
 	a, err := r.runSample(ctx, wanted, box, q, limit, func(loadTime time.Duration) time.Duration { return r.graceFor(q, loadTime) })
 	if !q.Long && errors.Is(err, sandbox.ErrTimeout) {
 		_, spend = r.longBudget.forSample(q.Used)
@@ -57,6 +58,20 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	}
 	spend(a.Used)
 	return a
+}
+
+// fasterAfter is the fuel, about a minute, after which a chunk is worth a second compilation.
+const fasterAfter = 6 * longFuel
+
+// sandboxFor returns the sandbox that computes a request for a caller that has acquired box. Checks begin on wazero,
+// which compiles sooner. A chunk that turns out to be long continues on the engine of the fastest workers, because
+// its run waits for the check. Admission has tried only wazero, so a module that fails to load stays there.
+func (r *Referee) sandboxFor(q sample.Request, box *sandbox.Sandbox) *sandbox.Sandbox {
+	_, t, isSegment := trailer.Cut(q.Input)
+	if !isSegment || t.Used < fasterAfter || r.loadFailed.Contains(string(q.Spec.Module)) {
+		return box
+	}
+	return cmp.Or(r.faster[box], box)
 }
 
 // waitFor returns the time until a request may run, and the function that pays for its run.
@@ -103,6 +118,8 @@ func (r *Referee) runSample(
 		running, stop := withGrace(ctx, wanted, grace(loadTime))
 		defer stop()
 		res, err = r.compute(running, box, q.Spec, q.Input, limit)
+	} else if ctx.Err() == nil {
+		r.loadFailed.Add(string(q.Spec.GetModule()), struct{}{})
 	}
 	a.Used = box.TimeUsed() - before + checkOverhead
 	a.Delayed = max(time.Since(began)-a.Used, 0)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -44,6 +45,30 @@ func TestLongChunkOfASampleIsComputed(t *testing.T) {
 	}
 	if a := r.RunSample(t.Context(), t.Context(), sample.Request{Spec: chunk(1e8), Long: true}); a.Ruling.GetFuel() != 1e8 {
 		t.Errorf("in the long sandbox: %+v", a)
+	}
+}
+
+func TestLongChainContinuesInTheFasterSandbox(t *testing.T) {
+	r, chunk := newEndless(t)
+	faster := newSandbox(t)
+	r.faster = map[*sandbox.Sandbox]*sandbox.Sandbox{r.longBox: faster}
+	computes := func(used uint64) bool {
+		q := sample.Request{Spec: chunk(1000), Long: true, Input: trailer.Trailer{Used: used}.After(nil)}
+		return r.RunSample(t.Context(), t.Context(), q).Ruling.GetFuel() == 1000
+	}
+	module := [32]byte(chunk(1000).Module)
+	if !computes(fasterAfter-1) || faster.Loaded(module) {
+		t.Error("an early segment did not stay in the first sandbox")
+	}
+	if !computes(fasterAfter) || !faster.Loaded(module) {
+		t.Error("a late segment did not run in the faster sandbox")
+	}
+	faster.Close()
+	if computes(fasterAfter) {
+		t.Fatal("a closed sandbox has computed a segment")
+	}
+	if !computes(fasterAfter) {
+		t.Error("the next attempt did not return to the first sandbox")
 	}
 }
 
