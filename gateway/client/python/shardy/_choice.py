@@ -6,7 +6,7 @@ from ._codec import EncodeError
 
 BASE = "python"
 # These native packages come with a runtime that a deployment may lack.
-RUNTIME_OF = {"pandas": "python-pandas"}
+RUNTIME_OF = frozenset({"pandas"})
 # That runtime has these small packages only because pandas requires them. Sending them is faster than compiling it.
 INCIDENTAL = ("dateutil", "pytz", "six")
 

@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 from collections.abc import Sequence
+from typing import TypeVar
 
 from ._channel import Channel, Kind
 from ._errors import APIError, DataError, InvalidArgumentError
@@ -10,8 +11,11 @@ from ._inputs import Chunk, with_header
 from ._stop import Stop
 from ._wire import BlobRef, Message, from_base64, to_base64
 
+T = TypeVar("T")
+
 MAX_INLINE_CHUNK = 16 << 10  # A larger chunk is looked up, and uploaded only if the orchestrator lacks it.
-MAX_INLINE_PART = 8 << 10  # A blob then has fewer than 4,096 parts.
+MAX_INLINE_PART = 1 << 10  # For a smaller file, a blob of its own would cost more than it saves.
+MAX_STORED_PARTS = 2047  # With the bytes between them, a blob then has fewer than 4,096 parts.
 MAX_INLINE_BYTES = 768 << 10
 PIECE_BYTES = 12 << 20  # In base64, it must fit the default limit of 20 MiB for a request.
 PUT_BYTES = 4 << 20
@@ -26,19 +30,23 @@ def pieces(data: bytes) -> list[bytes]:
 def store(channel: Channel, blobs: Sequence[bytes], stop: Stop, pipeline: str = "") -> list[BlobRef]:
     """Upload the blobs that the orchestrator lacks, and return the references of all. A pipeline's uploads are deleted with it."""
     refs = [BlobRef.of(blob) for blob in blobs]
-    distinct = list(dict(zip(refs, blobs, strict=True)).items())
-    for at in range(0, len(distinct), MAX_BLOBS_PER_CALL):
-        asked = distinct[at : at + MAX_BLOBS_PER_CALL]
-        response = channel.call("ContentService/FindBlobs", {"sha256": [to_base64(ref.sha256) for ref, _ in asked]}, Kind.UPLOAD, stop)
-        _put(channel, [blob for (_, blob), found in zip(asked, response["found"], strict=True) if not found], stop, pipeline)
+    _put(channel, list(_missing(channel, dict(zip(refs, blobs, strict=True)), stop).values()), stop, pipeline)
     return refs
+
+
+def _missing(channel: Channel, blobs: dict[BlobRef, T], stop: Stop) -> dict[BlobRef, T]:
+    hashes = [to_base64(ref.sha256) for ref in blobs]
+    found = []
+    for at in range(0, len(hashes), MAX_BLOBS_PER_CALL):
+        found += channel.call("ContentService/FindBlobs", {"sha256": hashes[at : at + MAX_BLOBS_PER_CALL]}, Kind.UPLOAD, stop)["found"]
+    return {ref: blob for (ref, blob), is_found in zip(blobs.items(), found, strict=True) if not is_found}
 
 
 def _put(channel: Channel, blobs: list[bytes], stop: Stop, pipeline: str) -> None:
     groups: list[list[bytes]] = []
     size = 0
     for blob in blobs:
-        if not groups or size + len(blob) > PUT_BYTES:
+        if not groups or size + len(blob) > PUT_BYTES or len(groups[-1]) == MAX_BLOBS_PER_CALL:
             groups.append([])
             size = 0
         groups[-1].append(blob)
@@ -59,7 +67,7 @@ def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop, pipeline
     inline_bytes = 0
     for index, chunk in enumerate(chunks):
         parts = with_header(chunk) if chunk.files else [chunk.data]
-        if (size := sum(map(len, parts))) <= MAX_INLINE_CHUNK and inline_bytes < MAX_INLINE_BYTES:
+        if (size := sum(map(len, parts))) <= MAX_INLINE_CHUNK and inline_bytes < MAX_INLINE_BYTES and not _large(parts):
             inputs[index]["data"] = to_base64(b"".join(parts))
             inline_bytes += size
         else:
@@ -71,25 +79,46 @@ def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop, pipeline
 
 def _store_joined(channel: Channel, blobs: list[list[bytes]], stop: Stop, pipeline: str) -> list[BlobRef]:
     """Like store for blobs in parts. The orchestrator joins them, so a large part is uploaded only once, whatever its blob."""
-    if not pipeline or all(len(parts) == 1 for parts in blobs):
-        return store(channel, list(map(b"".join, blobs)), stop, pipeline)
+    refs = [BlobRef.of(b"".join(parts)) for parts in blobs]
+    missing = list(_missing(channel, dict(zip(refs, blobs, strict=True)), stop).values())
+    stored = _store_parts(channel, [part for parts in missing for part in _large(parts)], stop, pipeline)
+    whole = [b"".join(parts) for parts in missing if not _join(channel, parts, stored, stop, pipeline)]
+    _put(channel, whole, stop, pipeline)
+    return refs
+
+
+def _large(parts: list[bytes]) -> list[bytes]:
+    """Return the parts that are worth a blob of their own. A part that is the whole blob is not."""
+    return [part for part in parts if len(part) > MAX_INLINE_PART] if len(parts) > 1 else []
+
+
+def _store_parts(channel: Channel, parts: list[bytes], stop: Stop, pipeline: str) -> dict[bytes, BlobRef]:
+    """Return the parts that the orchestrator has. New ones are stored only if there is a pipeline with which they are deleted."""
+    if pipeline:
+        return dict(zip(parts, store(channel, parts, stop, pipeline), strict=True))
+    blobs = {BlobRef.of(part): part for part in parts}
+    missing = _missing(channel, blobs, stop)
+    return {part: ref for ref, part in blobs.items() if ref not in missing}
+
+
+def _join(channel: Channel, parts: list[bytes], stored: dict[bytes, BlobRef], stop: Stop, pipeline: str) -> bool:
+    """Have the orchestrator build a blob with some stored parts, and report whether it has."""
+    positions = [at for at, part in enumerate(parts) if part in stored][:MAX_STORED_PARTS] if stored else []
+    if not positions:
+        return False
+    listed: list[Message] = []
+    for before, at in itertools.pairwise((-1, *positions, len(parts))):
+        if between := b"".join(parts[before + 1 : at]):
+            listed.append({"data": to_base64(between)})
+        if at < len(parts):
+            listed.append({"ref": stored[parts[at]].message()})
     try:
-        return [_join(channel, parts, stop, pipeline) for parts in blobs]
+        channel.call("BlobJoinService/JoinBlobs", {"parts": listed, "pipeline": pipeline}, Kind.UPLOAD, stop)
     except APIError as error:  # The orchestrator may have an earlier release, or may just have deleted a part.
         if error.code != "unimplemented" and error.reason != "BLOB_UNKNOWN":
             raise
-    return store(channel, list(map(b"".join, blobs)), stop, pipeline)
-
-
-def _join(channel: Channel, parts: list[bytes], stop: Stop, pipeline: str) -> BlobRef:
-    refs = iter(store(channel, [part for part in parts if len(part) > MAX_INLINE_PART], stop, pipeline))
-    listed: list[Message] = []
-    for is_large, group in itertools.groupby(parts, lambda part: len(part) > MAX_INLINE_PART):
-        if is_large:
-            listed += ({"ref": next(refs).message()} for _ in group)
-        else:
-            listed.append({"data": to_base64(b"".join(group))})
-    return BlobRef.parse(channel.call("BlobJoinService/JoinBlobs", {"parts": listed, "pipeline": pipeline}, Kind.UPLOAD, stop)["ref"])
+        return False
+    return True
 
 
 def download(channel: Channel, job: str, ref: BlobRef, stop: Stop) -> bytes:

@@ -6,6 +6,7 @@ import hashlib
 import os
 import stat
 import sys
+import tempfile
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
@@ -14,11 +15,11 @@ from ._disclosure import Mode, is_credential_file
 from ._errors import TransferError
 from ._file_protocol import CONTENT, LISTING, STATUS, STORE, Entry, absolute, ancestors, root_of
 from ._secrets import MAX_SETTINGS_BYTES
+from ._site import SANDBOX_SITE
 
 Paths = Iterable[str | os.PathLike[str]]
 
 PARTIAL_PREFIX = ".shardy-partial-"  # of an output that is being written
-_JOB_DIRECTORY = "/tmp/site/"
 _ABSENCE = (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG)
 
 
@@ -58,6 +59,23 @@ def may_exist(path: str) -> bool:
     return _is_remote(path) or os.path.lexists(path)
 
 
+def is_plain_directory(path: str) -> bool:
+    return not _is_remote(path) and not os.path.islink(path) and os.path.isdir(path)
+
+
+def located(directory: str, name: str) -> str:
+    """Return the absolute form of one of the program's names. It keeps its links, except for those before a ".." in it."""
+    head, parent, tail = f"{os.path.join(directory, name)}/".rpartition("/../")
+    return absolute(os.path.realpath(head + parent), tail.lstrip("/")) if parent else absolute(directory, name)
+
+
+def _umask() -> int:
+    """Find the umask without os.umask, which would change it for other threads."""
+    with tempfile.TemporaryDirectory() as directory:
+        os.mkdir(f"{directory}/new")
+        return ~os.stat(f"{directory}/new").st_mode & 0o777
+
+
 def advice(argument: str, path: str) -> str:
     """Say how to declare a path and those beside it, without suggesting that all of a project or a home be shared."""
     parent = os.path.dirname(path)
@@ -70,7 +88,7 @@ def client_path(name: str) -> str:
 
     Its working directory stands for the client's and for those of the user's modules.
     """
-    places = (os.path.join(directory, name.removeprefix(_JOB_DIRECTORY)) for directory in ("", *sys.path))
+    places = (os.path.join(directory, name.removeprefix(SANDBOX_SITE)) for directory in ("", *sys.path))
     return next(map(os.path.abspath, filter(may_exist, places)), "")
 
 
@@ -93,7 +111,7 @@ def _roots(argument: str, paths: Paths) -> list[str]:
         raise ValueError(f"{argument} is not available on Windows, whose paths would have another meaning in a job: use WSL")
     if "" in names:
         raise ValueError(f"{argument} has an empty path: write '.' for the working directory")
-    return [absolute(os.getcwd(), name) for name in names]
+    return [located(os.getcwd(), name) for name in names]
 
 
 class Declared:
@@ -109,6 +127,7 @@ class Declared:
         self.roots = {*readable, *self.outputs, *self._readable, *self.writable, *self._missing}
         home = os.path.expanduser("~")
         self.home = home if any(root_of(root, {home}) for root in self.roots) else ""  # The roots disclose it anyway.
+        self.umask = _umask() if self.outputs else 0o022
         self._credentials = credentials
         for path in readable:
             if not os.path.exists(path) and not root_of(os.path.realpath(path), self.writable):
@@ -127,12 +146,17 @@ class Declared:
 
     def _look(self, path: str, need: int, named: bool) -> Item:
         real = os.path.realpath(path)
+        link = self._link(path, real)
+        if link.link and not os.path.lexists(real):
+            return Item(path, link)
         root = root_of(real, self._readable)
         if not root and not root_of(real, self.writable) and not (need == STATUS and path in self._missing):
             through = "" if real == path else f" leads to {shown(real)}, which"
             raise TransferError(f"{shown(path)}{through} is not declared: {advice('inputs', real)}")
         status = os.lstat(real)
-        entry = _entry(status, real if real != path and os.path.islink(path) else "")
+        if stat.S_ISLNK(status.st_mode):
+            raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
+        entry = _entry(status, link)
         is_directory = stat.S_ISDIR(entry.mode)
         if need != (LISTING if is_directory else CONTENT):
             return Item(path, entry)
@@ -148,6 +172,15 @@ class Declared:
         searched = self._credentials == "refuse" or (self._credentials == "warn" and real != root)
         return Item(path, entry, real, _version(status), searched)
 
+    def _link(self, path: str, real: str) -> Entry:
+        """Return the fields that describe a link. Its text is data too, so the link itself must be in a declared place."""
+        if not os.path.islink(path):
+            return Entry()
+        directory = os.path.realpath(os.path.dirname(path))
+        if path not in self.roots and not root_of(directory, self.roots):
+            raise TransferError(f"{shown(path)} is in {shown(directory)}, which is not declared: {advice('inputs', directory)}")
+        return Entry(link=real, link_text=os.readlink(path))
+
     def _list(self, directory: str) -> dict[str, tuple[Any, ...] | None]:
         """Return the entries in the directory's own order. None stands for one that the job may not know about."""
         entries = dict.fromkeys(name for name in os.listdir(directory) if not name.startswith(PARTIAL_PREFIX))
@@ -155,14 +188,14 @@ class Declared:
             with contextlib.suppress(TransferError, OSError):
                 path = os.path.join(directory, name)
                 status = os.lstat(path)
-                entries[name] = tuple(self.look(path, STATUS).entry if stat.S_ISLNK(status.st_mode) else _entry(status, ""))
+                entries[name] = tuple(self.look(path, STATUS).entry if stat.S_ISLNK(status.st_mode) else _entry(status, Entry()))
         return entries
 
 
-def _entry(status: os.stat_result, link: str) -> Entry:
+def _entry(status: os.stat_result, link: Entry) -> Entry:
     if stat.S_ISDIR(status.st_mode):  # Its time changes with every output, which would prevent reuse.
-        return Entry(status.st_mode, link=link)
-    return Entry(status.st_mode, status.st_size, status.st_mtime_ns, link)
+        return link._replace(mode=status.st_mode)
+    return link._replace(mode=status.st_mode, size=status.st_size, mtime_ns=status.st_mtime_ns)
 
 
 def _version(status: os.stat_result) -> tuple[int, ...]:

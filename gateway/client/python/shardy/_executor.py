@@ -99,7 +99,7 @@ class Executor(concurrent.futures.Executor):
         runtime = Runtime(channel, options or Options(), memory_bytes)
         listed = read_packages([name for name in packages if name not in RUNTIME_OF], runtime.provides)
         installed = Installed(runtime.provides, listed, runtime.catalog, runtime.choose)
-        for module in RUNTIME_OF.keys() & packages:
+        for module in RUNTIME_OF.intersection(packages):
             installed.request(module)
         initialize = None if initializer is None else functools.partial(initializer, *initargs)
         calls = max_tasks_per_child or MAX_SIZE

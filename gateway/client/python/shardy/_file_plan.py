@@ -10,12 +10,13 @@ import contextlib
 import itertools
 import os
 import stat
+import threading
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from ._codec import decode
-from ._declared import Declared, Item, check
+from ._declared import Declared, Item, check, located
 from ._errors import TransferError
 from ._file_protocol import CONTENT, LISTING, STATUS, Entry, Need, absolute, ancestors, root_of
 from ._path_patterns import Pattern, derive, fill, is_constant, whole, words_of
@@ -40,7 +41,7 @@ class Rule(NamedTuple):
 
 
 class Wishes:
-    """One call's needs. The scheduler's lock guards the fields."""
+    """One call's needs. The planner's lock guards the fields."""
 
     def __init__(self, arguments: object, argument_bytes: int) -> None:
         self.submitted = time.monotonic()
@@ -66,11 +67,12 @@ def _suffix(path: str) -> str:
 
 
 class Planner:
-    """The scheduler's lock guards it, except for refusal."""
+    """It is safe for concurrent use. Its methods wait for the file system, so callers MUST NOT hold the scheduler's lock."""
 
     def __init__(self, declared: Declared, cwd: str) -> None:
         self._declared = declared
         self._cwd = cwd
+        self._lock = threading.Lock()  # It guards the fields below.
         self._rules = dict.fromkeys(Rule((path,), STATUS) for path in declared.outputs[:GUESSED_OUTPUTS])
         self._scores = collections.Counter[Rule]()  # right guesses and requests, less wrong guesses
         self._askers = 0
@@ -80,12 +82,27 @@ class Planner:
         self._shared = frozenset[Item]()
         self._items: dict[tuple[Need, bool], Item | None] = {}
         self._children: dict[str, list[tuple[str, Entry]]] = {}  # sorted
-        self._plans: dict[Wishes, Plan] = {}
 
-    def begin_wave(self, examples: Sequence[Wishes]) -> frozenset[Item]:
-        """Return the shared data for the first example. The files that all of them need become common to the function."""
+    def plan_wave(self, calls: Sequence[Wishes], examples: Sequence[Wishes], limit: int) -> dict[Wishes | None, Plan]:
+        """Return the plans of the first calls, as long as they have the same shared data and at most about limit bytes.
+
+        The plan under None is for an empty batch, and has the files that imports may need.
+        """
+        with self._lock:
+            self._begin_wave(examples)
+            first = self._plan(calls[0])
+            plans = {None: self._plan(Wishes((), 0)), calls[0]: first}
+            for wishes in calls[1:]:
+                plan = self._plan(wishes)
+                if limit < 0 or (plan.shared is not first.shared and plan.shared != first.shared):
+                    break
+                plans[wishes] = plan
+                limit -= plan.size
+            return plans
+
+    def _begin_wave(self, examples: Sequence[Wishes]) -> None:
+        """Make the files that all examples need common to the function."""
         self._items.clear()
-        self._plans.clear()
         self._children.clear()
         self._first = self._first or examples[0]
         common = {need: item for need in self._common if (item := self._look(need)) and item.size}
@@ -97,28 +114,21 @@ class Planner:
             common = {}
         self._common = dict.fromkeys(common)
         self._shared = frozenset(common.values())
-        return self.plan(examples[0]).shared
 
     def _is_stable(self, item: Item) -> bool:
         """Report whether an item has a body that can be common. The listing of an output changes with every call."""
         return bool(item.real or (item.listing and not root_of(item.path, self._declared.writable)))
 
-    def plan(self, wishes: Wishes) -> Plan:
-        if wishes not in self._plans:
-            items, wishes.guessed = self._gather(wishes)
-            own = sorted(set(items.values()) - self._shared, key=lambda item: (item.size, item.path))
-            size = _bytes(own)
-            large = []
-            while size > wishes.space:
-                large.append(own.pop())
-                size -= large[-1].size
-            size += sum(len(item.path) + ENTRY_BYTES for item in own)
-            self._plans[wishes] = Plan(own, self._shared.union(large) if large else self._shared, size)
-        return self._plans[wishes]
-
-    def chunk_items(self, batch: Sequence[Wishes]) -> set[Item]:
-        """Return the items for a chunk of this wave. An empty batch gets those that its imports may need."""
-        return {item for wishes in batch or [Wishes((), 0)] for item in self.plan(wishes).own}
+    def _plan(self, wishes: Wishes) -> Plan:
+        items, wishes.guessed = self._gather(wishes)
+        own = sorted(set(items.values()) - self._shared, key=lambda item: (item.size, item.path))
+        size = _bytes(own)
+        large = []
+        while size > wishes.space:
+            large.append(own.pop())
+            size -= large[-1].size
+        size += sum(len(item.path) + ENTRY_BYTES for item in own)
+        return Plan(own, self._shared.union(large) if large else self._shared, size)
 
     def _gather(self, wishes: Wishes) -> tuple[dict[Need, Item], dict[Need, Rule | None]]:
         """Return the items for a call, and the guesses among them."""
@@ -137,7 +147,7 @@ class Planner:
         return items, guessed
 
     def _named(self, wishes: Wishes) -> set[str]:
-        return {absolute(self._cwd, word) for words in wishes.words.values() for word in words}
+        return {located(self._cwd, word) for words in wishes.words.values() for word in words}
 
     def _look(self, need: Need, named: bool = False) -> Item | None:
         if (need, named) not in self._items:
@@ -203,21 +213,22 @@ class Planner:
 
     def learn(self, wishes: Wishes, requests: Sequence[Need], used: Collection[Need]) -> None:
         """Take an attempt into account. used is that of its whole batch."""
-        self._askers += bool(requests and not wishes.requests)
-        wishes.requests += requests[:1]
-        for need, rule in wishes.guessed.items():
-            if need in used:
+        with self._lock:
+            self._askers += bool(requests and not wishes.requests)
+            wishes.requests += requests[:1]
+            for need, rule in wishes.guessed.items():
+                if need in used:
+                    wishes.needed[need] = None
+                    self._score(rule or self._rule_for(need, wishes), 1)
+                elif rule and not requests:  # An attempt with requests has not come to its end.
+                    self._score(rule, -1)
+            for need in requests:
                 wishes.needed[need] = None
-                self._score(rule or self._rule_for(need, wishes), 1)
-            elif rule and not requests:  # An attempt with requests has not come to its end.
-                self._score(rule, -1)
-        for need in requests:
-            wishes.needed[need] = None
-            self._score(self._rule_for(need, wishes), 1)
-        if not requests:
-            wishes.guessed = {}
-            if wishes is not self._first:
-                wishes.needed = {}
+                self._score(self._rule_for(need, wishes), 1)
+            if not requests:
+                wishes.guessed = {}
+                if wishes is not self._first:
+                    wishes.needed = {}
 
     def _rule_for(self, need: Need, wishes: Wishes) -> Rule:
         path, kind = need

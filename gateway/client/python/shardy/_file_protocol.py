@@ -4,6 +4,7 @@ A job knows only the paths that it was given. A call that needs another declared
 client sends the call again. Paths are the client's own, absolute and normalised.
 """
 
+import stat
 from collections.abc import Container, Iterator
 from posixpath import dirname, join, normpath
 from typing import NamedTuple
@@ -17,8 +18,14 @@ SETUP = -1  # the position under which a batch without calls reports
 STATUS, CONTENT, LISTING = range(3)
 Need = tuple[str, int]
 
-# A change is a file's content and its time of modification (0 for now), True for a new directory or False for a removal.
-Change = tuple[bytes, int] | bool
+PARENT = "/.."  # It follows an undeclared path that the job has taken to be a directory, and not a link.
+
+
+class Change(NamedTuple):
+    content: bytes | bool  # True for a new directory, and False for a removal
+    permissions: int | None = None  # None keeps those of an existing file, and otherwise stands for the default.
+    atime_ns: int | None = None  # None stands for now.
+    mtime_ns: int | None = None
 
 
 class Entry(NamedTuple):
@@ -26,17 +33,35 @@ class Entry(NamedTuple):
 
     mode: int = 0  # 0 if the path does not exist
     size: int = 0
-    mtime_ns: int = 0
-    link: str = ""  # the target, if the path is a link
+    mtime_ns: int | None = None  # None for a directory, and for a file that the call has written
+    link: str = ""  # the final target, if the path is a link, which may be broken
+    link_text: str = ""  # the result of readlink
     body: str = ""  # the name in STORE of a file's content, or of a directory's entries by name
+    atime_ns: int | None = None  # if the call has set it
+    keeps_mode: bool = False  # The call has written the file without deciding on its permissions.
+
+    @property
+    def is_present(self) -> bool:
+        return bool(self.mode or self.link)
 
 
 class FileReport(NamedTuple):
-    """A call's dealings with files. If it has requests, its outcome is void."""
+    """A call's dealings with files."""
 
-    requests: list[Need]
+    has_requests: bool  # The outcome is void.
     undeclared: dict[str, bool]  # the paths that the job has taken to be absent, and whether that was for writing
     changes: dict[str, Change]
+    namesakes: dict[str, str]  # for a path that the call has looked at, a changed one that links may make the same file
+
+
+def permitted(mode: int, umask: int) -> int:
+    """Return the permissions that a worker gets for a mode.
+
+    It cannot set the setuid, setgid or sticky bit, let everybody write against the umask, or take from the owner the access
+    that a correction needs.
+    """
+    owner = stat.S_IRWXU if stat.S_ISDIR(mode) else stat.S_IRUSR
+    return mode & 0o777 & ~(umask & stat.S_IWOTH) | owner
 
 
 def absolute(directory: str, path: str) -> str:

@@ -6,7 +6,8 @@ number, which stands for itself, or the encoding of (args, kwargs).
 
 The output is one page of (values, errors) and (notes, printed), each followed by its length. A value is a number or an
 encoding. errors and printed map the positions of calls to their exceptions and their text. With declared files, a third
-part has the calls' reports by position, and the needs that the batch has used; see _file_protocol.
+part has the calls' reports by position. A fourth has their requests and the needs that the batch has used, which the
+client reads earlier; see _file_protocol.
 """
 
 import gc
@@ -28,6 +29,7 @@ from ._job_watch import Watch
 from ._job_withheld import WithheldError, install, uses
 from ._pages import with_lengths, write_page
 from ._rebuild import Builder
+from ._site import SITE
 
 CODE_FILE = "shardy/code"
 CHECK_GROWTH = 4  # Large shared values are compared after 1, 4, 16 and so on calls, and after the last.
@@ -50,7 +52,7 @@ def main() -> None:
 
 def _take_file(name: str) -> bytes:
     """Read a file and remove it, because files occupy the job's memory."""
-    path = os.path.join(os.path.dirname(os.path.dirname(__file__)), name)
+    path = SITE + name
     with open(path, "rb") as file:
         data = file.read()
     os.remove(path)
@@ -216,7 +218,7 @@ class _Batch:
         if self._printed.truncated:
             self._watch.note("text", "")
         self._large_steps.clear()
-        files = [encode((self._reports, list(self._files.used)))] if self._files else []
+        files = self._files.parts(self._reports) if self._files else []
         return with_lengths(encode((self._values, self._errors)), encode((self._watch.notes(), self._texts)), *files)
 
     def _initialize(self, initializer: bytes | int, first: bool) -> None:

@@ -10,13 +10,15 @@ from collections.abc import Callable, Sequence
 from io import FileIO
 from typing import Any, NamedTuple
 
-from ._codec import decode
-from ._file_protocol import CHUNK_INDEX, CONTENT, LISTING, SETUP, SHARED_INDEX, STATUS, STORE, Change, Entry, FileReport, Need, ancestors, root_of
+from ._codec import decode, encode
+from ._file_protocol import CHUNK_INDEX, CONTENT, LISTING, PARENT, SETUP, SHARED_INDEX, STATUS, STORE, Change, Entry, Need, ancestors, permitted, root_of
+from ._site import SITE
 
-SITE = os.path.dirname(os.path.dirname(__file__))
 TEMPORARY = "/.shardy-tmp"  # the directory of the module tempfile
 ABSENT = Entry()
 DIRECTORY = Entry(stat.S_IFDIR | 0o755)
+FILE_MODE = 0o666  # of a new file, before the umask
+DIRECTORY_MODE = 0o777
 
 _remove = os.remove
 
@@ -30,7 +32,7 @@ def failure(number: int) -> OSError:
 
 
 def stored(body: str) -> str:
-    return f"{SITE}/{STORE}/{body}"
+    return f"{SITE}{STORE}/{body}"
 
 
 def _read(body: str) -> bytes:
@@ -50,7 +52,7 @@ class View:
     """by_program reports whether the current operation is the program's, as opposed to a library's own."""
 
     def __init__(self, by_program: Callable[[], object], note: Callable[[str, str], None]) -> None:
-        cwd, home, roots, modules, shared = decode(_read(SHARED_INDEX))
+        cwd, home, umask, roots, modules, shared = decode(_read(SHARED_INDEX))
         if home:
             os.environ["HOME"] = home
         self.cwd: str = cwd
@@ -60,7 +62,8 @@ class View:
         self.writers: weakref.WeakSet[Any] = weakref.WeakSet()
         self.substituted = False  # The last call has caught a request, and may have cached a substitute for the file.
         self.note = note
-        self._by_program = by_program
+        self.by_program = by_program
+        self._umask: int = umask
         self._given = {path: Entry(*entry) for path, entry in (decode(_read(CHUNK_INDEX)) | shared).items()}
         self._directories = {cwd, "/tmp"}.union(*map(ancestors, (cwd, *roots, *modules.values())))
         self._directories -= self.roots - {"/"}  # These may not exist yet.
@@ -70,6 +73,8 @@ class View:
         self._originals: dict[str, tuple[str, str]] = {}  # for each body of this call, the path and the body that it copies
         self._requests: dict[Need, None] = {}
         self._undeclared: dict[str, bool] = {}
+        self._latest: dict[str, str] = {}  # for each last part of a name, the path that the call has changed last
+        self._namesakes: dict[str, str] = {}
         self.end_setup()
 
     def end_setup(self) -> None:
@@ -81,12 +86,14 @@ class View:
         self._start = _State(self.cwd, dict(self._changed), dict(self._originals), dict(self._requests), dict(self._undeclared))
 
     def end_call(self, error: BaseException | None, positions: Sequence[int]) -> dict[int, tuple[Any, ...]]:
-        """Undo the changes of a call or of a failed setup, and return its report for the positions, unless that is empty."""
+        """Undo the changes of a call or of a failed setup, and return its requests and report for the positions, if any."""
         for file in list(self.writers):
             with contextlib.suppress(ValueError, OSError):
                 file.flush()
         is_void = self._requests or isinstance(error, MemoryError)
-        report = FileReport(list(self._requests), self._undeclared, {} if is_void else self._changes())
+        report = list(self._requests), self._undeclared, {} if is_void else self._changes(), self._namesakes
+        self._latest = {}
+        self._namesakes = {}
         start = self._start
         self.substituted = self._requests != start.requests and not isinstance(error, FileRequest)
         for body in self._originals.keys() - start.originals.keys():
@@ -96,10 +103,16 @@ class View:
         self._originals = dict(start.originals)
         self._requests = dict(start.requests)
         self._undeclared = dict(start.undeclared)
-        return dict.fromkeys(positions or [SETUP], tuple(report)) if any(report) else {}
+        return dict.fromkeys(positions or [SETUP], report) if any(report) else {}
 
-    def _changes(self) -> dict[str, Change]:
-        changes: dict[str, Change] = {}
+    def parts(self, calls: dict[int, tuple[Any, ...]]) -> list[bytes]:
+        """Return the parts of the batch's output, given the results of end_call."""
+        reports = {at: (bool(needs), *rest) for at, (needs, *rest) in calls.items()}
+        requests = {at: needs for at, (needs, *_) in calls.items() if needs}
+        return [encode(reports), encode((requests, list(self.used)))]
+
+    def _changes(self) -> dict[str, tuple[Any, ...]]:
+        changes = {}
         for path, entry in self._changed.items():
             is_old = entry is self._start.changed.get(path) and entry.body not in self._originals
             if is_old or self._is_unchanged(path, entry):
@@ -107,16 +120,25 @@ class View:
             if path.startswith(TEMPORARY):
                 self.note("temporary file", os.path.basename(path))
             else:
-                changes[path] = (_read(entry.body), entry.mtime_ns) if entry.body else bool(entry.mode)
+                content = _read(entry.body) if entry.body else bool(entry.mode)
+                changes[path] = tuple(Change(content, self._permissions(path, entry), entry.atime_ns, entry.mtime_ns))
         return changes
+
+    def _permissions(self, path: str, entry: Entry) -> int | None:
+        if not entry.mode or entry.keeps_mode:
+            return None
+        wanted = stat.S_IMODE(entry.mode)
+        if permitted(entry.mode, self._umask) != wanted:
+            self.note("permissions", path)
+        return wanted
 
     def _is_unchanged(self, path: str, entry: Entry) -> bool:
         """Report whether a file was only opened for writing, as a database is for a query."""
         source, body = self._originals.get(entry.body, ("", ""))
-        return source == path and bool(body) and not entry.mtime_ns and _read(body) == _read(entry.body)
+        return source == path and bool(body) and _read(body) == _read(entry.body)
 
-    def find(self, path: str, need: int = STATUS, *, writing: bool = False) -> Entry:
-        """Return an entry that satisfies a need, or raise FileRequest."""
+    def find(self, path: str, need: int = STATUS, *, writing: bool = False, follows: bool = True) -> Entry:
+        """Return an entry that satisfies a need, or raise FileRequest. follows says that the caller uses a link's target."""
         if path in self._changed:
             return self._changed[path]
         if root_of(path, self._changed):
@@ -124,13 +146,41 @@ class View:
         entry = self._known(path)
         if entry and (entry.body or need != (LISTING if stat.S_ISDIR(entry.mode) else CONTENT) or not entry.mode):
             self.used[path, need] = None
+            other = self._latest.get(os.path.basename(entry.link or path), path)
+            if other != path and (follows or not entry.link):
+                self._namesakes[path] = other
             return entry
         if entry or root_of(path, self.roots):
             self._requests[path, need] = None
             raise FileRequest(path)
-        if self._by_program():
+        if self.by_program():
             self._undeclared.setdefault(path, writing)
         return ABSENT
+
+    def resolve(self, name: str) -> str:
+        """Return the absolute form of a name. It keeps its links, except for those that ".." follows."""
+        path = "/" if name.startswith("/") else self.cwd
+        for part in name.split("/"):
+            if part == "..":
+                path = self._parent(path)
+            elif part not in ("", "."):
+                path = f"{path.rstrip('/')}/{part}"
+        return path
+
+    def _parent(self, path: str) -> str:
+        if root_of(path, self.roots) or root_of(path, self._changed):
+            path = self.directory(path).link or path
+        elif path != "/" and self.by_program():
+            self._undeclared[path + PARENT] = False
+        return os.path.dirname(path)
+
+    def require_mode(self, path: str) -> None:
+        """Raise FileRequest if the call may have overwritten a file whose permissions the job was not given."""
+        if self._known(path):
+            self.used[path, STATUS] = None
+        elif root_of(path, self.roots):
+            self._requests[path, STATUS] = None
+            raise FileRequest(path)
 
     def _known(self, path: str) -> Entry | None:
         if path in self._given:
@@ -175,14 +225,14 @@ class View:
         present.update((os.path.basename(child), e.mode) for child, e in self._changed.items() if os.path.dirname(child) == path)
         return [name for name, mode in present.items() if mode]
 
-    def open(self, path: str, flags: int, *, is_random: bool = False) -> str:
+    def open(self, path: str, flags: int, mode: int = FILE_MODE, *, is_random: bool = False) -> str:
         """Return the job's own file that stands for a path which is opened with the flags of os.open.
 
         A random name is taken to be new, because asking for it would repeat every call.
         """
         if flags & os.O_ACCMODE == os.O_RDONLY and not flags & os.O_CREAT:
             return stored(self.file(path, CONTENT).body)
-        if flags & os.O_EXCL and (path in self._changed or not is_random) and self.find(path, writing=True).mode:
+        if flags & os.O_EXCL and (path in self._changed or not is_random) and self.find(path, writing=True).is_present:
             raise failure(errno.EEXIST)
         keeps = not flags & (os.O_TRUNC | os.O_EXCL)
         old = self.find(path, CONTENT, writing=True) if keeps else self._changed.get(path, ABSENT)
@@ -191,29 +241,60 @@ class View:
         else:
             self.directory(os.path.dirname(path), writing=True)
         if old.body not in self._originals:
-            self._create(path, old.body if keeps else "")
-        elif old.mtime_ns:
-            self._changed[path] = old._replace(mtime_ns=0)
-        return stored(self._changed[path].body)
+            entry = old if old.mode and path in self._changed else self._written_entry(path, mode, is_new=bool(flags & os.O_EXCL))
+            old = entry._replace(body=self._create(path, old.body if keeps else ""))
+        self._changed[path] = old._replace(mtime_ns=None)
+        self._latest[os.path.basename(path)] = path
+        return stored(old.body)
 
-    def _create(self, path: str, original: str) -> None:
+    def _written_entry(self, path: str, mode: int, is_new: bool) -> Entry:
+        """Return the entry of a file that the call writes for the first time. mode applies unless the client has the file."""
+        created = stat.S_IFREG | stat.S_IMODE(mode) & ~self._umask
+        if is_new or path in self._changed:
+            return Entry(created)
+        if mode != FILE_MODE:
+            self.require_mode(path)
+        before = self._known(path) or ABSENT
+        if stat.S_ISREG(before.mode):
+            return Entry(before.mode, keeps_mode=True)
+        return Entry(created, keeps_mode=mode == FILE_MODE)
+
+    def _create(self, path: str, original: str) -> str:
         body = next(self._names)
         with open(stored(body), "wb") as file:
             file.write(_read(original) if original else b"")
         self._originals[body] = path, original
-        self._changed[path] = Entry(stat.S_IFREG | 0o644, body=body)
+        return body
 
-    def set_time(self, path: str, mtime_ns: int) -> None:
+    def _amend(self, path: str, **fields: Any) -> None:
+        """Change the status of a file, which then counts as written."""
+        self.open(path, os.O_WRONLY)
+        self._changed[path] = self._changed[path]._replace(**fields)
+        self._originals[self._changed[path].body] = path, ""
+
+    def set_times(self, path: str, atime_ns: int | None, mtime_ns: int | None, is_copy: bool) -> None:
         if not stat.S_ISDIR(self.existing(path, writing=True).mode):
-            self.open(path, os.O_WRONLY)
-            self._changed[path] = self._changed[path]._replace(mtime_ns=mtime_ns)
-            self._originals[self._changed[path].body] = path, ""
+            self._amend(path, atime_ns=atime_ns, mtime_ns=mtime_ns)
+        elif not is_copy:
+            self.note("directory time", path)
 
-    def make_directory(self, path: str) -> None:
-        if self.find(path, writing=True).mode:
+    def set_permissions(self, path: str, permissions: int) -> None:
+        entry = self.existing(path, writing=True)
+        mode = stat.S_IFMT(entry.mode) | stat.S_IMODE(permissions)
+        if mode == entry.mode and not entry.keeps_mode:
+            return
+        if not stat.S_ISDIR(mode):
+            self._amend(path, mode=mode, keeps_mode=False, mtime_ns=entry.mtime_ns)
+        elif path in self._changed:
+            self._changed[path] = Entry(mode)
+        else:  # Opening an existing directory to others could expose files that no worker has seen.
+            self.note("permissions", path)
+
+    def make_directory(self, path: str, mode: int = DIRECTORY_MODE) -> None:
+        if self.find(path, writing=True).is_present:
             raise failure(errno.EEXIST)
         self.directory(os.path.dirname(path), writing=True)
-        self._changed[path] = DIRECTORY
+        self._changed[path] = Entry(stat.S_IFDIR | stat.S_IMODE(mode) & ~self._umask, keeps_mode=mode == DIRECTORY_MODE)
 
     def remove_directory(self, path: str) -> None:
         if self.names(path):
@@ -221,7 +302,7 @@ class View:
         self._forget(path)
 
     def remove(self, path: str) -> None:
-        body = self.file(path, STATUS, writing=True).body
+        body = "" if self.find(path, writing=True).link else self.file(path, STATUS, writing=True).body
         self._forget(path)
         if body not in self._start.originals and body in self._originals:
             del self._originals[body]
@@ -231,11 +312,14 @@ class View:
         """Record a removal, unless the path was only the call's scratch space."""
         self._changed.pop(path, None)
         known = self._known(path)
-        if known.mode if known else root_of(path, self.roots):
+        if known.is_present if known else root_of(path, self.roots):
             self._changed[path] = ABSENT
+            self._latest[os.path.basename(path)] = path
 
     def rename(self, source: str, target: str) -> None:
-        entry = self.existing(source, CONTENT, writing=True)
+        entry = self.find(source, CONTENT, writing=True)
+        if not entry.is_present:
+            raise failure(errno.ENOENT)
         self.directory(os.path.dirname(target), writing=True)
         if source == target:
             return
@@ -245,8 +329,10 @@ class View:
             if self.find(target, writing=True).mode:
                 self.remove_directory(target)
             self.make_directory(target)
+            self._changed[target] = Entry(entry.mode, keeps_mode=entry.keeps_mode)
             for name in self.names(source):
                 self.rename(f"{source}/{name}", f"{target}/{name}")
         else:
-            self._changed[target] = entry._replace(link="")
+            self._changed[target] = entry._replace(link="", keeps_mode=False)
+            self._latest[os.path.basename(target)] = target
         self._forget(source)

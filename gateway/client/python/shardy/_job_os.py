@@ -5,6 +5,7 @@ bypasses these functions.
 """
 
 import builtins
+import contextlib
 import errno
 import glob
 import importlib
@@ -16,17 +17,22 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable
 from importlib.machinery import ModuleSpec, PathFinder
-from typing import Any
+from typing import Any, NoReturn
 
-from ._file_protocol import absolute, root_of
-from ._job_files import SITE, TEMPORARY, View, failure, stored
+from ._file_protocol import Entry, absolute, root_of
+from ._job_files import DIRECTORY_MODE, FILE_MODE, TEMPORARY, View, failure, stored
+from ._site import SITE
 
 # These modules may have stored the built-in function open before it was replaced.
 _COPIES_OF_OPEN = {"bz2": "_builtin_open", "numpy.lib._datasource": "_open", "tarfile": "bltn_open", "tokenize": "_builtin_open"}
-_FUNCTIONS = "access chdir chmod link listdir lstat mkdir open readlink remove rename replace rmdir scandir stat symlink truncate unlink utime"
-_PATH_KEYWORDS = ("path", "file", "src", "database")
+_FUNCTIONS = "access chdir chmod fchmod fstat link listdir lstat mkdir open readlink remove rename replace rmdir scandir stat symlink truncate unlink utime"
+_PATH_KEYWORDS = ("path", "file", "src", "database", "fd")
+_STATUS_FIELDS = "st_mode st_ino st_dev st_nlink st_uid st_gid st_size st_atime st_mtime st_ctime".split()
+_TYPE_TESTERS = ("genericpath", "glob", "os", "pathlib", "posixpath")  # They read st_mode only for the type of a file.
+_ARCHIVERS = ("tarfile", "zipfile")  # Like the clock, the times that they record raise no warning.
 
 _open: Any = open
+_fstat = os.fstat
 _os_open = os.open
 _stat = os.stat
 _truncate = os.truncate
@@ -49,14 +55,16 @@ class _Replacement:
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         name, *rest = args or [next((kwargs.pop(key) for key in _PATH_KEYWORDS if key in kwargs), ".")]
-        path = self._locate(name)
-        if not path:
-            return self.__wrapped__(name, *rest, **kwargs)
+        given = os.fspath(name) if isinstance(name, os.PathLike) else name
         try:
-            return self._method(path, os.fspath(name), *rest, **kwargs)
+            if path := self._locate(given):
+                return self._method(path, given, *rest, **kwargs)
         except OSError as error:
-            error.filename = os.fspath(name)
+            if self.__name__ == "access":
+                return False
+            error.filename = given
             raise
+        return self.__wrapped__(name, *rest, **kwargs)
 
 
 class Redirection:
@@ -64,10 +72,11 @@ class Redirection:
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self._own = {SITE, *filter(None, sys.path)}
+        self._own = {SITE.rstrip("/"), *filter(None, sys.path)}
         self._inodes: dict[str, int] = {}
-        for name in _FUNCTIONS.split():
-            setattr(os, name, _Replacement(getattr(os, name), getattr(self, name), self._locate))
+        self._descriptors: dict[int, tuple[str, str]] = {}  # the path and the job's file for which each was last opened
+        for name in filter(vars(os).get, _FUNCTIONS.split()):
+            setattr(os, name, _Replacement(getattr(os, name), getattr(self, name), self._locate_open))
         vars(os).update(getcwd=lambda: view.cwd, getcwdb=lambda: os.fsencode(view.cwd))
         vars(io)["open"] = vars(builtins)["open"] = _Replacement(_open, self._open_file, self._locate)
         for module in _COPIES_OF_OPEN.keys() & sys.modules.keys():
@@ -87,7 +96,16 @@ class Redirection:
         text = os.fsdecode(name)
         path = absolute(self._view.cwd, text)
         is_device = path.startswith("/dev/") and not root_of(path, self._view.roots)
-        return "" if is_device or "\0" in text or root_of(path, self._own) else path
+        return "" if is_device or "\0" in text or root_of(path, self._own) else self._view.resolve(text)
+
+    def _locate_open(self, name: Any) -> str:
+        """Like _locate, but also accept a descriptor whose file still has its path."""
+        if isinstance(name, int) and name in self._descriptors:
+            path, file = self._descriptors[name]
+            with contextlib.suppress(OSError):
+                if _fstat(name) == _stat(file) and stored(self._view.find(path).body) == file:
+                    return path
+        return self._locate(name)
 
     def find_spec(self, name: str, path: Any, *_: object) -> ModuleSpec | None:
         """Give the user's modules the client's __file__, from which they may derive paths."""
@@ -119,36 +137,40 @@ class Redirection:
         module.connect = connect
 
     def _open_file(self, _: str, name: Any, *args: Any, opener: Any = None, **kwargs: Any) -> Any:
-        file = _open(stored("any"), *args, opener=lambda _, flags: (opener or os.open)(name, flags), **kwargs)
+        file = _open(stored("any"), *args, opener=lambda _, flags: opener(name, flags) if opener else os.open(name, flags, FILE_MODE), **kwargs)
         binary = getattr(file, "buffer", file)
         getattr(binary, "raw", binary).name = name
         if file.writable():
             self._view.writers.add(file)
         return file
 
-    def open(self, path: str, _: Any, flags: int, mode: int = 0, *, dir_fd: None = None) -> int:
+    def open(self, path: str, _: Any, flags: int, mode: int = 0o777, *, dir_fd: None = None) -> int:
         is_random = sys._getframe(2).f_globals is vars(tempfile)
-        return _os_open(self._view.open(path, flags, is_random=is_random), flags & ~os.O_EXCL)
+        file = self._view.open(path, flags, mode, is_random=is_random)
+        descriptor = _os_open(file, flags & ~os.O_EXCL)
+        self._descriptors[descriptor] = path, file
+        return descriptor
 
-    def stat(self, path: str, _: Any, *, dir_fd: None = None, follow_symlinks: bool = True) -> os.stat_result:
-        entry = self._view.existing(path)
-        size = _stat(stored(entry.body)).st_size if entry.body and stat.S_ISREG(entry.mode) else entry.size
-        mode = stat.S_IFLNK | 0o777 if entry.link and not follow_symlinks else entry.mode
-        inode = self._inodes.setdefault(entry.link or path, len(self._inodes) + 1)
-        seconds, fraction = divmod(entry.mtime_ns, 10**9)
-        times = [seconds] * 3 + [seconds + fraction * 1e-9] * 3 + [entry.mtime_ns] * 3
-        return os.stat_result((mode, inode, 1, 1, 0, 0, size, *times))
+    def stat(self, path: str, _: Any, *, dir_fd: None = None, follow_symlinks: bool = True) -> "_Status":
+        entry = self._view.find(path, follows=follow_symlinks)
+        if entry.link and not follow_symlinks:
+            entry = Entry(stat.S_IFLNK | 0o777, len(os.fsencode(entry.link_text)))
+        elif not entry.mode:
+            raise failure(errno.ENOENT)
+        elif entry.body and stat.S_ISREG(entry.mode):
+            entry = entry._replace(size=_stat(stored(entry.body)).st_size)
+        return _Status(self._view, path, entry, self._inodes.setdefault(entry.link or path, len(self._inodes) + 1))
 
-    def lstat(self, path: str, name: Any, *, dir_fd: None = None) -> os.stat_result:
-        resolves = sys._getframe(2).f_code.co_name.endswith("realpath")
-        if resolves and not root_of(path, self._view.roots):  # Resolving a path such as __file__ is no use of it.
+    def lstat(self, path: str, name: Any, *, dir_fd: None = None) -> "_Status | os.stat_result":
+        if _is_resolving() and not root_of(path, self._view.roots):  # Resolving a path such as __file__ is no use of it.
             return _stat(SITE)
         return self.stat(path, name, follow_symlinks=False)
 
     def readlink(self, path: str, name: Any, *, dir_fd: None = None) -> Any:
-        if link := self._view.existing(path).link:
-            return _like(name, link)
-        raise failure(errno.EINVAL)
+        entry = self._view.find(path, follows=False)
+        if not entry.link:
+            raise failure(errno.EINVAL if entry.mode else errno.ENOENT)
+        return _like(name, entry.link if _is_resolving() else entry.link_text)  # The text may lead through undeclared links.
 
     def access(self, path: str, _: Any, mode: int, **__: object) -> bool:
         entry = self._view.find(path)
@@ -162,10 +184,10 @@ class Redirection:
 
     def chdir(self, path: str, _: Any) -> None:
         self._view.directory(path)
-        self._view.cwd = path
+        self._view.cwd = os.path.realpath(path)
 
-    def mkdir(self, path: str, *_: object, **__: object) -> None:
-        self._view.make_directory(path)
+    def mkdir(self, path: str, _: Any, mode: int = DIRECTORY_MODE, *, dir_fd: None = None) -> None:
+        self._view.make_directory(path, mode)
 
     def rmdir(self, path: str, _: Any, *, dir_fd: None = None) -> None:
         self._view.remove_directory(path)
@@ -174,24 +196,87 @@ class Redirection:
         self._view.remove(path)
 
     def rename(self, path: str, _: Any, dst: Any, **__: None) -> None:
-        self._view.rename(path, absolute(self._view.cwd, os.fsdecode(dst)))
+        self._view.rename(path, self._view.resolve(os.fsdecode(dst)))
 
     def truncate(self, path: str, _: Any, length: int) -> None:
         _truncate(self._view.open(path, os.O_WRONLY), length)
 
-    def utime(self, path: str, _: Any, times: Any = None, *, ns: Any = (0, 0), **__: object) -> None:
-        self._view.set_time(path, round(times[1] * 10**9) if times else ns[1])
+    def utime(self, path: str, _: Any, times: Any = None, *, ns: Any = (None, None), **__: object) -> None:
+        atime, mtime = (int(time // 1) * 10**9 + int(time % 1 * 1e9) for time in times) if times else ns
+        self._view.set_times(path, atime, mtime, is_copy=_package(2) == "shutil")
 
-    def chmod(self, path: str, *_: object, **__: object) -> None:
-        self._view.existing(path, writing=True)
+    def chmod(self, path: str, _: Any, mode: int, **__: object) -> None:
+        self._view.set_permissions(path, mode)
 
     def link(self, path: str, *_: object, **__: object) -> None:
         self._view.note("link", path)
         raise failure(errno.ENOTSUP)
 
+    fchmod = chmod
+    fstat = stat
     replace = rename
     symlink = link
     unlink = remove
+
+
+def _package(depth: int) -> str:
+    """Return the top-level module of the code that is so many frames above the caller."""
+    return str(sys._getframe(depth + 1).f_globals.get("__name__")).partition(".")[0]
+
+
+def _is_resolving() -> bool:
+    """Report whether realpath has called the current method of Redirection."""
+    return sys._getframe(3).f_code.co_name.endswith("realpath")
+
+
+class _Status:
+    """Stands for os.stat_result, which cannot have subclasses, and notes the use of a field that the job does not know."""
+
+    def __init__(self, view: View, path: str, entry: Entry, inode: int) -> None:
+        self._view = view
+        self._path = path
+        self._mode = entry.mode
+        self.st_dev = 1
+        self.st_ino = inode
+        if not entry.keeps_mode:
+            self.st_mode = entry.mode
+        if not stat.S_ISDIR(entry.mode):
+            self.st_size = entry.size
+        for name, ns in (("st_atime", entry.atime_ns), ("st_mtime", entry.mtime_ns)):
+            if ns is not None:
+                seconds, fraction = divmod(ns, 10**9)
+                vars(self).update({name: seconds + fraction * 1e-9, f"{name}_ns": ns})
+
+    def __getattr__(self, name: str) -> int | None:
+        if not name.startswith("st_") or not hasattr(os.stat_result, name):
+            raise AttributeError(f"'os.stat_result' object has no attribute {name!r}")
+        reader = _package(1)
+        if name == "st_mode":
+            if reader not in _TYPE_TESTERS:
+                self._view.require_mode(self._path)
+            return self._mode
+        if reader == "shutil" and name.endswith("_ns"):  # It passes the value to utime, and the copy gets the current time.
+            return None
+        if reader not in _ARCHIVERS and self._view.by_program():
+            self._view.note("file status", f"{name} of {self._path}")
+        return int(name == "st_nlink")
+
+    def __getitem__(self, index: int | slice) -> Any:
+        if isinstance(index, slice):
+            return tuple(self[at] for at in range(len(self))[index])
+        return int(getattr(self, _STATUS_FIELDS[index]))
+
+    def __len__(self) -> int:
+        return len(_STATUS_FIELDS)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Status | tuple) and self[:] == other[:]
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a job cannot copy or return an os.stat_result: use its fields")
+
+    def __repr__(self) -> str:
+        return repr(os.stat_result(self[:]))
 
 
 def _like(name: str | bytes, text: str) -> str | bytes:

@@ -11,10 +11,10 @@ import types
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
+from ._site import SITE
+
 FACTORY = "__withheld__"  # In source code, a call of this built-in function replaces a literal.
 MONITOR = 4  # a tool ID of sys.monitoring that Python has not assigned
-
-_SITE = os.path.dirname(os.path.dirname(__file__))
 
 
 class WithheldError(BaseException):
@@ -58,7 +58,7 @@ class Uses:
     def watch_files(self, names: Collection[str]) -> None:
         if names and not self._files:
             sys.addaudithook(self._audit)
-        self._files.update(os.path.join(_SITE, name) for name in names)
+        self._files.update(os.path.join(SITE, name) for name in names)
 
     def _record(self, place: str) -> WithheldError:
         error = WithheldError(
@@ -83,14 +83,14 @@ class Uses:
         if WithheldSecret.__name__ in message or "type str is not" in message:  # json reads __class__.
             self._record(self._candidates())
         elif type(error) is TypeError and "str" in message and not (", not " in message or "'str'" in message):
-            if code.co_filename.startswith((_SITE, "<shardy")):
+            if code.co_filename.startswith((SITE, "<shardy")):
                 self.note("withheld", self._candidates())
 
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event in ("open", "sqlite3.connect", "os.rename") and isinstance(args[0], str | bytes | os.PathLike):
             path = os.path.abspath(os.fsdecode(args[0]))
             if path in self._files:
-                self.fail(f"the file {os.path.relpath(path, _SITE)}")
+                self.fail(f"the file {os.path.relpath(path, SITE)}")
 
 
 uses = Uses()

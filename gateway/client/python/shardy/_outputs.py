@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+import stat
 import tempfile
 import threading
 import time
@@ -12,7 +13,7 @@ from typing import Any, NamedTuple
 from ._channel import log
 from ._declared import PARTIAL_PREFIX, Declared, advice, may_exist, shown
 from ._errors import TransferError
-from ._file_protocol import Change, ancestors, root_of
+from ._file_protocol import Change, ancestors, permitted, root_of
 from ._future import Future
 
 MAX_FAILED = 1 << 14
@@ -64,17 +65,20 @@ class Outputs:
     def apply(self, writer: Writer, changes: Mapping[str, Change], journal: Journal | None) -> None:
         """Apply a call's changes, or raise TransferError. No file is replaced before all new content has been written."""
         with self._lock, contextlib.ExitStack() as cleanup:
-            targets = {self._target(writer, path, change): change for path, change in changes.items() if change or may_exist(path)}
+            targets = {self._target(writer, path, c.content): c for path, c in changes.items() if c.content is not False or may_exist(path)}
+            removed = [path for path, change in targets.items() if change.content is False]
             partial = {}
             try:
-                for path, change in targets.items():
-                    if change:
-                        _make_directory(path if change is True else os.path.dirname(path), writer, journal)
-                    if isinstance(change, tuple):
+                for path, change in sorted(targets.items()):  # A directory precedes its files.
+                    if isinstance(change.content, bytes):
+                        _make_directory(os.path.dirname(path), writer, journal)
                         partial[path] = _partial_name(path, cleanup)
-                        _write(partial[path], *change, like=path)
+                        self._write(partial[path], change.content, change, like=path)
+                    elif change.content and not os.path.isdir(path):
+                        _make_directory(path, writer, journal)
+                        self._set_permissions(path, stat.S_IFDIR, change)
                 # Removals come last, and that of a directory after those of its files.
-                for path in (*partial, *sorted((path for path, change in targets.items() if not change), reverse=True)):
+                for path in (*partial, *sorted(removed, reverse=True)):
                     if journal:
                         journal.record(path, writer)
                     if path in partial:
@@ -85,18 +89,33 @@ class Outputs:
             except OSError as error:
                 raise TransferError(f"{shown(path)} cannot be changed: {error.strerror}") from None
 
-    def _target(self, writer: Writer, path: str, change: Change) -> str:
+    def _write(self, path: str, data: bytes, change: Change, like: str) -> None:
+        with open(path, "xb") as file:
+            if os.path.exists(like):
+                os.close(os.open(like, os.O_WRONLY))  # Renaming would replace a file that is protected against writing.
+                os.chmod(path, os.stat(like).st_mode & 0o777)  # A worker's content must not inherit a setuid bit.
+            self._set_permissions(path, stat.S_IFREG, change)
+            file.write(data)
+        if change.mtime_ns is not None:
+            os.utime(path, ns=(time.time_ns() if change.atime_ns is None else change.atime_ns, change.mtime_ns))
+
+    def _set_permissions(self, path: str, kind: int, change: Change) -> None:
+        if change.permissions is not None:
+            inherited = os.stat(path).st_mode & stat.S_ISGID  # A new directory gets this bit from its parent.
+            os.chmod(path, permitted(kind | change.permissions, self.declared.umask) | inherited)
+
+    def _target(self, writer: Writer, path: str, content: bytes | bool) -> str:
         real = os.path.realpath(path) if root_of(path, self.declared.roots) else path
         root = root_of(real, self.declared.writable)
-        if not root and not (change is True and real in self._above):
+        if not root and not (content is True and real in self._above):
             raise TransferError(f"it has changed {shown(real)}, which is not declared: {advice('outputs', real)}")
         if root and "/." in os.path.dirname(real)[len(root.rstrip("/")) :]:  # A file in .git, for example, could run code.
             raise TransferError(f"it has changed {shown(real)} in a hidden directory: {advice('outputs', real)}")
-        if change is True:
+        if content is True:
             return real
-        if os.path.islink(path) and not (change and real == root):
+        if os.path.islink(path) and not (content is not False and real == root):
             raise TransferError(f"it has changed the link {shown(path)}, which a job cannot: do that on the client")
-        if change and os.path.lexists(real) and not os.path.isfile(real):
+        if content is not False and os.path.lexists(real) and not os.path.isfile(real):
             raise TransferError(f"it has written {shown(real)}, which is not a regular file")
         other, at = self._written.get(real, (writer, 0))
         if other != writer and (other.series == writer.series or at > writer.submitted):
@@ -151,16 +170,6 @@ def _partial_name(path: str, cleanup: contextlib.ExitStack) -> str:
     name = os.path.join(os.path.dirname(path), PARTIAL_PREFIX + os.urandom(8).hex())
     cleanup.callback(_remove, name)
     return name
-
-
-def _write(path: str, data: bytes, mtime_ns: int, like: str) -> None:
-    with open(path, "xb") as file:
-        if os.path.exists(like):
-            os.close(os.open(like, os.O_WRONLY))  # Renaming would replace a file that is protected against writing.
-            shutil.copymode(like, path)
-        file.write(data)
-    if mtime_ns:
-        os.utime(path, ns=(mtime_ns, mtime_ns))
 
 
 def _remove(path: str) -> None:

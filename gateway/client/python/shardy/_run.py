@@ -20,7 +20,7 @@ from ._declared import Item, missing_file_advice
 from ._errors import DataError, JobFailedError
 from ._file_plan import Planner
 from ._file_protocol import SETUP, FileReport
-from ._file_reports import Deliveries, split_reports
+from ._file_reports import Deliveries, Grant, split_reports
 from ._future import Future
 from ._hold import Hold
 from ._inputs import Chunk
@@ -91,7 +91,7 @@ class Run:
         # Only the run's thread writes these fields.
         self._delivered: dict[int, _Delivery] = {}  # by chunk, for those that are not open
         self._retries: list[Batch] = []  # those that the owner has not received yet
-        self._files = Deliveries(owner.outputs, owner.code.name) if owner.planner else None
+        self._files = Deliveries(owner.outputs, owner.planner, owner.code.name) if owner.planner else None
         self._asking = bool(owner.planner)  # Calls are likely to request further files.
         self._settling_since = math.inf  # the time at which the current call's callbacks began
         self._warning = NOT_COMPLETED  # It applies to the delivered outputs if the run ends now.
@@ -220,7 +220,10 @@ class Run:
             self._split(batch)
             self._close_batch(result)
             self._send_retries()
-        self._asking = self._grant_requests(result)
+        if self._files and result.ok and result.chunk in self.open:
+            self._repeat(result, self._files.grant(result.job, batch, lambda: self._read_output(result, divisible=True)))
+        else:
+            self._asking = False
         if wave := self._unmeasured.get(result.chunk):
             self._measure(wave, result)
         with self._changed:
@@ -230,41 +233,21 @@ class Run:
             if self.input.more and not self._computing:
                 self._changed.notify_all()
 
-    def _grant_requests(self, result: Result) -> bool:
-        """Send the calls of a batch that need further files again, and report whether there were any requests.
-
-        This need not wait for the referee, because a false request costs only work, and can name only declared files.
-        """
-        planner = self._owner.planner
-        if not (planner and self._files and result.ok and result.chunk in self.open):
-            return False
+    def _repeat(self, result: Result, grant: Grant) -> None:
+        """Take the calls that get further files out of their batch, and send them again."""
         batch = self.open[result.chunk]
-        try:
-            _, reports, used = split_reports(self._read_output(result, divisible=True), len(batch))
-        except (DecodeError, DataError):  # The delivery deals with such an output, unless it has been corrected.
-            return False
-        again = []
-        for at, call in enumerate(batch):
-            if call.done() or not call._wishes:
-                continue
-            requests = reports[at].requests if at in reports else []
-            if requests and (refusal := planner.refusal(call._wishes, requests)):
-                self._files.refusals[result.job, at] = refusal
-                continue
-            with self._changed:
-                planner.learn(call._wishes, requests, used)
-                if requests:
-                    again.append(call)
-                    batch[at] = _vacancy()
+        again = [batch[at] for at in grant.repeated]
         with self._changed:
+            self._asking = bool(grant.asking)
+            for at in grant.repeated:
+                batch[at] = _vacancy()
             self._wanted[result.chunk] = batch.copy()
-            if SETUP in reports and reports[SETUP].requests:
+            if SETUP in grant.asking:
                 self._owner.probed = False
         if again:
             if all(call.done() for call in batch):
                 self._close_batch(result)
             self._owner.retry([again])
-        return any(report.requests for report in reports.values())
 
     def _receive_early(self, pipeline: str, result: Result) -> None:
         with self._changed:
@@ -365,7 +348,7 @@ class Run:
             output = self._read_output(result, retry)
             reports: dict[int, FileReport] = {}
             if self._files:
-                output, reports, _ = split_reports(output, len(calls))
+                output, reports = split_reports(output, len(calls))
             output, notes, printed = split_notes(output, len(calls))
             values, errors = split_output(output, len(calls))
         except DecodeError as error:

@@ -15,6 +15,7 @@ import os
 import threading
 import time
 import weakref
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ._batching import STALL, Sample, Sizer
@@ -22,7 +23,7 @@ from ._calls import Code
 from ._channel import Channel, log
 from ._declared import Item
 from ._errors import APIError, CorrectedError, Error
-from ._file_plan import Planner
+from ._file_plan import Plan, Planner, Wishes
 from ._future import Future
 from ._installed import Installed
 from ._notices import Notices
@@ -83,6 +84,24 @@ def open_until(more: More, added_at: float, answered_at: float, hold: float) -> 
     return -math.inf
 
 
+class Changes(threading.Condition):
+    """A condition that counts its notifications, so that a thread which releases it for other work misses none."""
+
+    count = 0
+
+    def notify_all(self) -> None:
+        self.count += 1
+        super().notify_all()
+
+    @contextlib.contextmanager
+    def released(self) -> Iterator[None]:
+        self.release()
+        try:
+            yield
+        finally:
+            self.acquire()
+
+
 class Lane:
     """The calls that have the same code. The scheduler's lock guards all fields but those of the template."""
 
@@ -91,6 +110,7 @@ class Lane:
         self.sizer = Sizer(fuel_limit, shared_bytes=sum(map(len, code.large_steps)))
         self.waiting: collections.deque[Future[Any]] = collections.deque()
         self.retries: collections.deque[Batch] = collections.deque()
+        self.taken: Batch = []  # the calls that have left these queues, until a run has them
         self.runs: set[Run] = set()
         self.expected: dict[int, More] = {}  # the series that have further calls
         self.newest = 0  # the highest number of a series so far
@@ -108,6 +128,7 @@ class Lane:
         self.outputs = scheduler.outputs
         self.planner = Planner(self.outputs.declared, code.cwd) if code.cwd else None
         self.shared = frozenset[Item]()  # the files that the next wave needs as shared data
+        self._plans: dict[Wishes | None, Plan] = {}  # for the calls that the next wave can have
         self._scheduler = scheduler
 
     def is_idle(self) -> bool:
@@ -130,23 +151,34 @@ class Lane:
         return now - self.last_sent >= self.sizer.stall_seconds()
 
     def plan_wave(self) -> None:
-        """Look at the files of the next calls."""
-        calls = [self.retries[0][0], self.retries[-1][-1]] if self.retries else []
-        calls += [self.waiting[0], self.waiting[-1]] if self.waiting else []
-        if self.planner and calls and (self.retries or self.sizer.allowed(len(self.waiting))):
-            self.shared = self.planner.begin_wave([call._wishes for call in calls if call._wishes])
+        """Look at the files of the next calls. It releases the lock meanwhile, so further calls and retries may arrive."""
+        self._plans = {}
+        if not self.planner or not (calls := [call._wishes for call in self._next_calls() if call._wishes]):
+            return
+        examples = [self.retries[0][0], self.retries[-1][-1]] if self.retries else []
+        examples += [self.waiting[0], self.waiting[-1]] if self.waiting else []
+        with self._scheduler.changed.released():
+            plans = self.planner.plan_wave(calls, [call._wishes for call in examples if call._wishes], WAVE_BYTES + BATCH_FILE_BYTES)
+        self._plans = plans
+        self.shared = plans[calls[0]].shared
+
+    def _next_calls(self) -> Iterable[Future[Any]]:
+        if self.retries:
+            return itertools.chain.from_iterable(itertools.islice(self.retries, WAVE_BATCHES))
+        batches = 0 if self._is_gathering(time.monotonic()) else min(self.sizer.allowed(len(self.waiting)), WAVE_BATCHES)
+        return itertools.islice(self.waiting, batches * min(self.sizer.size, self._scheduler.batch_calls))
 
     def _file_bytes(self, call: Future[Any]) -> float:
-        """Return the size of a call's files in its chunk, or infinity if it needs other shared data than the wave has."""
-        if not (self.planner and call._wishes):
+        """Return the size of a call's files in its chunk, or infinity if it must wait for another wave."""
+        if not self.planner:
             return 0
-        plan = self.planner.plan(call._wishes)
-        return plan.size if plan.shared is self.shared or plan.shared == self.shared else math.inf
+        return self._plans[call._wishes].size if call._wishes in self._plans else math.inf
 
     def files_of(self, batch: Batch) -> set[Item] | None:
         if not self.planner:
             return None
-        return self.planner.chunk_items([call._wishes for call in batch if call._wishes])
+        plans = [self._plans[call._wishes] for call in batch] or [self._plans[None]]
+        return {item for plan in plans for item in plan.own}
 
     def take_batches(self) -> tuple[list[Batch], int]:
         """Remove the batches of the next wave from the waiting calls, and return them with their size."""
@@ -193,7 +225,7 @@ class Lane:
             if (added := self._file_bytes(call)) == math.inf or (batch and files + added > BATCH_FILE_BYTES):
                 break
             files += int(added)
-            self.waiting.popleft()
+            self.taken.append(self.waiting.popleft())
             self.position += 1
             self._scheduler.waiting_calls -= 1
             self._scheduler.waiting_bytes -= call._size()
@@ -206,9 +238,10 @@ class Lane:
         batches: list[Batch] = []
         size = 0
         while self.retries and len(batches) < WAVE_BATCHES and size < WAVE_BYTES and self._file_bytes(self.retries[0][0]) < math.inf:
-            batch = self.retries.popleft()
+            batch = self.retries[0]
             totals = itertools.accumulate(map(self._file_bytes, batch))
             count = max(len(list(itertools.takewhile(lambda total: total <= BATCH_FILE_BYTES, totals))), 1)
+            self.taken += self.retries.popleft()[:count]
             if batch[count:]:
                 self.retries.appendleft(batch[count:])
             batches.append(batch[:count])
@@ -283,7 +316,7 @@ class Scheduler:
         self._hold = hold
         self._pid = os.getpid()
         self._local = threading.local()
-        self.changed = threading.Condition()  # It guards the fields below, and the lanes.
+        self.changed = Changes()  # It guards the fields below, and the lanes.
         self.corrections: dict[tuple[str, int], str] = {}  # by pipeline and chunk, the first call whose wrong outcome was read
         self.waiting_calls = 0
         self.waiting_bytes = 0
@@ -393,21 +426,52 @@ class Scheduler:
         return lane
 
     def _dispatch(self) -> None:
+        self._local.run = None  # The callbacks of the calls that fail here run in this thread.
         while True:
             time.sleep(LINGER)
+            try:
+                self._send_and_wait()
+            except BaseException as error:
+                self._fail_unsent(error)
             with self.changed:
-                gathering = any(lane.gather_until > time.monotonic() for lane in self._lanes.values())
-                for lane in self._lanes.values():
-                    self._send_waves(lane)
-                if all(lane.is_idle() for lane in self._lanes.values()):
+                if self._is_idle():
                     self._dispatching = False
                     atexit.unregister(self._cancel_at_exit)
                     self.changed.notify_all()
                     return
+
+    def _is_idle(self) -> bool:
+        return all(lane.is_idle() for lane in self._lanes.values())
+
+    def _send_and_wait(self) -> None:
+        with self.changed:
+            count = self.changed.count
+            gathering = any(lane.gather_until > time.monotonic() for lane in self._lanes.values())
+            for lane in list(self._lanes.values()):
+                self._send_waves(lane)
+            if self.changed.count == count and not self._is_idle():
                 self.changed.wait(GATHER_GAP if gathering else STALL)
-                stalled = [lane for lane in self._lanes.values() if lane.is_stalled(time.monotonic())]
-            if stalled:
-                self._relieve(stalled)
+            stalled = [lane for lane in self._lanes.values() if lane.is_stalled(time.monotonic())]
+        if stalled:
+            self._relieve(stalled)
+
+    def _fail_unsent(self, error: BaseException) -> None:
+        """Give the dispatcher's error to the calls that no run has. The runs complete with the input that they have."""
+        with self.changed:
+            calls: Batch = []
+            for lane in self._lanes.values():
+                calls += itertools.chain(lane.taken, lane.waiting, *lane.retries)
+                lane.taken.clear()
+                lane.waiting.clear()
+                lane.retries.clear()
+            for run in self._runs:
+                run.input.end()
+            self.waiting_calls = 0
+            self.waiting_bytes = 0
+            self.changed.notify_all()
+        for call in calls:
+            call._settle(None, None, error)
+            self.outputs.note_failure(call)
 
     def _relieve(self, lanes: list[Lane]) -> None:
         capacity = 0
@@ -423,7 +487,8 @@ class Scheduler:
         if all(run.is_blocked() or not run.is_measuring() for run in lane.runs):
             lane.sizer.sent = min(lane.sizer.sent, 0)  # A run that has failed, was cancelled or is blocked reports no samples.
         while True:
-            lane.plan_wave()
+            if lane.filling() or not self._is_full():
+                lane.plan_wave()
             run = lane.filling()
             if run and (run.shared != lane.shared or not self._continues(lane, run)):
                 run.input.end()
@@ -431,19 +496,24 @@ class Scheduler:
             if not run:
                 if not lane.waiting:
                     lane.expected.clear()  # A series may have been abandoned. The next calls of any other announce it again.
-                if len(self._runs) >= MAX_RUNS or sum(other.bytes for other in self._runs) >= MAX_RUNNING_BYTES:
+                if self._is_full():
                     return
                 lane.admitted = lane.newest
             position = lane.position
             retried = bool(lane.retries)
             batches, size = lane.take_retries() if retried else lane.take_batches()
             if batches:
+                files = list(map(lane.files_of, batches))
                 run = run or self._start_run(lane)
-                run.add(batches, list(map(lane.files_of, batches)), size, retried)
+                run.add(batches, files, size, retried)
                 lane.last_sent = time.monotonic()
             elif lane.position == position:  # Otherwise cancelled calls were removed, which may end the input.
                 return
+            lane.taken.clear()
             self.changed.notify_all()
+
+    def _is_full(self) -> bool:
+        return len(self._runs) >= MAX_RUNS or sum(run.bytes for run in self._runs) >= MAX_RUNNING_BYTES
 
     def _continues(self, lane: Lane, run: Run) -> bool:
         """Decide whether a run's input stays open. It ends early, because the referee takes a smaller sample until then."""
@@ -462,9 +532,9 @@ class Scheduler:
         shipped = self._packages.files(lane.code.installed).keys() | dict(lane.code.files).keys()
         shipped |= lane.code.installed
         run = Run(self._channel, lane, self.changed, shipped, self.runtime.fuel_limit, self.runtime.totals)
+        threading.Thread(target=self._follow, args=(lane, run), name="shardy-run", daemon=True).start()
         lane.runs.add(run)
         self._runs.add(run)
-        threading.Thread(target=self._follow, args=(lane, run), name="shardy-run", daemon=True).start()
         return run
 
     def _follow(self, lane: Lane, run: Run) -> None:
@@ -502,4 +572,5 @@ class Scheduler:
             except APIError as error:
                 if error.reason not in LOST or attempt == MAX_RECOVERIES:
                     raise
-                log.warning("submitting the open calls of %s again: %s", lane.code.name, error)
+                cause = error if error.reason == "RESTORED" else "the orchestrator no longer has their code or data"
+                log.warning("submitting the open calls of %s again: %s", lane.code.name, cause)

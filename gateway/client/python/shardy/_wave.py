@@ -43,7 +43,7 @@ def shared_files(code: Code, declared: Declared, items: Iterable[Item]) -> dict[
     if not code.cwd:
         return {}
     index, files = pack(items)
-    return files | {f"{STORE}/{SHARED_INDEX}": encode((code.cwd, declared.home, sorted(declared.roots), locations(dict(code.files)), index))}
+    return files | {f"{STORE}/{SHARED_INDEX}": encode((code.cwd, declared.home, declared.umask, sorted(declared.roots), locations(dict(code.files)), index))}
 
 
 def chunk_files(items: Iterable[Item] | None) -> dict[str, bytes]:

@@ -3,13 +3,14 @@
 import contextlib
 import os
 import random
+import threading
 from typing import Any
 from unittest import mock
 
 import shardy
 from shardy._codec import DecodeError, encode
-from shardy._file_protocol import CONTENT, LISTING
-from shardy._file_reports import split_reports
+from shardy._file_protocol import CONTENT, LISTING, Change
+from shardy._file_reports import read_requests, split_reports
 from shardy._pages import with_lengths, write_page
 from shardy._wire import BlobRef, to_base64
 
@@ -20,8 +21,9 @@ from .test_files import InDirectory, create, tree
 
 def send(channel: ScriptedChannel, requests: list[tuple[str, int]], changes: dict[str, Any]) -> None:
     here = os.getcwd()
-    report: Any = [(f"{here}/{path}", need) for path, need in requests], {}, {f"{here}/{path}": c for path, c in changes.items()}
-    parts = with_lengths(encode(([0], {})), encode(({}, {})), encode(({0: report}, [])))
+    needs = [(f"{here}/{path}", need) for path, need in requests]
+    report: Any = bool(needs), {}, {f"{here}/{path}": tuple(c if isinstance(c, Change) else Change(c)) for path, c in changes.items()}, {}
+    parts = with_lengths(encode(([0], {})), encode(({}, {})), encode({0: report}), encode(({0: needs} if needs else {}, [])))
     data = b"".join(write_page(parts, 0, 1 << 20))
     channel.jobs += 1
     channel.script.put({"results": [{"job": f"J{channel.jobs}", "output": BlobRef.of(data).message(), "data": to_base64(data)}]})
@@ -53,29 +55,83 @@ class LiarTest(InDirectory):
     def test_changes_cannot_leave_the_outputs(self) -> None:
         before = tree(".")
         for path in ("data/a", "data2", "out/../x", "out/link/secret", "out/file", "out/.git/config", "out/\ud800"):
-            for change in ((b"new", 0), True, False):
+            for change in (b"new", b"", True, False):
                 with self.subTest(path=ascii(path), change=change):
-                    self.assertIsInstance(self.error([], {"out/old": (b"new", 0), path: change}), shardy.TransferError | shardy.DataError)
+                    self.assertIsInstance(self.error([], {"out/old": b"new", path: change}), shardy.TransferError | shardy.DataError)
                     self.assertEqual(tree("."), before)
 
     def test_correction_replaces_the_files_of_a_future_that_is_gone(self) -> None:
         before = tree("out")
         channel = ScriptedChannel()
         with self.assertRaises(shardy.CorrectedError), self.assertLogs("shardy"), channel.executor(0, outputs=["out"]) as pool:
-            send(channel, [], dict.fromkeys(("out/old", "out/result", "out/further/file"), (b"wrong", 0)))
+            send(channel, [], dict.fromkeys(("out/old", "out/result", "out/further/file"), b"wrong"))
             pool.submit(abs, 1).result(TIMEOUT)
             self.assertEqual(tree("out")["out/old"], b"wrong")
-            send(channel, [], {"out/result": (b"right", 0)})
+            send(channel, [], {"out/result": b"right"})
             channel.script.put("COMPLETED")
         self.assertEqual(tree("out"), before | {"out/result": b"right"})
 
+    def test_dangerous_permissions_are_not_applied(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o022))
+        os.chmod("out", 0o700)
+        os.chmod("out/old", 0o4755)
+        changes = {"out": Change(True, 0o777), "out/new": Change(b"", 0o7777), "out/sub": Change(True, 0o7007), "out/old": b""}
+        self.assertIsNone(self.error([], changes))
+        self.assertEqual([os.stat(path).st_mode & 0o7777 for path in changes], [0o700, 0o775, 0o705, 0o755])
+
+    def test_text_of_an_undeclared_link_is_refused(self) -> None:
+        os.symlink("private", "data2/broken")
+        self.assertIn("add 'data2' to inputs", str(self.error([("data/link/broken", CONTENT)], {})))
+
     def test_damaged_reports_are_refused_or_valid(self) -> None:
-        valid = encode(({0: ([("/a/b", 1)], {"/c": True}, {"/d/e": (b"f", 5), "/g": False})}, [("/h", 2)]))
+        reports = encode({0: (True, {"/c": True, "/i/..": False}, {"/d/e": (b"f", 0o600, 4, 5), "/g": tuple(Change(False))}, {"/j": "/g"})})
+        valid = b"".join(with_lengths(reports, encode(({0: [("/a/b", 1)]}, [("/h", 2)]))))
         generator = random.Random(1)
+        paths: set[str] = set()
         for _ in range(5000):
             data = bytearray(valid)
             data[generator.randrange(len(data))] = generator.choice(valid + b".\xff")
             with contextlib.suppress(DecodeError):
-                for report in split_reports(b"".join(with_lengths(bytes(data))), 1)[1].values():
-                    for path in (*dict(report.requests), *report.undeclared, *report.changes):
-                        self.assertEqual(os.path.abspath(path), path, data)
+                paths.update(*map(dict, read_requests(bytes(data), 1)[0].values()))
+            with contextlib.suppress(DecodeError):
+                for report in split_reports(bytes(data), 1)[1].values():
+                    paths.update(report.changes, *report.namesakes.items(), (path.removesuffix("/..") for path in report.undeclared))
+        self.assertLess({"/a/b", "/d/e"}, paths)
+        self.assertEqual(set(map(os.path.abspath, paths)), paths)
+
+
+class DispatcherTest(InDirectory):
+    def test_error_fails_the_calls_and_later_ones_run(self) -> None:
+        for place in ("_declared.Declared.look", "_scheduler.Run", "_scheduler.Lane.files_of"):
+            channel = ScriptedChannel()
+            with self.subTest(place), channel.executor(0, outputs=["out"]) as pool:
+                with mock.patch(f"shardy.{place}", side_effect=MemoryError):
+                    for call in pool.submit_all(abs, range(20)):
+                        self.assertIsInstance(call.exception(TIMEOUT), MemoryError)
+                send(channel, [], {})
+                channel.script.put("COMPLETED")
+                self.assertEqual(pool.submit(abs, 0).result(TIMEOUT), 0)
+
+    def test_slow_file_system_does_not_block_submissions(self) -> None:
+        barrier = threading.Barrier(2, timeout=TIMEOUT)
+
+        def look(*_: object) -> None:
+            barrier.wait()
+            barrier.wait()
+            raise MemoryError
+
+        with mock.patch("shardy._declared.Declared.look", look), ScriptedChannel().executor(0, outputs=["out"]) as pool:
+            pool.submit(abs, 1)
+            barrier.wait()
+            second = pool.submit(abs, 2)
+            barrier.wait()
+            self.assertIsInstance(second.exception(TIMEOUT), MemoryError)
+
+    def test_recovery_does_not_ask_for_an_upload(self) -> None:
+        lost = shardy.APIError("upload it first", "failed_precondition", "BLOB_UNKNOWN")
+        channel = ScriptedChannel()
+        channel.send(0, 1)
+        channel.script.put("COMPLETED")
+        with mock.patch("shardy._submit.submit", side_effect=[lost, {"id": "P"}]), self.assertLogs("shardy") as logs, channel.executor(0) as pool:
+            self.assertEqual(pool.submit(abs, 1).result(TIMEOUT), 1)
+        self.assertRegex(logs.output[0], "again: the orchestrator no longer has their code or data$")

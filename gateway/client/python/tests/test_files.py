@@ -1,5 +1,6 @@
 """Tests calls that read and write declared files, on a real deployment."""
 
+import base64
 import functools
 import glob
 import gzip
@@ -16,7 +17,8 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _content, _declared
+from shardy import _declared
+from shardy._channel import Channel
 
 from . import deployment
 
@@ -47,11 +49,13 @@ class FilesTest(InDirectory):
             self.sent += files.values()
             return index, files
 
-        with mock.patch("shardy._wave.pack", pack), mock.patch("shardy._content._put", wraps=_content._put) as put, warnings.catch_warnings():
+        spy = mock.patch.object(Channel, "call", autospec=True, side_effect=Channel.call)
+        with mock.patch("shardy._wave.pack", pack), spy as calls, warnings.catch_warnings():
             warnings.simplefilter("error", shardy.PlatformWarning)
             with shardy.Executor(deployment.with_runtime().client(), **arguments) as pool:
                 results = list(pool.map(function, items, timeout=deployment.TIMEOUT))
-        self.uploaded = sum(len(blob) for call in put.call_args_list for blob in call.args[1])
+        self.requests = [call.args[1:3] for call in calls.call_args_list]
+        self.uploaded = sum(len(base64.b64decode(blob)) for name, body in self.requests if name.endswith("PutBlobs") for blob in body["data"])
         self.chunks = pool.report.chunks
         return results
 
@@ -110,6 +114,100 @@ class FilesTest(InDirectory):
             outcomes.append((results, tree("out"), os.path.getmtime("out/x/a.txt")))
             shutil.rmtree("out")
         self.assertEqual(*outcomes)
+
+    def test_small_files_and_first_batches_are_not_uploaded_again(self) -> None:
+        files = {f"data/{n}": os.urandom(4000) for n in range(200)} | {"data/large": os.urandom(1 << 20)}
+        create(files)
+        for number, paths in enumerate((list(files), list(files)[::-1], ["data/large"])):
+            self.assertEqual(self.map(lambda path: Path(path).read_bytes()[-9:], paths, inputs=["data"]), [files[path][-9:] for path in paths])
+            if number:
+                self.assertLess(len(str(self.requests)), 200_000)
+
+    def test_permissions_and_times_are_the_local_ones(self) -> None:
+        def work(_: int) -> Any:
+            shutil.copy("data/tool", "out/copy")
+            shutil.copy2("out/copy", "out/recent")
+            shutil.copytree("data", "out/tree")
+            os.mkdir("out/private", 0o700)
+            os.close(os.open("out/key", os.O_WRONLY | os.O_CREAT, 0o600))
+            for name in ("old", "kept", "new"):
+                Path("out", name).write_text("")
+            os.chmod("out/old", os.stat("out/old").st_mode | 0o100)
+            os.utime("out/new", (7.5, 0))
+            with open("out/open", "w") as file, open("data/tool") as tool:
+                os.chmod(file.fileno(), 0o604)
+                return os.fstat(tool.fileno()).st_mtime, os.stat("out/new")[7:9], os.stat("out/new").st_mode
+
+        self.addCleanup(os.umask, os.umask(0o027))
+        create({"data/tool": "x"})
+        os.chmod("data/tool", 0o775)
+        outcomes = []
+        for is_local in (True, False):
+            create({"out/old": "", "out/kept": ""})
+            os.chmod("out/old", 0o600)
+            os.chmod("out/kept", 0o666)
+            results = [work(0)] if is_local else self.map(work, [0], inputs=["data"], outputs=["out"])
+            modes = {path: path.stat().st_mode for path in Path("out").rglob("*")}
+            outcomes.append((results, modes, os.path.getatime("out/new"), os.path.getmtime("out/new"), os.path.getmtime("out/tree/tool")))
+            self.assertGreaterEqual(os.path.getmtime("out/recent"), os.path.getmtime("data/tool"))
+            shutil.rmtree("out")
+        self.assertEqual(*outcomes)
+
+    def test_status_that_a_job_cannot_read_or_set_is_reported(self) -> None:
+        create({"out/old": ""})
+        cases = {
+            "os.path.getmtime('out/new')": "read st_mtime of .*out/new",
+            "os.stat('out')[8]": "read st_mtime of .*out,",
+            "os.path.getctime('out/old')": "read st_ctime",
+            "os.chmod('out/new', 0o4755)": "call os.chmod on the client",
+            "os.chmod('out', 0o711)": "call os.chmod on the client",
+            "os.utime('out', (1, 1))": "call os.utime on the client",
+        }
+        for text, message in cases.items():
+            with self.subTest(text), self.assertRaisesRegex(shardy.PlatformWarning, message):
+                self.map(lambda text: exec(text, {}), [f"import os; open('out/new', 'w').close(); {text}"], outputs=["out"])
+
+    def test_status_cannot_be_returned(self) -> None:
+        with self.assertRaisesRegex(shardy.Error, "os.stat_result"):
+            self.map(lambda path: os.stat(path), ["."], inputs=["."])
+
+    def test_advice_for_touch_works(self) -> None:
+        create({"out/a": "kept"})
+        os.utime("out/a", (1, 1))
+        with self.assertRaisesRegex(shardy.TransferError, "add 'out' to inputs"):
+            self.map(lambda path: path.touch(), [Path("out/a")], outputs=["out"])
+        self.map(lambda path: path.touch(), [Path("out/a")], inputs=["out"], outputs=["out"])
+        self.assertGreater(os.path.getmtime("out/a"), 1)
+        self.assertEqual(tree("out"), {"out/a": b"kept"})
+
+    def test_links_give_their_local_results(self) -> None:
+        def look(path: str) -> Any:
+            link = os.path.islink(path) and (os.readlink(path), os.lstat(path).st_size)
+            content = os.path.isfile(path) and Path(path).read_text()
+            return link, content, os.path.lexists(path), os.access(path, os.F_OK), os.path.realpath(path)
+
+        create({"data/a": "outer", "data/x/a": "inner", "data/x/y/a": "", "plain/a": "", "a": "private"})
+        for name, text in {"data/link": "x/y", "data/chain": "link", "data/broken": "none", "data/gone": "../no/ne", "link": "data/x"}.items():
+            os.symlink(text, name)
+        paths = [*glob.glob("data/*"), "data/chain/../a", "data/none/../a", "data/a/../a", "plain/../data/a"]
+        self.assertEqual(self.map(look, paths, inputs=["data"]), list(map(look, paths)))
+        with self.assertRaisesRegex(shardy.TransferError, "apply os.path.realpath"):
+            self.map(look, ["link/../a"], inputs=["link/../a"])
+        self.assertEqual(self.sent, [])
+        self.assertEqual(self.map(look, [os.path.realpath("link/../a")], inputs=["link/../a"]), [look("link/../a")])
+        with self.assertRaisesRegex(shardy.TransferError, "changed the link"):
+            self.map(lambda path: Path(path).unlink(missing_ok=True), ["data/broken"], outputs=["data"])
+
+    def test_changed_file_is_not_read_unchanged_through_a_link(self) -> None:
+        def work(locate: Callable[[str], str]) -> str:
+            Path(locate("out/x/a")).write_text("new")
+            return Path(locate("out/link/a")).read_text()
+
+        create({"out/x/a": "old"})
+        os.symlink("x", "out/link")
+        with self.assertRaisesRegex(shardy.TransferError, "apply os.path.realpath to both"):
+            self.map(work, [str], inputs=["out"], outputs=["out"])
+        self.assertEqual(self.map(work, [os.path.realpath], inputs=["out"], outputs=["out"]), ["new"])
 
     def test_loop_over_many_files_needs_few_jobs(self) -> None:
         create({f"data/{n}.txt": n for n in range(500)})
