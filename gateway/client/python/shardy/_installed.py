@@ -112,7 +112,11 @@ class Installed:
             self.refusals[top] = refusal(top, top)
             return
         try:
-            self._add(top, read_installed(top, self._provided))
+            files = read_installed(top, self._provided)
+            owners = ADVICE.keys() & map(top_module, files)
+            if owners and top not in map(top_module, files):  # mpl_toolkits and pylab are parts of matplotlib.
+                raise TransferError(refusal(top, min(owners)))
+            self._add(top, files)
         except TransferError as error:
             self.refusals[top] = str(error)
 

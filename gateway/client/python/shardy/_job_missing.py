@@ -20,6 +20,7 @@ FAILURES = {
     "requests.adapters": ("network", "SSL module is not available"),
     "threading": ("thread", "can't start new thread"),
     "PIL.Image": ("codec", r"(?i)coder (\w+) not available|^'\.?(webp|avif|pdf)'$"),
+    "hashlib": ("digest", r"unsupported hash type (\S+)"),
     "PIL.ImageFont": ("font", "no FreeType"),
     # These two have tried the import earlier, so their exceptions do not have it as a cause.
     "bs4": ("module", r"features you requested: (lxml|html5lib)"),
@@ -35,6 +36,8 @@ invert iter le len lt mro_entries neg next pos reduce_ex round setattr setitem s
 
 # For each top-level statement that _job_imports is running, the reason of a placeholder that it has used, or "".
 statements: list[str] = []
+# The environment variables that such statements have not found, each with the number of attempts.
+unset: dict[str, int] = {}
 
 
 class UnavailableError(WithheldError):
@@ -44,8 +47,9 @@ class UnavailableError(WithheldError):
 class Unavailable:
     """Stands for any object. While a module is imported, it allows the operations that annotations need."""
 
-    def __init__(self, name: str, reason: str) -> None:
-        vars(self).update(_name=name, _reason=reason)
+    def __init__(self, name: str, reason: str, is_definition: bool = False, origin: object = None) -> None:
+        """A definition is a module, a class or a function. origin has an abandoned statement and its globals."""
+        vars(self).update(_name=name, _reason=reason, _is_definition=is_definition, _origin=origin)
 
     def _use(self, /, *_: object, **__: object) -> NoReturn:
         error = UnavailableError(f"{self._name} cannot be used in a job, because {self._reason}")
@@ -56,7 +60,7 @@ class Unavailable:
         raise uses.record(error)
 
     def _derive(self, _: object) -> Any:
-        return self if statements else self._use()
+        return Unavailable(self._name, self._reason, origin=self._origin) if statements else self._use()
 
     def _inspect(self, answer: Any) -> Any:
         caller = str(sys._getframe(2).f_globals.get("__name__"))
@@ -94,7 +98,7 @@ def missing_capability(frame: types.FrameType, error: BaseException) -> tuple[st
     kind, pattern = FAILURES[frame.f_globals["__name__"]]
     if type(error).__name__ == "UnidentifiedImageError":  # Only the file's signature shows whether it is broken.
         signature = frame.f_locals.get("prefix", b"")[8:12]
-        return (kind, signature.decode()) if signature in (b"WEBP", b"avif") else None
+        return (kind, signature.decode()) if signature in (b"WEBP", b"avif", b"heic") else None
     match = re.search(pattern, str(error))
     return (kind, match[match.lastindex or 0]) if match else None
 

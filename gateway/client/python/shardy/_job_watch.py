@@ -12,9 +12,10 @@ import types
 from collections.abc import Callable, Collection
 from typing import Any
 
-from ._job_missing import FAILURES, LOOKUP_ERRORS, missing_capability, missing_names
+from ._job_missing import FAILURES, LOOKUP_ERRORS, missing_capability, missing_names, statements, unset
 from ._job_numpy import DECOMPOSITIONS, SORT_EVENTS, has_arbitrary_vectors, is_arbitrary_order
 from ._layout import has_fixed_hash
+from ._site import SITE
 
 MAX_DETAILS = 4096  # of each kind
 MAX_DETAIL = 1024  # characters
@@ -24,7 +25,6 @@ ZIP_EPOCH = 315_532_800  # ZIP archives have no dates before 1980, so zipfile wo
 CLOCK_HINT = b"The function has read the job's clock, which does not follow real time.\n"
 
 _SUPPORT = os.path.dirname(__file__) + "/"
-_SITE = os.path.dirname(os.path.dirname(__file__)) + "/"
 
 # These libraries consult the machine for their own purposes.
 _QUIET = frozenset(
@@ -34,6 +34,8 @@ _QUIET = frozenset(
 _OBSERVERS = __name__, "shardy._job_files", "shardy._job_os"
 _QUIET_CLOCK = _QUIET | {"gzip", "tarfile", "zipfile"}
 _QUIET_FAILURE = ("platform", "tqdm", "uuid")  # They do without the threads and the programs that they try to start.
+# Libraries for processes and for the network are reported when they are used.
+_QUIET_IMPORT = _QUIET - {"importlib"} | {"joblib", "requests", "shardy", "urllib3", *_QUIET_FAILURE}
 _CSV_PARSER = "pandas.io.parsers.c_parser_wrapper"  # It measures its own phases.
 _CLOCKS = "time monotonic perf_counter process_time thread_time clock_gettime".split()
 # These functions read the clock unless they have an argument at that position.
@@ -128,6 +130,19 @@ class Watch:
         """Note a module that the other finders lack. The function may catch the error and compute something else."""
         if self._origin(("importlib",), through=True) == "user":
             self.note("module", name)
+        elif library := self._importing_library():
+            # A private module, or one of the library's own, is the native version of code that it also has in Python.
+            if not name.startswith(("_", f"{library}.")):
+                self.note("optional", f"{name} {library}")
+
+    def _importing_library(self) -> str:
+        """Return the library that attempts the current import, or "" if the runtime is only loading its own modules."""
+        frame = sys._getframe(2)
+        while frame.f_back and str(frame.f_globals.get("__name__")).startswith(("importlib", "_frozen_importlib")):
+            frame = frame.f_back
+        library = str(frame.f_globals.get("__name__")).partition(".")[0]
+        is_sent = library in self._packages and frame.f_code.co_filename.startswith(SITE)
+        return library if library not in _QUIET_IMPORT and (is_sent or self._origin(_QUIET_IMPORT)) else ""
 
     def _raised(self, code: types.CodeType, _: int, error: BaseException) -> None:
         """Python calls this for each frame that an exception reaches, before any handler there can catch it."""
@@ -138,7 +153,7 @@ class Watch:
                 self.note(*found)
         elif isinstance(error, LOOKUP_ERRORS) or error.__context__ is not None:
             # Libraries probe for many names that they can do without. A name counts once they have given up.
-            if code.co_filename.startswith((_SITE, "<shardy")) and module != __name__:
+            if code.co_filename.startswith((SITE, "<shardy")) and module != __name__:
                 if self._origin((), through=True) == "user":
                     for found in missing_names(error):
                         self.note(*found)
@@ -163,7 +178,7 @@ class Watch:
                 return origin if frame.f_code.co_name == "_call" else ""  # The function may be a library's.
             if top in self._packages:
                 origin = "package"
-            elif top == "__main__" or file.startswith((_SITE, "<shardy")):
+            elif top == "__main__" or file.startswith((SITE, "<shardy")):
                 return origin
             if (top in libraries) != through or (frame.f_code.co_name == "<module>" and "__spec__" in frame.f_globals):
                 return ""
@@ -236,6 +251,8 @@ class Watch:
             except KeyError:
                 if self._origin(_QUIET):
                     self.note("environment", os.fsdecode(name))
+                    if statements:
+                        unset[name] = unset.get(name, 0) + 1
                 raise
 
         def list_variables(environment: object) -> Any:
@@ -284,7 +301,7 @@ class Watch:
             return
         if event in ("os.listdir", "os.scandir"):
             # The job's working directory exists, but has other entries than the client's.
-            if path not in self._written and self._origin(_QUIET) == "user" and (path + "/").startswith(_SITE):
+            if path not in self._written and self._origin(_QUIET) == "user" and (path + "/").startswith(SITE):
                 self.note("path", _relative(path))
         writes = event in _CREATIONS or (event == "open" and args[2] & (os.O_CREAT | os.O_TRUNC))
         if not writes or event == "sqlite3.connect":
@@ -308,7 +325,7 @@ def _absolute(path: Any) -> str:
 
 def _relative(path: str) -> str:
     """Undo _absolute for a path in the working directory."""
-    return "." if path + "/" == _SITE else path.removeprefix(_SITE)
+    return "." if path + "/" == SITE else path.removeprefix(SITE)
 
 
 def _exists(path: str) -> bool:

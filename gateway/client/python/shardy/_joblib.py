@@ -7,9 +7,11 @@ import dataclasses
 import importlib
 import inspect
 import threading
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from ._errors import PlatformWarning
 from ._executor import Executor
 from ._options import Options
 from ._serial import Serial, when_done
@@ -17,6 +19,8 @@ from ._serial import Serial, when_done
 MIN_JOBS = 16  # Programs divide their data by this number, so it does not describe the fleet.
 OPEN_TASKS = 1 << 14  # It replaces joblib's default of two for each job.
 SERIES = 0  # An executor serves only one Parallel, whose calls do not overlap.
+
+_READ_AHEAD = "_cached_effective_n_jobs"  # Parallel has no public setting for it.
 
 # joblib passes these to every backend. They concern local processes.
 _LOCAL_ARGUMENTS = ("context", "max_nbytes", "mmap_mode", "prefer", "require", "temp_folder", "verbose")
@@ -131,7 +135,12 @@ class _Backend:
         if str(self.parallel.pre_dispatch).replace(" ", "") == "2*n_jobs":
             self.parallel.pre_dispatch = max(OPEN_TASKS, 2 * self.parallel.n_jobs)
         # joblib reads this many tasks before it submits the first, whose arguments a generator may have changed by then.
-        self.parallel._cached_effective_n_jobs = 1
+        if hasattr(self.parallel, _READ_AHEAD):
+            with contextlib.suppress(AttributeError):
+                setattr(self.parallel, _READ_AHEAD, 1)
+        if getattr(self.parallel, _READ_AHEAD, None) != 1:
+            cause = f"this version of joblib may read {MIN_JOBS} or more tasks before it submits the first"
+            warnings.warn(f"{cause}: if your generator changes an argument, give each task a copy", PlatformWarning, stacklevel=3)
 
     def submit(self, func: Any, callback: Callable[[Group], object]) -> Group:
         group: Group = concurrent.futures.Future()

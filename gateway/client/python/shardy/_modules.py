@@ -22,7 +22,9 @@ Stamp = tuple[str, int, int]
 Missing = tuple[str, str, tuple[str, ...]]  # "module" or "module:member", the reason, and the names that * stands for
 Plan = tuple[tuple[Missing, ...], tuple[str, ...], bool]
 
-_VARIABLE = re.compile(rb"""environ\[["'](\w+)["']\](?! *=[^=])""")
+_VARIABLE = re.compile(rb"""[(\[]\s*["'](\w+)["'](?!\] *=[^=])""")  # A function of the user's may read it.
+_ENVIRONMENT = re.compile(rb"environ|getenv")
+_MODULE_TABLE = re.compile(rb"sys\.modules(?!\[__name__)|from sys import .*modules")
 _SITES = frozenset({"site-packages", "dist-packages"})
 
 
@@ -98,11 +100,13 @@ class Modules:
         return ""
 
     def plans_for(self, name: str) -> dict[str, Plan]:
-        """Return the plans for the user's modules that importing one runs, or none if they need no placeholders."""
+        """Return the plans for the user's modules that importing one runs, or none if they need no placeholders or checks."""
         files = self.files_for(name, False)
         if name not in self._plans or self._plans[name][0] is not files:
             plans = dict(self._make_plans(name, files))
-            is_needed = any(missing or variables for missing, variables, _ in plans.values())
+            reads_environment = any(map(_ENVIRONMENT.search, files.values()))
+            is_needed = any(missing or (variables and reads_environment) for missing, variables, _ in plans.values())
+            is_needed = is_needed or any(map(_MODULE_TABLE.search, files.values()))
             self._plans[name] = files, plans if is_needed else {}
         return self._plans[name][1]
 

@@ -19,6 +19,7 @@ ADVICE = {
     "pandas": "run `cmd/python-runtime/build.sh --runtime python-pandas` in Shardy's repository; `shardy dev` finds "
     "the runtime by itself, and an operator registers it with `shardy runtime add DIRECTORY`",
     "cv2": f"use Pillow or NumPy in the function, or {ON_CLIENT}",
+    "lxml": f"use xml.etree or the parser html.parser in the function, or {ON_CLIENT}",
     "matplotlib": "return the data, and plot it on the client",
     "scipy": "use NumPy or the modules math and statistics in the function, or call SciPy on the client",
     "sklearn": "train the scikit-learn model on the client, export it to ONNX, and apply it with `shardy infer`",

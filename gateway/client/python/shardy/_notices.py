@@ -1,6 +1,7 @@
 """Shows the user what calls have printed, and where they depended on the job's machine. Workers supply both."""
 
 import functools
+import hashlib
 import heapq
 import importlib.machinery
 import itertools
@@ -29,11 +30,22 @@ from ._report import CAUGHT
 from ._text import escape, escape_lines
 
 MAX_PENDING_BYTES = 16 << 20
+MAX_OPTIONAL = 8  # modules in one warning
 
 Notes = dict[str, list[str]]
 
+# Libraries compute the same without these modules, or else fail, which has its own note. Some entries name the library.
+_DISPENSABLE = (
+    *"bottleneck cython Cython defusedxml flint gmpy gmpy2 numba numexpr ssl".split(),
+    *("lxml openpyxl", "xlrd pandas", "zstandard pandas"),
+)
+
 _MISSING = {
     "module": "tried to import a module that the job lacks: {}",
+    "optional": "may give another result, because {}. "
+    "If the calls do not depend on that, use warnings.filterwarnings('ignore', '.* did not find')",
+    "loaded": "looked in sys.modules for {}, which only the client has imported: "
+    "make that test on the client, and pass its result as an argument",
     "unavailable": "used {}",
     "attribute": f"needed {{}}, which a job lacks: {ON_CLIENT}",
     "name": "looked for the global {}, which was not sent because only a string names it: pass it as an argument",
@@ -44,6 +56,7 @@ _MISSING = {
     "network": f"tried to use the network or an event loop, but a job has no sockets: {ON_CLIENT}",
     "thread": "tried to start a thread, which a job cannot do: use a plain loop in the function",
     "codec": "needed Pillow's codec {}, which a job lacks: use PNG or JPEG, and convert the image on the client",
+    "digest": f"needed hashlib's algorithm {{}}, which a job lacks: {ON_CLIENT}",
     "font": "needed FreeType, which a job lacks: pass font=ImageFont.load_default_imagefont()",
 }
 _MESSAGES = {
@@ -55,6 +68,9 @@ _MESSAGES = {
     "file": "left the file {} behind, which is discarded with the job: add it or its directory to outputs=[...]",
     "setup file": "wrote {} in an import or an initializer, whose files are discarded: write it in the calls or on the client",
     "temporary file": "left the temporary file {} behind, which is discarded: pass a directory of outputs=[...] as its dir",
+    "file status": "read {}, which a job does not know: read it on the client, before or after the call",
+    "permissions": "set permissions of {} that workers may not set: call os.chmod on the client",
+    "directory time": "set the time of the directory {}, which a job cannot: call os.utime on the client",
     "link": "tried to make a link to {}, which a job cannot: copy the file, or make the link on the client",
     "machine": "used {}, which differs on a job's 32-bit machine: compute it on the client, and pass it as an argument",
     "mapped": "failed because it wrote to a numpy.memmap or to shared memory: return the values instead",
@@ -153,20 +169,23 @@ class Notices:
             found["float errors"] = [""]
         found["local time"] = [""] if "local time" in traits and (time.timezone or time.daylight) else []
         found["C long"] = [""] if "C long" in traits else []
+        ignored = {*_DISPENSABLE, *notes.get("module", ())}
+        found["optional"] = [pair for pair in notes.get("optional", ()) if ignored.isdisjoint((pair, pair.partition(" ")[0]))]
         with self._lock:
             for kind, message in _MESSAGES.items():
                 if kind in self._warned:
                     continue
-                detail = next(self._differences(kind, found.get(kind, [])), None)
-                if detail is not None:
+                count = MAX_OPTIONAL if kind == "optional" else 1  # A harmless one must not hide the others.
+                if detail := "; ".join(itertools.islice(self._differences(kind, found.get(kind, [])), count)):
                     self._warned.add(kind)
                     self._warnings.append(PlatformWarning(f"{function} {message.format(escape(detail))}"))
-                    if kind in _MISSING and _ignores_all_warnings():
+                    if kind in _MISSING and _ignores_all_warnings(str(self._warnings[-1])):
                         logging.getLogger("shardy.platform").warning("PlatformWarning: %s", self._warnings[-1])
 
     def import_advice(self, error: ImportError, notes: Notes) -> str:
         """Return an addition to the message of a failed import. A library's own advice is to install the module."""
-        names = [name for name in notes.get("module", ()) if name and name in str(error)]
+        tried = [detail.partition(" ")[0] for kind in ("module", "optional") for detail in notes.get(kind, ())]
+        names = [name for name in tried if name and name in str(error)]
         advice = next(self._differences("module", names), "")
         return advice and f" (The client has the module, but the job does not: {escape(advice)}.)"
 
@@ -216,6 +235,15 @@ class Notices:
                 module, _, name = detail.rpartition(".")
                 if name in getattr(sys.modules.get(module or "__main__"), "__dict__", ()):
                     yield detail
+            elif kind == "digest":
+                if detail.lower() in hashlib.algorithms_available:
+                    yield detail
+            elif kind == "loaded":
+                if detail in sys.modules:
+                    yield detail
+            elif kind == "optional":
+                name, _, library = detail.partition(" ")
+                yield from (f"{library} did not find {name} in the job: {remedy}" for remedy in self._missing_module(name))
             elif kind == "module":
                 yield from self._missing_module(detail)
             elif kind != "path":
@@ -246,11 +274,11 @@ def _listing_advice(package: str) -> str:
     return f"pass Executor(packages=[{package!r}])"
 
 
-def _ignores_all_warnings() -> bool:
+def _ignores_all_warnings(text: str) -> bool:
     """Many programs silence their libraries in this way, and do not mean to hide that a result has changed."""
     for action, message, category, module, _ in warnings.filters:
-        if issubclass(PlatformWarning, category) and not (message or module):
-            return action == "ignore" and category is not PlatformWarning
+        if issubclass(PlatformWarning, category) and not module and (not message or re.match(message, text)):
+            return action == "ignore" and category is not PlatformWarning and not message
     return False
 
 

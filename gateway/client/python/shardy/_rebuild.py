@@ -5,6 +5,7 @@ later steps and the arguments of calls refer to it by the step's index.
 """
 
 import abc
+import ast
 import builtins
 import dataclasses
 import functools
@@ -30,6 +31,8 @@ class Builder(Reader):
         self._sources = sources
         self._large_steps = large_steps
         self._codes: dict[int, types.CodeType] = {}
+        self._has_placeholders = False
+        self._functions: list[tuple[types.FunctionType, int]] = []  # each with its source
         self._objects: list[Any] = []
         self._released: dict[int, Any] = {}  # the credentials that were sent, by their keys
         self.known: list[Any] = []
@@ -58,6 +61,7 @@ class Builder(Reader):
         for table in (self._objects, self.known, self.definitions, self.imported, self.settings, self.libraries):
             table.clear()
         self.steps.clear()
+        self._functions.clear()
 
     def load(self, data: bytes | int) -> Any:
         return self._decoder(data).decode()
@@ -106,9 +110,24 @@ class Builder(Reader):
         from ._job_imports import importer  # Most jobs do not need it.
 
         importer.plans.update(plans)
+        self._expect_placeholders()
 
     def step_unavailable(self, namespace: dict[str, Any], name: str, reason: str) -> None:
-        namespace[name] = Unavailable(name, reason)
+        namespace[name] = Unavailable(name, reason, is_definition=True)
+        self._expect_placeholders()
+
+    def _expect_placeholders(self) -> None:
+        """Compile the functions with checks, which would only slow down a job without placeholders."""
+        if not self._has_placeholders:
+            self._has_placeholders = True
+            self._codes.clear()
+            for function, source in self._functions:
+                function.__code__ = self._code(source)
+
+    def _code(self, source: int) -> types.CodeType:
+        if source not in self._codes:
+            self._codes[source] = _compile(f"<shardy source {source}>", *self._sources[source], self._has_placeholders)
+        return self._codes[source]
 
     def step_accessor(self, kind: str, name: str, accessor: type) -> None:
         pandas = self.library("pandas")
@@ -168,10 +187,10 @@ class Builder(Reader):
         return types.CellType()
 
     def step_function(self, source: int, namespace: dict[str, Any], cells: dict[str, types.CellType]) -> Any:
-        if source not in self._codes:
-            self._codes[source] = _compile(f"<shardy source {source}>", *self._sources[source])
-        code = self._codes[source]
-        return types.FunctionType(code, namespace, closure=tuple(cells[name] for name in code.co_freevars))
+        code = self._code(source)
+        function = types.FunctionType(code, namespace, closure=tuple(cells[name] for name in code.co_freevars))
+        self._functions.append((function, source))
+        return function
 
     def step_global(self, namespace: dict[str, Any], name: str, value: Any) -> None:
         namespace[name] = value
@@ -209,10 +228,16 @@ class Builder(Reader):
         dataclasses.dataclass(**parameters)(cls)
 
 
-def _compile(filename: str, text: str, nesting: int) -> types.CodeType:
+def _compile(filename: str, text: str, nesting: int, has_placeholders: bool) -> types.CodeType:
     """Return the code of the function that is defined last in text, within nesting other definitions. Nothing is executed."""
     linecache.cache[filename] = (len(text), None, [line + "\n" for line in text.split("\n")], filename)
-    code = compile(text, filename, "exec", dont_inherit=True)
+    source: str | ast.Module = text
+    if has_placeholders or "modules" in text:
+        from ._job_checks import add_checks  # Most jobs do not need it.
+
+        source = ast.parse(text, filename)
+        add_checks(list(ast.walk(source)))
+    code = compile(source, filename, "exec", dont_inherit=True)
     while nesting >= 0:
         code = [constant for constant in code.co_consts if isinstance(constant, types.CodeType)][-1]
         if not code.co_name.startswith("<generic parameters"):

@@ -70,6 +70,12 @@ class ImportTest(unittest.TestCase):
         self.assertEqual(self.code("six").runtime, "python")
         self.assertEqual(self.code("json").runtime, "python")
 
+    def test_further_module_of_a_native_package_is_refused(self) -> None:
+        self.install("matplotlib")
+        (self.site / "pylab.py").write_text("")
+        (self.site / "matplotlib-1.dist-info" / "RECORD").write_text("matplotlib.py,,\npylab.py,,\n")
+        self.assertRaisesRegex(shardy.TransferError, "plot it on the client", self.code, "pylab")
+
     def test_user_is_told_once_of_the_packages(self) -> None:
         self.install("outer", requires="inner")
         self.install("inner", url=DIRECT, installer="conda")

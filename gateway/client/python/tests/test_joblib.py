@@ -86,6 +86,13 @@ class DispatchTest(unittest.TestCase):
         results = self.joblib.Parallel(backend="shardy")(tasks)  # The orchestrator returns the arguments.
         self.assertEqual([args[0]["n"] for args, _ in results], list(range(5)))
 
+    def test_joblib_may_ignore_its_private_attribute(self) -> None:
+        fixed = property(lambda _: _joblib.MIN_JOBS, lambda *_: None)
+        with mock.patch.object(self.joblib.Parallel, "_cached_effective_n_jobs", fixed, create=True):
+            with self.assertWarnsRegex(shardy.PlatformWarning, "copy"):
+                results = self.joblib.Parallel(backend="shardy")(map(self.joblib.delayed(abs), range(40)))
+        self.assertEqual(results, list(range(40)))
+
     @mock.patch.object(_scheduler, "MAX_WAITING_CALLS", 4)
     @mock.patch.object(_scheduler, "MAX_RUNS", 1)
     def test_full_queue_does_not_block_results(self) -> None:

@@ -1,9 +1,13 @@
 """Tests the import of modules that need a package which a job lacks."""
 
+import functools
 import importlib.util
+import os
+import subprocess
 import sys
 import types
 import unittest
+import warnings
 from typing import Any
 from unittest import mock
 
@@ -22,7 +26,8 @@ class PlaceholderTest(unittest.TestCase):
         (directory / "planned.py").write_text(head + text)
         with mock.patch.object(sys, "path", [str(directory), *sys.path]):
             try:
-                return native.run_batch(importlib.import_module("planned").f, [1])
+                values, notes = native.run_batch(importlib.import_module("planned").f, [1])
+                return values, {kind: found for kind, found in notes.items() if found and kind != "ticks"}  # A real clock runs.
             finally:
                 del sys.modules["planned"]
 
@@ -30,7 +35,17 @@ class PlaceholderTest(unittest.TestCase):
         for text in (
             "g = functools.singledispatch(f)\n@g.register(int)\ndef _(x, n=psutil.cpu_count()): pass",
             "class Base: pass\nclass Plugin(Base): n = psutil.cpu_count()",
-            "X = f(psutil.cpu_count())",
+            "def g(n): gc.enable()\nX = g(psutil.cpu_count())",
+            "def g(n): gc.enable()\nX = g(n=psutil.POSIX + 1)",
+            "X = psutil.cpu_count(), gc.enable()",
+            "X = [hook() for hook in [gc.enable] * psutil.cpu_count()]",
+            "HOOKS = [gc.enable]\nfor hook in HOOKS * psutil.cpu_count(): hook()",
+            "def g(): return psutil.cpu_count() and gc.enable()\nX = g()",
+            "def g(n=psutil.cpu_count()): gc.enable()\ng()",
+            "class C: n = psutil.cpu_count(); gc.enable()",
+            "if psutil.POSIX: import colorsys",
+            "A = B = []\nA.append(psutil.cpu_count())\ndef f(x, n=len(B)): return n",
+            "I = iter([1, 2])\nX = psutil.cpu_count() + next(I)",
             "setattr(f, 'n', psutil.cpu_count())",
             "def g(): f.n = psutil.cpu_count()\nX = g()",
             SETUP + "setup()",
@@ -47,9 +62,58 @@ class PlaceholderTest(unittest.TestCase):
         for text in ("def f(x, n=N): return n is None", *(f"if {test}:\n    def f(x): return 0" for test in tests)):
             self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, "N = psutil.cpu_count()\n" + text)
 
+    def test_plain_data_and_pure_definitions_are_quiet(self) -> None:
+        for text in (
+            "import math, os\nX = f(math.sqrt(psutil.cpu_count())), os.path.join('a', 'b')",
+            "T = {}\nfor n in range(2): T[n] = psutil.cpu_count()",
+            "class C:\n    def __init__(self, n): self.n = n\nX = C(psutil.cpu_count())",
+            "class C(psutil.Process):\n    def __init__(self): self.n = 1\n    def g(self): gc.enable()\nX = C()",
+        ):
+            self.assertEqual(self.call(text), ([1], {}), text)
+
+    def test_placeholder_is_noticed_behind_other_names(self) -> None:
+        head = "import psutil, types\nN = psutil.cpu_count() and None\ndef f(x, n=N):\n    m = n\n    s = types.SimpleNamespace(n=n)\n"
+        for test in ("m is None", "None is s.n", "callable(s.n)", "type([m][0])", "match m:\n        case None: pass"):
+            self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, f"    {test}", head)
+        self.assertEqual(self.call("def f(x): return psutil is None"), ([False], {}))
+
+    def test_search_for_loaded_module_is_noted(self) -> None:
+        for test in ("'psutil' in sys.modules", "bool(sys.modules.get('psutil'))", "'psutil' in modules"):
+            text = f"import sys\ndef f(x):\n    from sys import modules\n    return {test}"
+            self.assertEqual(self.call(text)[1], {"loaded": ["psutil"]}, test)
+
+    @mock.patch.dict(os.environ)
+    def test_statement_that_fails_without_a_variable_gets_the_clients_value(self) -> None:
+        run = functools.partial(subprocess.check_output, env=dict(os.environ))
+        os.environ["COUNT"] = "3"
+        for text, notes in {
+            "N = int(os.getenv('COUNT'))": {},
+            "def read(name): return os.environ.get(name).strip()\nN = int(read('COUNT'))": {},
+            "TEXT = os.getenv('COUNT')\nN = int(TEXT)": {"environment": ["COUNT"]},
+        }.items():
+            with mock.patch.object(subprocess, "check_output", run):
+                self.assertEqual(self.call(text, "import os\ndef f(x): return N\n"), ([3], notes), text)
+
     def test_optional_import_is_not_replaced_with_an_equal_one(self) -> None:
         text = "try: import psutil\nexcept ImportError: psutil = None\ndef g(): import psutil\n"
         self.assertEqual(self.call(text + "def f(x): return not psutil or psutil.cpu_count() > 0", head="")[0], [True])
+
+    def test_import_that_a_library_catches_is_reported_unless_it_is_an_accelerator(self) -> None:
+        _, notes = self.call("import pydoc\ndef f(x): pydoc.safeimport('numexpr'), pydoc.safeimport('made')")
+        notices = _notices.Notices({})
+        with mock.patch.dict(sys.modules, made=types.ModuleType("made"), numexpr=types.ModuleType("numexpr")):
+            notices.add_notes("f", (), notes)
+            self.assertIn("on the client", notices.import_advice(ImportError("install made"), notes))
+        self.assertWarnsRegex(shardy.PlatformWarning, "because pydoc did not find made", notices.show)
+
+    def test_advised_filter_silences_a_caught_import(self) -> None:
+        for action in ("error", "ignore"):
+            notices = _notices.Notices({})
+            with warnings.catch_warnings(), self.assertNoLogs("shardy.platform"):
+                warnings.simplefilter(action)
+                warnings.filterwarnings("ignore", ".* did not find")
+                notices.add_notes("f", (), {"optional": ["psutil library"]})
+                notices.show()
 
     def test_note_may_name_a_module_without_a_spec(self) -> None:
         notices = _notices.Notices({})
