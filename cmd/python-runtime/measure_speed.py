@@ -26,6 +26,7 @@ STATEMENTS = {
     "array arithmetic": ("np.sqrt(a * a + b * b).sum()", 1000),
     "sorting": ("np.sort(a)", 150),
     "matrix product": ("a @ b", 60),
+    "linear system": ("np.linalg.solve(a, b[0])", 150),
 }
 
 

@@ -419,6 +419,38 @@ class NumPyTest(RuntimeTest):
         (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
         self.assertLess(int(fuel) / (4 * 500**3), 4.5)
 
+    def test_factorisations_of_matrices_that_lapack_divides(self) -> None:
+        source = """
+            import numpy as np
+            from numpy import linalg
+            draw = np.random.default_rng(1)
+
+            def check(got, want):
+                np.testing.assert_allclose(got, want, atol=1e-8)
+
+            for n in (8, 9, 17, 63, 65, 150, 203):
+                a = draw.standard_normal((n, n))
+                for columns in (1, 7, 8, 70):
+                    x = draw.standard_normal((n, columns))
+                    check(linalg.solve(a, a @ x), x)
+                check(linalg.inv(a) @ a, np.eye(n))
+                check(linalg.slogdet(a), linalg.slogdet(a + 0j))
+                check(np.matmul(*linalg.qr(a)), a)
+                u, s, vt = linalg.svd(a[:, : n // 2], full_matrices=False)
+                check(u * s @ vt, a[:, : n // 2])
+                check(linalg.lstsq(a, a @ x)[0], x)
+                lower = linalg.cholesky(a @ a.T)
+                check(lower @ lower.T, a @ a.T)
+                for m, decompose in ((a + a.T, linalg.eigh), (a, linalg.eig)):
+                    values, vectors = decompose(m)
+                    check(m @ vectors, vectors * values)
+                for column in (0, n // 2, n - 1):
+                    singular = a.copy()
+                    singular[:, column] = 0
+                    np.testing.assert_raises(linalg.LinAlgError, linalg.inv, singular)
+        """
+        self.output(run_script(source))
+
     def test_random_numbers_depend_on_the_chunk(self) -> None:
         source = "import numpy as np; print(np.random.random(), np.random.default_rng().random())"
         first, again, other = (self.output(run_script(source, chunk)).split() for chunk in (b"1", b"1", b"2"))

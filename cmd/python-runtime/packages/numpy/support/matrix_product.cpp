@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 extern "C" {
-#include "../matrix_product.h"
+#include "add_product.h"
 }
 
 #pragma clang fp contract(off)
@@ -27,6 +27,8 @@ constexpr long unrolled_steps = 3;
 // The packed rows of a are meant to stay in the first-level cache, and the packed block of b in the second.
 constexpr long block_depth = 256;
 constexpr long block_tiles = 64;
+
+enum class Mode { set, add, subtract };
 
 long min(long a, long b) { return a < b ? a : b; }
 
@@ -60,11 +62,12 @@ template <typename Float, typename Bits> struct Product {
   }
 
   // pack_columns copies a block tile by tile. Missing columns repeat the last one.
-  static void pack_columns(Element *packed, Matrix b, long depth, long columns) {
+  static void pack_columns(Element *packed, Matrix b, long depth, long columns, bool negate) {
+    Bits sign = Bits(negate) << (8 * sizeof(Bits) - 1);
     for (long first = 0; first < columns; first += tile_columns) {
       for (long k = 0; k < depth; k++) {
 #pragma unroll
-        for (long j = 0; j < tile_columns; j++) *packed++ = at(b, k, min(first + j, columns - 1));
+        for (long j = 0; j < tile_columns; j++) *packed++ = at(b, k, min(first + j, columns - 1)) ^ sign;
       }
     }
   }
@@ -125,10 +128,10 @@ template <typename Float, typename Bits> struct Product {
   }
 
   static void update_block(Vector *buffer, Matrix a, Matrix b, Matrix c, long rows, long depth, long columns,
-                           bool resume) {
+                           bool resume, bool negate) {
     Vector *packed_a = buffer;
     Vector *packed_b = buffer + depth * tile_rows;
-    pack_columns((Element *)packed_b, b, depth, columns);
+    pack_columns((Element *)packed_b, b, depth, columns, negate);
     for (long i = 0; i < rows; i += tile_rows) {
       long height = min(tile_rows, rows - i);
       pack_rows(packed_a, from(a, i, 0), height, depth);
@@ -139,7 +142,9 @@ template <typename Float, typename Bits> struct Product {
     }
   }
 
-  static bool multiply(Matrix a, Matrix b, Matrix c, long rows, long depth, long columns) {
+  static bool multiply(Mode mode, Matrix a, Matrix b, Matrix c, long rows, long depth, long columns) {
+    // Packing pays only if each element is used several times.
+    if (rows < 3 || columns < 3 || depth < 4) return false;
     long tiles = min(block_tiles, columns / tile_columns + 1);
     long steps = min(block_depth, depth) + unrolled_steps;
     Vector *buffer = (Vector *)malloc(steps * (tile_rows + tiles * tile_vectors) * sizeof(Vector));
@@ -147,7 +152,7 @@ template <typename Float, typename Bits> struct Product {
     for (long j = 0; j < columns; j += block_columns) {
       for (long k = 0; k < depth; k += block_depth) {
         update_block(buffer, from(a, 0, k), from(b, k, j), from(c, 0, j), rows, min(block_depth, depth - k),
-                     min(block_columns, columns - j), k > 0);
+                     min(block_columns, columns - j), k > 0 || mode != Mode::set, mode == Mode::subtract);
       }
     }
     free(buffer);
@@ -158,8 +163,10 @@ template <typename Float, typename Bits> struct Product {
 } // namespace
 
 bool matrix_product(int item_size, Matrix a, Matrix b, Matrix c, long rows, long depth, long columns) {
-  // Packing pays only if each element is used several times.
-  if (rows < 3 || columns < 3 || depth < 4) return false;
-  if (item_size == sizeof(float)) return Product<float, uint32_t>::multiply(a, b, c, rows, depth, columns);
-  return Product<double, uint64_t>::multiply(a, b, c, rows, depth, columns);
+  if (item_size == sizeof(float)) return Product<float, uint32_t>::multiply(Mode::set, a, b, c, rows, depth, columns);
+  return Product<double, uint64_t>::multiply(Mode::set, a, b, c, rows, depth, columns);
+}
+
+bool add_matrix_product(bool subtract, Matrix a, Matrix b, Matrix c, long rows, long depth, long columns) {
+  return Product<double, uint64_t>::multiply(subtract ? Mode::subtract : Mode::add, a, b, c, rows, depth, columns);
 }
