@@ -223,7 +223,14 @@ class View:
     def names(self, path: str) -> list[str]:
         present = dict.fromkeys(self._listing(self.directory(path, LISTING)), 1)
         present.update((os.path.basename(child), e.mode) for child, e in self._changed.items() if os.path.dirname(child) == path)
+        for child, entry in self._changed.items():
+            parent, name = os.path.split(child)
+            if bool(entry.mode) != bool(present.get(name)) and self._real_name(parent) == self._real_name(path):
+                self._namesakes[os.path.join(path, name)] = child
         return [name for name, mode in present.items() if mode]
+
+    def _real_name(self, path: str) -> str:
+        return os.path.basename((self._changed.get(path) or self._known(path) or ABSENT).link or path)
 
     def open(self, path: str, flags: int, mode: int = FILE_MODE, *, is_random: bool = False) -> str:
         """Return the job's own file that stands for a path which is opened with the flags of os.open.
@@ -295,6 +302,7 @@ class View:
             raise failure(errno.EEXIST)
         self.directory(os.path.dirname(path), writing=True)
         self._changed[path] = Entry(stat.S_IFDIR | stat.S_IMODE(mode) & ~self._umask, keeps_mode=mode == DIRECTORY_MODE)
+        self._latest[os.path.basename(path)] = path
 
     def remove_directory(self, path: str) -> None:
         if self.names(path):

@@ -232,6 +232,8 @@ def _is_resolving() -> bool:
 class _Status:
     """Stands for os.stat_result, which cannot have subclasses, and notes the use of a field that the job does not know."""
 
+    __class__: Any = os.stat_result  # for isinstance
+
     def __init__(self, view: View, path: str, entry: Entry, inode: int) -> None:
         self._view = view
         self._path = path
@@ -257,6 +259,8 @@ class _Status:
             return self._mode
         if reader == "shutil" and name.endswith("_ns"):  # It passes the value to utime, and the copy gets the current time.
             return None
+        if reader == "tarfile" and name == "st_uid":
+            self._view.note("owner", self._path)
         if reader not in _ARCHIVERS and self._view.by_program():
             self._view.note("file status", f"{name} of {self._path}")
         return int(name == "st_nlink")

@@ -37,6 +37,7 @@ _QUIET_FAILURE = ("platform", "tqdm", "uuid")  # They do without the threads and
 # Libraries for processes and for the network are reported when they are used.
 _QUIET_IMPORT = _QUIET - {"importlib"} | {"joblib", "requests", "shardy", "urllib3", *_QUIET_FAILURE}
 _CSV_PARSER = "pandas.io.parsers.c_parser_wrapper"  # It measures its own phases.
+_WORKBOOK_PROPERTIES = "/openpyxl/packaging/core.py"  # It reads the date for defaults, which a loaded workbook replaces.
 _CLOCKS = "time monotonic perf_counter process_time thread_time clock_gettime".split()
 # These functions read the clock unless they have an argument at that position.
 _CONVERSIONS = {"asctime": 0, "ctime": 0, "gmtime": 0, "localtime": 0, "strftime": 1}
@@ -200,10 +201,23 @@ class Watch:
         try:
             return function(*args)
         finally:
-            self._explained = _read_clock()
-            self._explained_dates = _date_readings()
+            self._explain_ticks()
 
-    def _check_ticks(self) -> None:
+    def _explain_ticks(self, *_: object) -> None:
+        self._explained = _read_clock()
+        self._explained_dates = _date_readings()
+
+    def _excuse_constructors(self, code: types.CodeType) -> None:
+        """Ignore the readings of the clock by the constructors that some code defines."""
+        if code.co_name == "__init__" and (monitoring := getattr(sys, "monitoring", None)):
+            monitoring.register_callback(MONITOR, monitoring.events.PY_START, self._check_ticks)
+            monitoring.register_callback(MONITOR, monitoring.events.PY_RETURN, self._explain_ticks)
+            monitoring.set_local_events(MONITOR, code, monitoring.events.PY_START | monitoring.events.PY_RETURN)
+        for constant in code.co_consts:
+            if isinstance(constant, types.CodeType):
+                self._excuse_constructors(constant)
+
+    def _check_ticks(self, *_: object) -> None:
         """Note readings of the clock by C code, such as datetime.now, which cannot be replaced."""
         if _date_readings is int and _read_clock() - self._explained > TICK_NS:
             self.note("ticks", "")
@@ -283,6 +297,8 @@ class Watch:
         def audit(event: str, args: tuple[Any, ...]) -> None:
             if event in _FILE_EVENTS:
                 self._file_event(event, args)
+            elif event == "exec" and getattr(args[0], "co_filename", "").endswith(_WORKBOOK_PROPERTIES):
+                self._excuse_constructors(args[0])
             elif event in SORT_EVENTS and "order" not in self._notes:
                 if is_arbitrary_order(sys._getframe(1), event, args):
                     self.note("order", event)

@@ -69,6 +69,7 @@ _MESSAGES = {
     "setup file": "wrote {} in an import or an initializer, whose files are discarded: write it in the calls or on the client",
     "temporary file": "left the temporary file {} behind, which is discarded: pass a directory of outputs=[...] as its dir",
     "file status": "read {}, which a job does not know: read it on the client, before or after the call",
+    "owner": "gave {} the owner 0 in a tar archive. If that does not matter, use warnings.filterwarnings('ignore', '.* the owner 0')",
     "permissions": "set permissions of {} that workers may not set: call os.chmod on the client",
     "directory time": "set the time of the directory {}, which a job cannot: call os.utime on the client",
     "link": "tried to make a link to {}, which a job cannot: copy the file, or make the link on the client",

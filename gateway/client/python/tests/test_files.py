@@ -161,11 +161,15 @@ class FilesTest(InDirectory):
             "os.path.getctime('out/old')": "read st_ctime",
             "os.chmod('out/new', 0o4755)": "call os.chmod on the client",
             "os.chmod('out', 0o711)": "call os.chmod on the client",
+            "import tarfile; tarfile.open('out/tar', 'w').add('out/new')": "out/new the owner 0",
             "os.utime('out', (1, 1))": "call os.utime on the client",
         }
         for text, message in cases.items():
             with self.subTest(text), self.assertRaisesRegex(shardy.PlatformWarning, message):
                 self.map(lambda text: exec(text, {}), [f"import os; open('out/new', 'w').close(); {text}"], outputs=["out"])
+
+    def test_status_has_its_usual_class(self) -> None:
+        self.assertEqual(self.map(lambda path: isinstance(os.stat(path), os.stat_result), ["."], inputs=["."]), [True])
 
     def test_status_cannot_be_returned(self) -> None:
         with self.assertRaisesRegex(shardy.Error, "os.stat_result"):
@@ -208,6 +212,19 @@ class FilesTest(InDirectory):
         with self.assertRaisesRegex(shardy.TransferError, "apply os.path.realpath to both"):
             self.map(work, [str], inputs=["out"], outputs=["out"])
         self.assertEqual(self.map(work, [os.path.realpath], inputs=["out"], outputs=["out"]), ["new"])
+
+    def test_new_entry_is_not_missed_through_a_link(self) -> None:
+        def work(case: tuple[str, str]) -> Any:
+            made, seen = case
+            os.mkdir(f"out/{made}/new")
+            return os.path.exists(f"out/{seen}") if seen.endswith("new") else os.listdir(f"out/{seen}")
+
+        create({"out/x/a": "", "out/other/x/b": ""})
+        os.symlink("x", "out/link")
+        for case in (("x", "link"), ("link", "x"), ("x", "link/new")):
+            with self.subTest(case), self.assertRaisesRegex(shardy.TransferError, "apply os.path.realpath to both"):
+                self.map(work, [case], outputs=["out"])
+        self.assertEqual(self.map(work, [("other/x", "link")], outputs=["out"]), [["a"]])
 
     def test_loop_over_many_files_needs_few_jobs(self) -> None:
         create({f"data/{n}.txt": n for n in range(500)})
