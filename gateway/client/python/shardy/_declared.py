@@ -156,13 +156,13 @@ class Declared:
         status = os.lstat(real)
         if stat.S_ISLNK(status.st_mode):
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
-        entry = _entry(status, link)
+        entry = _entry(status, link, "" if real == path else real)
         is_directory = stat.S_ISDIR(entry.mode)
         if need != (LISTING if is_directory else CONTENT):
             return Item(path, entry)
         entry = entry._replace(body=hashlib.sha256(os.fsencode(path)).hexdigest()[:32])
         if is_directory:
-            return Item(path, entry, listing=encode(self._list(real)))
+            return Item(path, entry, listing=encode(self._list(real, is_aliased=real != path)))
         if not root:
             raise TransferError(f"the content of {shown(path)} is needed, and outputs are not sent: {advice('inputs', path)}")
         if not stat.S_ISREG(entry.mode):
@@ -181,21 +181,24 @@ class Declared:
             raise TransferError(f"{shown(path)} is in {shown(directory)}, which is not declared: {advice('inputs', directory)}")
         return Entry(link=real, link_text=os.readlink(path))
 
-    def _list(self, directory: str) -> dict[str, tuple[Any, ...] | None]:
+    def _list(self, directory: str, is_aliased: bool) -> dict[str, tuple[Any, ...] | None]:
         """Return the entries in the directory's own order. None stands for one that the job may not know about."""
         entries = dict.fromkeys(name for name in os.listdir(directory) if not name.startswith(PARTIAL_PREFIX))
         for name in entries:
             with contextlib.suppress(TransferError, OSError):
                 path = os.path.join(directory, name)
                 status = os.lstat(path)
-                entries[name] = tuple(self.look(path, STATUS).entry if stat.S_ISLNK(status.st_mode) else _entry(status, Entry()))
+                plain = _entry(status, Entry(), path if is_aliased else "")
+                entries[name] = tuple(self.look(path, STATUS).entry if stat.S_ISLNK(status.st_mode) else plain)
         return entries
 
 
-def _entry(status: os.stat_result, link: Entry) -> Entry:
+def _entry(status: os.stat_result, link: Entry, identity: str) -> Entry:
     if stat.S_ISDIR(status.st_mode):  # Its time changes with every output, which would prevent reuse.
-        return link._replace(mode=status.st_mode)
-    return link._replace(mode=status.st_mode, size=status.st_size, mtime_ns=status.st_mtime_ns)
+        return link._replace(mode=status.st_mode, identity=identity)
+    if status.st_nlink > 1:
+        identity = f"{status.st_dev} {status.st_ino}"
+    return link._replace(mode=status.st_mode, size=status.st_size, mtime_ns=status.st_mtime_ns, identity=identity)
 
 
 def _version(status: os.stat_result) -> tuple[int, ...]:

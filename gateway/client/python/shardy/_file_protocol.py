@@ -39,6 +39,7 @@ class Entry(NamedTuple):
     body: str = ""  # the name in STORE of a file's content, or of a directory's entries by name
     atime_ns: int | None = None  # if the call has set it
     keeps_mode: bool = False  # The call has written the file without deciding on its permissions.
+    identity: str = ""  # equal for all names of a file; empty if that is the path itself
 
     @property
     def is_present(self) -> bool:
@@ -51,7 +52,7 @@ class FileReport(NamedTuple):
     has_requests: bool  # The outcome is void.
     undeclared: dict[str, bool]  # the paths that the job has taken to be absent, and whether that was for writing
     changes: dict[str, Change]
-    namesakes: dict[str, str]  # for a path that the call has looked at, a changed one that links may make the same file
+    namesakes: list[str]  # the paths that the call has looked at after changing one that links may make the same file
 
 
 def permitted(mode: int, umask: int) -> int:

@@ -68,11 +68,11 @@ def _is_change(change: Any) -> bool:
 
 
 def _is_report(report: Any) -> bool:
-    if not _has_types(report, bool, dict, dict, dict):
+    if not _has_types(report, bool, dict, dict, list):
         return False
     _, undeclared, changes, namesakes = report
     are_uses = all(_has_types(use, str, bool) and _is_path(use[0].removesuffix(PARENT)) for use in undeclared.items())
-    return are_uses and all(map(_is_path, (*changes, *namesakes, *namesakes.values()))) and all(map(_is_change, changes.values()))
+    return are_uses and all(map(_is_path, (*changes, *namesakes))) and all(map(_is_change, changes.values()))
 
 
 class Grant(NamedTuple):
@@ -157,8 +157,9 @@ def _check(report: FileReport, roots: Collection[str], refusal: str) -> None:
         elif may_exist(path):
             writes = writing or (path in report.changes and report.changes[path].content is True)
             raise TransferError(f"it has used {shown(path)}, which is not declared: {advice('outputs' if writes else 'inputs', path)}")
-    for path, changed in report.namesakes.items():
-        if changed in report.changes and root_of(path, roots) and root_of(changed, roots) and os.path.realpath(path) == os.path.realpath(changed):
-            raise TransferError(f"it has changed {shown(changed)}, and then used that file as {shown(path)}: apply os.path.realpath to both")
+    changes = {os.path.realpath(path): path for path in report.changes if report.namesakes and root_of(path, roots)}
+    for path in report.namesakes:
+        if root_of(path, roots) and (changed := changes.get(os.path.realpath(path), path)) != path:
+            raise TransferError(f"it has changed {shown(changed)}, and also used that file as {shown(path)}: apply os.path.realpath to both")
     if report.has_requests:
         raise TransferError(refusal)

@@ -74,7 +74,7 @@ class View:
         self._requests: dict[Need, None] = {}
         self._undeclared: dict[str, bool] = {}
         self._latest: dict[str, str] = {}  # for each last part of a name, the path that the call has changed last
-        self._namesakes: dict[str, str] = {}
+        self._namesakes: dict[str, None] = {}
         self.end_setup()
 
     def end_setup(self) -> None:
@@ -91,7 +91,7 @@ class View:
             with contextlib.suppress(ValueError, OSError):
                 file.flush()
         is_void = self._requests or isinstance(error, MemoryError)
-        report = list(self._requests), self._undeclared, {} if is_void else self._changes(), self._namesakes
+        report = list(self._requests), self._undeclared, {} if is_void else self._changes(), list(self._namesakes)
         self._latest = {}
         self._namesakes = {}
         start = self._start
@@ -148,7 +148,7 @@ class View:
             self.used[path, need] = None
             other = self._latest.get(os.path.basename(entry.link or path), path)
             if other != path and (follows or not entry.link):
-                self._namesakes[path] = other
+                self._namesakes[path] = None
             return entry
         if entry or root_of(path, self.roots):
             self._requests[path, need] = None
@@ -226,7 +226,7 @@ class View:
         for child, entry in self._changed.items():
             parent, name = os.path.split(child)
             if bool(entry.mode) != bool(present.get(name)) and self._real_name(parent) == self._real_name(path):
-                self._namesakes[os.path.join(path, name)] = child
+                self._namesakes[os.path.join(path, name)] = None
         return [name for name, mode in present.items() if mode]
 
     def _real_name(self, path: str) -> str:

@@ -159,7 +159,7 @@ class Redirection:
             raise failure(errno.ENOENT)
         elif entry.body and stat.S_ISREG(entry.mode):
             entry = entry._replace(size=_stat(stored(entry.body)).st_size)
-        return _Status(self._view, path, entry, self._inodes.setdefault(entry.link or path, len(self._inodes) + 1))
+        return _Status(self._view, path, entry, self._inodes.setdefault(entry.identity or path, len(self._inodes) + 1))
 
     def lstat(self, path: str, name: Any, *, dir_fd: None = None) -> "_Status | os.stat_result":
         if _is_resolving() and not root_of(path, self._view.roots):  # Resolving a path such as __file__ is no use of it.

@@ -22,7 +22,7 @@ from .test_files import InDirectory, create, tree
 def send(channel: ScriptedChannel, requests: list[tuple[str, int]], changes: dict[str, Any]) -> None:
     here = os.getcwd()
     needs = [(f"{here}/{path}", need) for path, need in requests]
-    report: Any = bool(needs), {}, {f"{here}/{path}": tuple(c if isinstance(c, Change) else Change(c)) for path, c in changes.items()}, {}
+    report: Any = bool(needs), {}, {f"{here}/{path}": tuple(c if isinstance(c, Change) else Change(c)) for path, c in changes.items()}, []
     parts = with_lengths(encode(([0], {})), encode(({}, {})), encode({0: report}), encode(({0: needs} if needs else {}, [])))
     data = b"".join(write_page(parts, 0, 1 << 20))
     channel.jobs += 1
@@ -84,7 +84,7 @@ class LiarTest(InDirectory):
         self.assertIn("add 'data2' to inputs", str(self.error([("data/link/broken", CONTENT)], {})))
 
     def test_damaged_reports_are_refused_or_valid(self) -> None:
-        reports = encode({0: (True, {"/c": True, "/i/..": False}, {"/d/e": (b"f", 0o600, 4, 5), "/g": tuple(Change(False))}, {"/j": "/g"})})
+        reports = encode({0: (True, {"/c": True, "/i/..": False}, {"/d/e": (b"f", 0o600, 4, 5), "/g": tuple(Change(False))}, ["/j"])})
         valid = b"".join(with_lengths(reports, encode(({0: [("/a/b", 1)]}, [("/h", 2)]))))
         generator = random.Random(1)
         paths: set[str] = set()
@@ -95,7 +95,7 @@ class LiarTest(InDirectory):
                 paths.update(*map(dict, read_requests(bytes(data), 1)[0].values()))
             with contextlib.suppress(DecodeError):
                 for report in split_reports(bytes(data), 1)[1].values():
-                    paths.update(report.changes, *report.namesakes.items(), (path.removesuffix("/..") for path in report.undeclared))
+                    paths.update(report.changes, report.namesakes, (path.removesuffix("/..") for path in report.undeclared))
         self.assertLess({"/a/b", "/d/e"}, paths)
         self.assertEqual(set(map(os.path.abspath, paths)), paths)
 

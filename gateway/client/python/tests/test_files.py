@@ -213,6 +213,28 @@ class FilesTest(InDirectory):
             self.map(work, [str], inputs=["out"], outputs=["out"])
         self.assertEqual(self.map(work, [os.path.realpath], inputs=["out"], outputs=["out"]), ["new"])
 
+    def test_later_namesake_does_not_hide_a_change(self) -> None:
+        def work(name: str) -> str:
+            for directory in "xy":
+                Path("out", directory, name).write_text("new")
+            return Path("out/link", name).read_text()
+
+        create({"out/x/a": "old", "out/y/a": "old"})
+        os.symlink("x", "out/link")
+        with self.assertRaisesRegex(shardy.TransferError, "apply os.path.realpath to both"):
+            self.map(work, ["a"], inputs=["out"], outputs=["out"])
+
+    def test_names_of_one_file_are_recognised(self) -> None:
+        def compare(names: list[str]) -> list[bool]:
+            os.listdir("in/link")
+            return [os.path.samefile(f"in/{a}", f"in/{b}") for a in names for b in names]
+
+        create({"in/x/a": "", "in/x/b": ""})
+        os.symlink("x", "in/link")
+        os.link("in/x/b", "in/hard")
+        names = ["x", "link", "x/a", "link/a", "x/b", "link/b", "hard"]
+        self.assertEqual(self.map(compare, [names], inputs=["in"]), [compare(names)])
+
     def test_new_entry_is_not_missed_through_a_link(self) -> None:
         def work(case: tuple[str, str]) -> Any:
             made, seen = case
