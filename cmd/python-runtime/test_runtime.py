@@ -419,6 +419,13 @@ class NumPyTest(RuntimeTest):
         (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
         self.assertLess(int(fuel) / (4 * 500**3), 4.5)
 
+    def test_linear_system_needs_less_fuel_than_scalar_loops(self) -> None:
+        source = "import numpy as np; a = np.random.default_rng(1).random((1000, 1000)); np.linalg.solve(a, a[0])"
+        result = run_script(source)
+        self.output(result)
+        (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
+        self.assertLess(int(fuel) / (1000**3 / 3), 8)
+
     def test_factorisations_of_matrices_that_lapack_divides(self) -> None:
         source = """
             import numpy as np
