@@ -37,7 +37,7 @@ Notes = dict[str, list[str]]
 # Libraries compute the same without these modules, or else fail, which has its own note. Some entries name the library.
 _DISPENSABLE = (
     *"bottleneck cython Cython defusedxml flint gmpy gmpy2 numba numexpr ssl".split(),
-    *("lxml openpyxl", "xlrd pandas", "zstandard pandas"),
+    *("jinja2 dask", "psutil dask", "lxml openpyxl", "xlrd pandas", "zstandard pandas"),
 )
 
 _MISSING = {
