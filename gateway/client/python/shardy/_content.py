@@ -79,7 +79,7 @@ def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop, pipeline
 
 def _store_joined(channel: Channel, blobs: list[list[bytes]], stop: Stop, pipeline: str) -> list[BlobRef]:
     """Like store for blobs in parts. The orchestrator joins them, so a large part is uploaded only once, whatever its blob."""
-    refs = [BlobRef.of(b"".join(parts)) for parts in blobs]
+    refs = [BlobRef.of(*parts) for parts in blobs]
     missing = list(_missing(channel, dict(zip(refs, blobs, strict=True)), stop).values())
     stored = _store_parts(channel, [part for parts in missing for part in _large(parts)], stop, pipeline)
     whole = [b"".join(parts) for parts in missing if not _join(channel, parts, stored, stop, pipeline)]

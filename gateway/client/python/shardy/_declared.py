@@ -121,6 +121,7 @@ class Declared:
         readable = _roots("inputs", inputs)
         self.outputs = _roots("outputs", outputs)
         self.writable = set(map(os.path.realpath, self.outputs))
+        self.above_writable = {above for root in self.writable for above in ancestors(root)}
         self._readable = set(map(os.path.realpath, readable))
         # Calls may create the directories above an output, and so must be able to ask whether they exist.
         self._missing = {above for path in self.outputs for above in ancestors(path) if not os.path.lexists(above)}
@@ -156,7 +157,7 @@ class Declared:
         status = os.lstat(real)
         if stat.S_ISLNK(status.st_mode):
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
-        entry = _entry(status, link, "" if real == path else real)
+        entry = self._entry(real, status, link, is_aliased=real != path)
         is_directory = stat.S_ISDIR(entry.mode)
         if need != (LISTING if is_directory else CONTENT):
             return Item(path, entry)
@@ -188,17 +189,17 @@ class Declared:
             with contextlib.suppress(TransferError, OSError):
                 path = os.path.join(directory, name)
                 status = os.lstat(path)
-                plain = _entry(status, Entry(), path if is_aliased else "")
+                plain = self._entry(path, status, Entry(), is_aliased)
                 entries[name] = tuple(self.look(path, STATUS).entry if stat.S_ISLNK(status.st_mode) else plain)
         return entries
 
-
-def _entry(status: os.stat_result, link: Entry, identity: str) -> Entry:
-    if stat.S_ISDIR(status.st_mode):  # Its time changes with every output, which would prevent reuse.
-        return link._replace(mode=status.st_mode, identity=identity)
-    if status.st_nlink > 1:
-        identity = f"{status.st_dev} {status.st_ino}"
-    return link._replace(mode=status.st_mode, size=status.st_size, mtime_ns=status.st_mtime_ns, identity=identity)
+    def _entry(self, real: str, status: os.stat_result, link: Entry, is_aliased: bool) -> Entry:
+        entry = link._replace(mode=status.st_mode, mtime_ns=status.st_mtime_ns, identity=real if is_aliased else "")
+        if not stat.S_ISDIR(status.st_mode):
+            return entry._replace(size=status.st_size, identity=f"{status.st_dev} {status.st_ino}" if status.st_nlink > 1 else entry.identity)
+        if real in self.above_writable or root_of(real, self.writable):  # Outputs change its time, which would prevent reuse.
+            return entry._replace(mtime_ns=None)
+        return entry
 
 
 def _version(status: os.stat_result) -> tuple[int, ...]:

@@ -13,6 +13,8 @@ STORE = "shardy/given"  # the directory of the bodies and the indexes, beside th
 SHARED_INDEX = "shared"
 CHUNK_INDEX = "chunk"
 SETUP = -1  # the position under which a batch without calls reports
+FILE_MODE = 0o666  # of a new file, before the umask
+DIRECTORY_MODE = 0o777
 
 # These say what a call needs to know about a path. CONTENT of a directory and LISTING of a file mean STATUS.
 STATUS, CONTENT, LISTING = range(3)
@@ -23,7 +25,9 @@ PARENT = "/.."  # It follows an undeclared path that the job has taken to be a d
 
 class Change(NamedTuple):
     content: bytes | bool  # True for a new directory, and False for a removal
-    permissions: int | None = None  # None keeps those of an existing file, and otherwise stands for the default.
+    # None keeps the permissions of an existing file, and a path takes those of the file that was renamed. If there is no
+    # such file, both stand for the default.
+    permissions: int | str | None = None
     atime_ns: int | None = None  # None stands for now.
     mtime_ns: int | None = None
 
@@ -33,12 +37,12 @@ class Entry(NamedTuple):
 
     mode: int = 0  # 0 if the path does not exist
     size: int = 0
-    mtime_ns: int | None = None  # None for a directory, and for a file that the call has written
+    mtime_ns: int | None = None  # None if the call has changed it, or if it is a directory that other calls may change
     link: str = ""  # the final target, if the path is a link, which may be broken
     link_text: str = ""  # the result of readlink
     body: str = ""  # the name in STORE of a file's content, or of a directory's entries by name
     atime_ns: int | None = None  # if the call has set it
-    keeps_mode: bool = False  # The call has written the file without deciding on its permissions.
+    mode_of: str = ""  # the path under which the call has written the file, unless it has decided on its permissions
     identity: str = ""  # equal for all names of a file; empty if that is the path itself
 
     @property

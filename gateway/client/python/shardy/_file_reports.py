@@ -63,7 +63,7 @@ def _is_change(change: Any) -> bool:
         return False
     content, permissions, *times = change
     are_times = all(time is None or (type(time) is int and abs(time) < 1 << 63) for time in times)
-    are_permissions = permissions is None or (type(permissions) is int and 0 <= permissions <= 0o7777)
+    are_permissions = permissions is None or _is_path(permissions) or (type(permissions) is int and 0 <= permissions <= 0o7777)
     return type(content) in (bytes, bool) and are_times and are_permissions
 
 

@@ -219,7 +219,8 @@ class _Batch:
             self._watch.note("text", "")
         self._large_steps.clear()
         files = self._files.parts(self._reports) if self._files else []
-        return with_lengths(encode((self._values, self._errors)), encode((self._watch.notes(), self._texts)), *files)
+        outcomes = encode((self._values, self._errors))
+        return with_lengths(outcomes, encode((self._watch.notes([outcomes, *files]), self._texts)), *files)
 
     def _initialize(self, initializer: bytes | int, first: bool) -> None:
         function = self._load(initializer)

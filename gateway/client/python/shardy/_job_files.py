@@ -11,14 +11,29 @@ from io import FileIO
 from typing import Any, NamedTuple
 
 from ._codec import decode, encode
-from ._file_protocol import CHUNK_INDEX, CONTENT, LISTING, PARENT, SETUP, SHARED_INDEX, STATUS, STORE, Change, Entry, Need, ancestors, permitted, root_of
+from ._file_protocol import (
+    CHUNK_INDEX,
+    CONTENT,
+    DIRECTORY_MODE,
+    FILE_MODE,
+    LISTING,
+    PARENT,
+    SETUP,
+    SHARED_INDEX,
+    STATUS,
+    STORE,
+    Change,
+    Entry,
+    Need,
+    ancestors,
+    permitted,
+    root_of,
+)
 from ._site import SITE
 
 TEMPORARY = "/.shardy-tmp"  # the directory of the module tempfile
 ABSENT = Entry()
 DIRECTORY = Entry(stat.S_IFDIR | 0o755)
-FILE_MODE = 0o666  # of a new file, before the umask
-DIRECTORY_MODE = 0o777
 
 _remove = os.remove
 
@@ -124,9 +139,11 @@ class View:
                 changes[path] = tuple(Change(content, self._permissions(path, entry), entry.atime_ns, entry.mtime_ns))
         return changes
 
-    def _permissions(self, path: str, entry: Entry) -> int | None:
-        if not entry.mode or entry.keeps_mode:
+    def _permissions(self, path: str, entry: Entry) -> int | str | None:
+        if not entry.mode or entry.mode_of == path:
             return None
+        if entry.mode_of:
+            return entry.mode_of
         wanted = stat.S_IMODE(entry.mode)
         if permitted(entry.mode, self._umask) != wanted:
             self.note("permissions", path)
@@ -222,10 +239,11 @@ class View:
 
     def names(self, path: str) -> list[str]:
         present = dict.fromkeys(self._listing(self.directory(path, LISTING)), 1)
-        present.update((os.path.basename(child), e.mode) for child, e in self._changed.items() if os.path.dirname(child) == path)
         for child, entry in self._changed.items():
             parent, name = os.path.split(child)
-            if bool(entry.mode) != bool(present.get(name)) and self._real_name(parent) == self._real_name(path):
+            if parent == path:
+                present[name] = entry.mode
+            elif bool(entry.mode) != bool(present.get(name)) and self._real_name(parent) == self._real_name(path):
                 self._namesakes[os.path.join(path, name)] = None
         return [name for name, mode in present.items() if mode]
 
@@ -250,9 +268,23 @@ class View:
         if old.body not in self._originals:
             entry = old if old.mode and path in self._changed else self._written_entry(path, mode, is_new=bool(flags & os.O_EXCL))
             old = entry._replace(body=self._create(path, old.body if keeps else ""))
-        self._changed[path] = old._replace(mtime_ns=None)
-        self._latest[os.path.basename(path)] = path
+        self._record(path, old._replace(mtime_ns=None))
         return stored(old.body)
+
+    def _record(self, path: str, entry: Entry) -> None:
+        if not self._changed.get(path, ABSENT).mode:
+            self._touch_parent(path)
+        self._changed[path] = entry
+        self._latest[os.path.basename(path)] = path
+
+    def _touch_parent(self, path: str) -> None:
+        """A new or removed name gives its directory the current time."""
+        parent = os.path.dirname(path)
+        if self._changed.get(parent, ABSENT).mtime_ns is not None:
+            self._changed[parent] = self._changed[parent]._replace(mtime_ns=None)
+
+    def is_changed(self, path: str) -> bool:
+        return path in self._changed
 
     def _written_entry(self, path: str, mode: int, is_new: bool) -> Entry:
         """Return the entry of a file that the call writes for the first time. mode applies unless the client has the file."""
@@ -263,8 +295,8 @@ class View:
             self.require_mode(path)
         before = self._known(path) or ABSENT
         if stat.S_ISREG(before.mode):
-            return Entry(before.mode, keeps_mode=True)
-        return Entry(created, keeps_mode=mode == FILE_MODE)
+            return Entry(before.mode, mode_of=path)
+        return Entry(created, mode_of=path if mode == FILE_MODE else "")
 
     def _create(self, path: str, original: str) -> str:
         body = next(self._names)
@@ -282,18 +314,20 @@ class View:
     def set_times(self, path: str, atime_ns: int | None, mtime_ns: int | None, is_copy: bool) -> None:
         if not stat.S_ISDIR(self.existing(path, writing=True).mode):
             self._amend(path, atime_ns=atime_ns, mtime_ns=mtime_ns)
-        elif not is_copy:
+        elif path in self._changed:
+            self._changed[path] = self._changed[path]._replace(atime_ns=atime_ns, mtime_ns=mtime_ns)
+        elif mtime_ns is not None or not is_copy:
             self.note("directory time", path)
 
     def set_permissions(self, path: str, permissions: int) -> None:
         entry = self.existing(path, writing=True)
         mode = stat.S_IFMT(entry.mode) | stat.S_IMODE(permissions)
-        if mode == entry.mode and not entry.keeps_mode:
+        if mode == entry.mode and not entry.mode_of:
             return
         if not stat.S_ISDIR(mode):
-            self._amend(path, mode=mode, keeps_mode=False, mtime_ns=entry.mtime_ns)
+            self._amend(path, mode=mode, mode_of="", mtime_ns=entry.mtime_ns)
         elif path in self._changed:
-            self._changed[path] = Entry(mode)
+            self._changed[path] = entry._replace(mode=mode, mode_of="")
         else:  # Opening an existing directory to others could expose files that no worker has seen.
             self.note("permissions", path)
 
@@ -301,8 +335,7 @@ class View:
         if self.find(path, writing=True).is_present:
             raise failure(errno.EEXIST)
         self.directory(os.path.dirname(path), writing=True)
-        self._changed[path] = Entry(stat.S_IFDIR | stat.S_IMODE(mode) & ~self._umask, keeps_mode=mode == DIRECTORY_MODE)
-        self._latest[os.path.basename(path)] = path
+        self._record(path, Entry(stat.S_IFDIR | stat.S_IMODE(mode) & ~self._umask, mode_of=path if mode == DIRECTORY_MODE else ""))
 
     def remove_directory(self, path: str) -> None:
         if self.names(path):
@@ -319,10 +352,10 @@ class View:
     def _forget(self, path: str) -> None:
         """Record a removal, unless the path was only the call's scratch space."""
         self._changed.pop(path, None)
+        self._touch_parent(path)
         known = self._known(path)
         if known.is_present if known else root_of(path, self.roots):
-            self._changed[path] = ABSENT
-            self._latest[os.path.basename(path)] = path
+            self._record(path, ABSENT)
 
     def rename(self, source: str, target: str) -> None:
         entry = self.find(source, CONTENT, writing=True)
@@ -337,10 +370,13 @@ class View:
             if self.find(target, writing=True).mode:
                 self.remove_directory(target)
             self.make_directory(target)
-            self._changed[target] = Entry(entry.mode, keeps_mode=entry.keeps_mode)
             for name in self.names(source):
                 self.rename(f"{source}/{name}", f"{target}/{name}")
-        else:
-            self._changed[target] = entry._replace(link="", keeps_mode=False)
-            self._latest[os.path.basename(target)] = target
+            if entry.mtime_ns is None and source not in self._changed:
+                self.note("directory time", target)
+            entry = Entry(entry.mode, mtime_ns=entry.mtime_ns, atime_ns=entry.atime_ns, mode_of=entry.mode_of and target)
+        elif not root_of(entry.mode_of, self.roots):  # The client has no such file to take permissions from.
+            entry = entry._replace(mode_of="")
+        self._touch_parent(target)
+        self._record(target, entry._replace(link=""))
         self._forget(source)

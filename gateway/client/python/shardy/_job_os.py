@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterable
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import Any, NoReturn
 
-from ._file_protocol import Entry, absolute, root_of
-from ._job_files import DIRECTORY_MODE, FILE_MODE, TEMPORARY, View, failure, stored
+from ._file_protocol import DIRECTORY_MODE, FILE_MODE, Entry, absolute, root_of
+from ._job_files import TEMPORARY, View, failure, stored
 from ._site import SITE
 
 # These modules may have stored the built-in function open before it was replaced.
@@ -29,7 +29,7 @@ _FUNCTIONS = "access chdir chmod fchmod fstat link listdir lstat mkdir open read
 _PATH_KEYWORDS = ("path", "file", "src", "database", "fd")
 _STATUS_FIELDS = "st_mode st_ino st_dev st_nlink st_uid st_gid st_size st_atime st_mtime st_ctime".split()
 _TYPE_TESTERS = ("genericpath", "glob", "os", "pathlib", "posixpath")  # They read st_mode only for the type of a file.
-_ARCHIVERS = ("tarfile", "zipfile")  # Like the clock, the times that they record raise no warning.
+_ARCHIVERS = ("tarfile", "zipfile")  # The fields that they record have their own notes.
 
 _open: Any = open
 _fstat = os.fstat
@@ -237,10 +237,10 @@ class _Status:
     def __init__(self, view: View, path: str, entry: Entry, inode: int) -> None:
         self._view = view
         self._path = path
-        self._mode = entry.mode
+        self._entry = entry
         self.st_dev = 1
         self.st_ino = inode
-        if not entry.keeps_mode:
+        if not entry.mode_of:
             self.st_mode = entry.mode
         if not stat.S_ISDIR(entry.mode):
             self.st_size = entry.size
@@ -255,10 +255,14 @@ class _Status:
         reader = _package(1)
         if name == "st_mode":
             if reader not in _TYPE_TESTERS:
-                self._view.require_mode(self._path)
-            return self._mode
+                self._view.require_mode(self._entry.mode_of)
+            return self._entry.mode
         if reader == "shutil" and name.endswith("_ns"):  # It passes the value to utime, and the copy gets the current time.
+            if name == "st_mtime_ns" and not self._view.is_changed(self._path):
+                self._view.note("directory time", self._path)
             return None
+        if reader == "tarfile" and name == "st_mtime":
+            self._view.note("archive time", "")
         if reader == "tarfile" and name == "st_uid":
             self._view.note("owner", self._path)
         if reader not in _ARCHIVERS and self._view.by_program():

@@ -22,6 +22,7 @@ MAX_DETAIL = 1024  # characters
 MONITOR = 3  # a tool ID of sys.monitoring that Python has not assigned
 TICK_NS = 1000  # A job's clock advances by this much with each reading.
 ZIP_EPOCH = 315_532_800  # ZIP archives have no dates before 1980, so zipfile would refuse the job's clock.
+ZIP_ENTRY = b"PK\1\2"  # It begins each entry in the directory of an archive.
 CLOCK_HINT = b"The function has read the job's clock, which does not follow real time.\n"
 
 _SUPPORT = os.path.dirname(__file__) + "/"
@@ -77,6 +78,7 @@ class Watch:
         self._packages = packages
         self._notes: dict[str, dict[str, int]] = {}
         self._written: dict[str, bool] = {}  # for each path since the last sweep, whether it was new
+        self._zip_notes: dict[str, None] = {}  # the kinds that apply if an archive leaves the job
         self._explained = _read_clock()  # All readings of the clock up to this time are accounted for.
         self._explained_dates = _date_readings()
         for name in (*_CLOCKS, *(f"{name}_ns" for name in _CLOCKS), *_CONVERSIONS, "sleep"):
@@ -110,7 +112,11 @@ class Watch:
         if self._notes.get(kind, {}).get(detail) == 1:
             del self._notes[kind][detail]
 
-    def notes(self) -> dict[str, list[str]]:
+    def notes(self, results: list[bytes]) -> dict[str, list[str]]:
+        """Return the notes for some encoded values and files."""
+        if self._zip_notes and any(ZIP_ENTRY in data for data in results):
+            for kind in self._zip_notes:
+                self.note(kind, "")
         self._check_ticks()
         return {kind: list(details) for kind, details in self._notes.items()}
 
@@ -190,6 +196,8 @@ class Watch:
         name = function.__name__
         caller = sys._getframe(2).f_globals.get("__name__")
         if name == "localtime" and caller == "zipfile":
+            if self._origin(("shutil", "zipfile"), through=True) == "user":
+                self._zip_notes["archive time" if args[0] < ZIP_EPOCH else "archive zone"] = None
             return function(max(args[0], ZIP_EPOCH))
         position = _CONVERSIONS.get(name, len(args))
         if "clock" in self._notes or (position < len(args) and args[position] is not None):

@@ -71,7 +71,12 @@ _MESSAGES = {
     "file status": "read {}, which a job does not know: read it on the client, before or after the call",
     "owner": "gave {} the owner 0 in a tar archive. If that does not matter, use warnings.filterwarnings('ignore', '.* the owner 0')",
     "permissions": "set permissions of {} that workers may not set: call os.chmod on the client",
-    "directory time": "set the time of the directory {}, which a job cannot: call os.utime on the client",
+    "directory time": "could not set or copy the time of the directory {}: call os.utime on the client, "
+    "or use warnings.filterwarnings('ignore', '.* time of the directory')",
+    "archive time": "gave entries of an archive the year 1970 or 1980, because a job does not know the date: set their "
+    "times with os.utime or ZipInfo, or use warnings.filterwarnings('ignore', '.* entries of an archive')",
+    "archive zone": "gave entries of an archive their times in UTC, whereas ZIP expects local times: set them with "
+    "ZipInfo, or use warnings.filterwarnings('ignore', '.* entries of an archive')",
     "link": "tried to make a link to {}, which a job cannot: copy the file, or make the link on the client",
     "machine": "used {}, which differs on a job's 32-bit machine: compute it on the client, and pass it as an argument",
     "mapped": "failed because it wrote to a numpy.memmap or to shared memory: return the values instead",
@@ -168,7 +173,9 @@ class Notices:
             found["clock"] = [""]
         if "strict" in traits and "numpy.random" in traits:
             found["float errors"] = [""]
-        found["local time"] = [""] if "local time" in traits and (time.timezone or time.daylight) else []
+        found["local time"] = [""] if "local time" in traits else []
+        if not (time.timezone or time.daylight):
+            found["local time"] = found["archive zone"] = []
         found["C long"] = [""] if "C long" in traits else []
         ignored = {*_DISPENSABLE, *notes.get("module", ())}
         found["optional"] = [pair for pair in notes.get("optional", ()) if ignored.isdisjoint((pair, pair.partition(" ")[0]))]

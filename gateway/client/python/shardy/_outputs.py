@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from ._channel import log
 from ._declared import PARTIAL_PREFIX, Declared, advice, may_exist, shown
 from ._errors import TransferError
-from ._file_protocol import Change, ancestors, permitted, root_of
+from ._file_protocol import FILE_MODE, STATUS, Change, ancestors, permitted, root_of
 from ._future import Future
 
 MAX_FAILED = 1 << 14
@@ -57,7 +57,6 @@ class Outputs:
 
     def __init__(self, declared: Declared) -> None:
         self.declared = declared
-        self._above = {above for root in declared.writable for above in ancestors(root)}
         self._lock = threading.Lock()  # It guards the files and the fields below.
         self._failed: list[Future[Any]] = []
         self._written: dict[str, tuple[Writer, float]] = {}  # the last writer of each file, and the time
@@ -68,6 +67,7 @@ class Outputs:
             targets = {self._target(writer, path, c.content): c for path, c in changes.items() if c.content is not False or may_exist(path)}
             removed = [path for path, change in targets.items() if change.content is False]
             partial = {}
+            created = []
             try:
                 for path, change in sorted(targets.items()):  # A directory precedes its files.
                     if isinstance(change.content, bytes):
@@ -77,6 +77,7 @@ class Outputs:
                     elif change.content and not os.path.isdir(path):
                         _make_directory(path, writer, journal)
                         self._set_permissions(path, stat.S_IFDIR, change)
+                        created.append(path)
                 # Removals come last, and that of a directory after those of its files.
                 for path in (*partial, *sorted(removed, reverse=True)):
                     if journal:
@@ -86,6 +87,8 @@ class Outputs:
                     else:
                         _remove(path)
                     self._written[path] = writer, time.monotonic()
+                for path in created:
+                    _set_times(path, targets[path])
             except OSError as error:
                 raise TransferError(f"{shown(path)} cannot be changed: {error.strerror}") from None
 
@@ -96,18 +99,23 @@ class Outputs:
                 os.chmod(path, os.stat(like).st_mode & 0o777)  # A worker's content must not inherit a setuid bit.
             self._set_permissions(path, stat.S_IFREG, change)
             file.write(data)
-        if change.mtime_ns is not None:
-            os.utime(path, ns=(time.time_ns() if change.atime_ns is None else change.atime_ns, change.mtime_ns))
+        _set_times(path, change)
 
     def _set_permissions(self, path: str, kind: int, change: Change) -> None:
-        if change.permissions is not None:
+        wanted = self._permissions_of(change.permissions) if isinstance(change.permissions, str) else change.permissions
+        if wanted is not None:
             inherited = os.stat(path).st_mode & stat.S_ISGID  # A new directory gets this bit from its parent.
-            os.chmod(path, permitted(kind | change.permissions, self.declared.umask) | inherited)
+            os.chmod(path, permitted(kind | wanted, self.declared.umask) | inherited)
+
+    def _permissions_of(self, path: str) -> int:
+        """Return the permissions that a file has after it was opened for writing."""
+        mode = self.declared.look(path, STATUS).entry.mode
+        return stat.S_IMODE(mode) if stat.S_ISREG(mode) else FILE_MODE & ~self.declared.umask
 
     def _target(self, writer: Writer, path: str, content: bytes | bool) -> str:
         real = os.path.realpath(path) if root_of(path, self.declared.roots) else path
         root = root_of(real, self.declared.writable)
-        if not root and not (content is True and real in self._above):
+        if not root and not (content is True and real in self.declared.above_writable):
             raise TransferError(f"it has changed {shown(real)}, which is not declared: {advice('outputs', real)}")
         if root and "/." in os.path.dirname(real)[len(root.rstrip("/")) :]:  # A file in .git, for example, could run code.
             raise TransferError(f"it has changed {shown(real)} in a hidden directory: {advice('outputs', real)}")
@@ -147,6 +155,11 @@ class Outputs:
             self._failed = []
         if failed and not any(call._seen for call in failed):
             failed[0].result()
+
+
+def _set_times(path: str, change: Change) -> None:
+    if change.mtime_ns is not None:
+        os.utime(path, ns=(time.time_ns() if change.atime_ns is None else change.atime_ns, change.mtime_ns))
 
 
 def _restore(path: str, before: str | bool, cleanup: contextlib.ExitStack) -> None:

@@ -27,8 +27,11 @@ class BlobRef:
     size: int
 
     @staticmethod
-    def of(data: bytes) -> "BlobRef":
-        return BlobRef(hashlib.sha256(data).digest(), len(data))
+    def of(*parts: bytes) -> "BlobRef":
+        digest = hashlib.sha256()
+        for part in parts:
+            digest.update(part)
+        return BlobRef(digest.digest(), sum(map(len, parts)))
 
     @staticmethod
     def parse(message: Message) -> "BlobRef":

@@ -79,6 +79,12 @@ class LiarTest(InDirectory):
         self.assertIsNone(self.error([], changes))
         self.assertEqual([os.stat(path).st_mode & 0o7777 for path in changes], [0o700, 0o775, 0o705, 0o755])
 
+    def test_permissions_cannot_come_from_an_undeclared_file(self) -> None:
+        before = tree("out")
+        for path in ("data2/secret", "out/file"):
+            self.assertIn("not declared", str(self.error([], {"out/new": Change(b"", os.path.abspath(path))})))
+        self.assertEqual(tree("out"), before)
+
     def test_text_of_an_undeclared_link_is_refused(self) -> None:
         os.symlink("private", "data2/broken")
         self.assertIn("add 'data2' to inputs", str(self.error([("data/link/broken", CONTENT)], {})))

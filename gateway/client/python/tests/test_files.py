@@ -11,6 +11,7 @@ import sqlite3
 import tempfile
 import unittest
 import warnings
+import zipfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -153,6 +154,53 @@ class FilesTest(InDirectory):
             shutil.rmtree("out")
         self.assertEqual(*outcomes)
 
+    def test_renamed_file_has_the_permissions_of_its_first_name(self) -> None:
+        def work(name: str) -> None:
+            Path("out", name).write_text("new")
+            os.rename(f"out/{name}", f"out/{name}.between")
+            os.rename(f"out/{name}.between", f"out/{name}.final")
+
+        self.addCleanup(os.umask, os.umask(0o022))
+        for name in ("out/old", "out/new.final"):
+            create({name: ""})
+            os.chmod(name, 0o600)
+        self.map(work, ["old", "new"], outputs=["out"])
+        self.assertEqual({name: os.stat(name).st_mode & 0o777 for name in tree("out")}, {"out/old.final": 0o600, "out/new.final": 0o644})
+
+    @mock.patch.multiple("time", timezone=0, daylight=0)
+    def test_copies_and_archives_keep_the_times_of_directories(self) -> None:
+        def work(source: str) -> None:
+            shutil.copytree(source, "out/draft")
+            Path("out/draft/rewritten/a").write_text("new")
+            Path("out/draft/extended/b").write_text("new")
+            os.remove("out/draft/emptied/a")
+            os.rename("out/draft", "out/copy")
+            shutil.make_archive("out/all", "zip", source)
+
+        create({"out/old": "", "data/rewritten/a": "", "data/extended/a": "", "data/emptied/a": ""})
+        for path in ("data", *tree("data")):
+            os.utime(path, (1e9, 1e9))
+        self.map(work, ["data"], inputs=["data"], outputs=["out"])
+        self.assertEqual({path for path in tree("out") if os.path.getmtime(path) == 1e9}, {"out/copy", "out/copy/rewritten", "out/copy/extended/a"})
+        with zipfile.ZipFile("out/all.zip") as archive:
+            self.assertEqual({entry.date_time[0] for entry in archive.infolist()}, {2001})
+
+    @mock.patch.multiple("time", timezone=0, daylight=0)
+    def test_advice_for_undated_archive_works(self) -> None:
+        def work(times: tuple[float, float] | None) -> None:
+            Path("new").write_text("")
+            os.utime("new", times)
+            with zipfile.ZipFile("all.zip", "w") as archive:
+                archive.write("new")
+
+        with self.assertRaisesRegex(shardy.PlatformWarning, "entries of an archive.*os.utime"):
+            self.map(work, [None], outputs=["."])
+        self.map(work, [(1e9, 1e9)], outputs=["."])
+        with zipfile.ZipFile("all.zip") as archive:
+            self.assertEqual(archive.getinfo("new").date_time[0], 2001)
+        with mock.patch("time.timezone", 3600), self.assertRaisesRegex(shardy.PlatformWarning, "times in UTC"):
+            self.map(work, [(1e9, 1e9)], outputs=["."])
+
     def test_status_that_a_job_cannot_read_or_set_is_reported(self) -> None:
         create({"out/old": ""})
         cases = {
@@ -161,7 +209,9 @@ class FilesTest(InDirectory):
             "os.path.getctime('out/old')": "read st_ctime",
             "os.chmod('out/new', 0o4755)": "call os.chmod on the client",
             "os.chmod('out', 0o711)": "call os.chmod on the client",
-            "import tarfile; tarfile.open('out/tar', 'w').add('out/new')": "out/new the owner 0",
+            "import tarfile; os.utime('out/new', (1, 1)); tarfile.open('out/tar', 'w').add('out/new')": "out/new the owner 0",
+            "import tarfile; tarfile.open('out/tar', 'w').add('out/new')": "the year 1970",
+            "import shutil; os.mkdir('out/d'); shutil.copystat('out', 'out/d')": "copy the time of the directory",
             "os.utime('out', (1, 1))": "call os.utime on the client",
         }
         for text, message in cases.items():
