@@ -116,7 +116,6 @@ link_program() (
 	"${cc[@]}" -nostartfiles "$1"/driver/*.o "${libraries[@]}" lib/*.a \
 		-ldl -lwasi-emulated-{signal,getpid,process-clocks} \
 		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--fatal-warnings \
-		-Wl,--wrap={dgemm_,dgetf2_,dtrsm_} \
 		-Wl,--wrap={open,stat,time,gettimeofday,clock_gettime,wcsftime,PyExpat_XML_SetHashSalt} -o "$1/python.wasm"
 	rm -r "$1/driver"
 )

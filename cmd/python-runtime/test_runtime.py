@@ -73,6 +73,11 @@ class RuntimeTest(unittest.TestCase):
         self.assertTrue(result.ok, result.stderr)
         return result.stdout
 
+    def fuel(self, result: Result) -> int:
+        self.output(result)
+        (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
+        return int(fuel)
+
     def assert_exit(self, result: Result, status: int, *messages: str) -> None:
         self.assertRegex(result.stderr, rf"exit status {status}\b")
         for message in messages:
@@ -414,17 +419,11 @@ class NumPyTest(RuntimeTest):
             for a in (np.ones((500, 500), np.float32), np.ones((500, 500))):
                 a @ a, a.dot(a)
         """
-        result = run_script(source)
-        self.output(result)
-        (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
-        self.assertLess(int(fuel) / (4 * 500**3), 4.5)
+        self.assertLess(self.fuel(run_script(source)) / (4 * 500**3), 4.5)
 
     def test_linear_system_needs_less_fuel_than_scalar_loops(self) -> None:
         source = "import numpy as np; a = np.random.default_rng(1).random((1000, 1000)); np.linalg.solve(a, a[0])"
-        result = run_script(source)
-        self.output(result)
-        (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
-        self.assertLess(int(fuel) / (1000**3 / 3), 8)
+        self.assertLess(self.fuel(run_script(source)) / (1000**3 / 3), 8)
 
     def test_factorisations_of_matrices_that_lapack_divides(self) -> None:
         source = """

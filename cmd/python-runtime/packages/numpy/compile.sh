@@ -83,6 +83,7 @@ add_notices
 printf 'numpy.%s\n' "${modules[@]//\//.}" >modules.txt
 echo -L/usr/lib/llvm-19/lib/wasm32-wasi -lc++ -lc++abi -lc-printscan-long-double >link.txt
 echo -Wl,--wrap=npy_{{get,clear}_floatstatus_barrier,set_floatstatus_{divbyzero,overflow,underflow,invalid}} >>link.txt
+echo -Wl,--wrap={dgemm_,dgetf2_,dtrsm_} >>link.txt
 mkdir bin
 printf '#!/bin/sh\nexec "%s" "%s" "$@"\n' "$BUILD_PYTHON" "$root/cython/cython.py" >bin/cython
 chmod +x bin/cython

@@ -2,7 +2,7 @@
 // of the work becomes matrix products. The originals compute small blocks and the uncommon cases.
 //
 // As in Fortran, matrices are stored by columns, rows are numbered from 1, and arguments are passed by reference.
-#include "add_product.h"
+#include "../matrix_product.h"
 
 // A triangle or a panel with at most so many columns is not divided further.
 enum { max_undivided = 8 };

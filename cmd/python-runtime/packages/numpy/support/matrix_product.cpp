@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 extern "C" {
-#include "add_product.h"
+#include "../matrix_product.h"
 }
 
 #pragma clang fp contract(off)
