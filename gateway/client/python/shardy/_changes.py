@@ -20,6 +20,7 @@ class Changes:
     paths: dict[str, list[tuple[str, str]]] = field(default_factory=dict)
     # The globals that are definitions, or depend on optional imports, on the file's location or on entropy.
     computed: set[str] = field(default_factory=set)
+    located: set[str] = field(default_factory=set)  # those of them that depend on the file's location
     labels: set[str] = field(default_factory=set)  # the strings that are the first argument of a call
 
 
@@ -29,7 +30,8 @@ def changes_in(texts: tuple[str, ...]) -> Changes:
     tree = ast.Module(body=[node for text in texts for node in _statements(text)], type_ignores=[])
     nodes = list(ast.walk(tree))
     imported = dict(_imported(nodes))
-    changes = Changes(computed=_computed(tree))
+    computed, located = _computed(tree)
+    changes = Changes(computed=computed | located, located=located)
     for node in nodes:
         match node:
             case ast.Global():
@@ -81,7 +83,7 @@ def _actions(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
             yield "call", node.func
 
 
-def _computed(tree: ast.Module) -> set[str]:
+def _computed(tree: ast.Module) -> tuple[set[str], set[str]]:
     computed: set[str] = set()
     located = {"__file__", "__path__", "resources"}
     for statement in tree.body:
@@ -98,4 +100,4 @@ def _computed(tree: ast.Module) -> set[str]:
                 located |= stored
             elif isinstance(statement.value, ast.Call) and _UNSEEDED.fullmatch(ast.unparse(statement.value)):
                 computed |= stored
-    return computed | located
+    return computed, located

@@ -93,7 +93,7 @@ class _Analysis:
             is_new = id(statement) not in self._seen
             self._seen[id(statement)] = statement
             return not is_new or self._is_pure_origin(statement, scope)
-        if kind in _DATA or id(value) in self._seen or value is os.getenv:
+        if kind in _DATA or id(value) in self._seen or value is os.getenv or value is types.SimpleNamespace:
             return True
         self._seen[id(value)] = value
         if issubclass(kind, dict | list | tuple | set | frozenset) and kind.__module__ in _PURE_MODULES:

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from typing import Any
 
-from ._job_checks import add_checks
+from ._job_checks import SingletonChecks, add_checks
 from ._job_effects import FUNCTIONS, add_functions, is_contained, is_container
 from ._job_missing import Unavailable, statements, unset
 from ._job_withheld import uses
@@ -47,8 +47,10 @@ class _Loader(SourceFileLoader):
     def get_code(self, fullname: str) -> types.CodeType:
         if self._code is None:
             tree = ast.parse(self.get_data(self.path), self.path)
-            if missing := {key: rest for key, *rest in importer.plans[fullname][0]}:
+            imports, _, _, singletons = importer.plans[fullname]
+            if missing := {key: rest for key, *rest in imports}:
                 _replace_imports(tree, missing)
+            SingletonChecks(*singletons).visit(tree)
             nodes = list(ast.walk(tree))
             add_checks(nodes)
             add_functions(self.path, nodes)
@@ -73,7 +75,7 @@ class _Statement:
         if not reason:
             return False
         module = frame.f_globals["__spec__"].name
-        _, _, is_loaded = importer.plans[module]
+        _, _, is_loaded, _ = importer.plans[module]
         if not is_loaded:  # The client has no values that make up for the statement's effects.
             uses.note("statement", module)
         if not is_contained(self._node, frame):

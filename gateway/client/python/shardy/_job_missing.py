@@ -4,6 +4,7 @@ import re
 import sys
 import types
 from collections.abc import Iterator
+from inspect import CO_OPTIMIZED
 from typing import Any, NoReturn
 
 from ._job_withheld import WithheldError, uses
@@ -59,23 +60,28 @@ class Unavailable:
         uses.note("unavailable", f"{self._name}, but {self._reason}")  # The program may discard the call's exception.
         raise uses.record(error)
 
-    def _derive(self, _: object) -> Any:
-        return Unavailable(self._name, self._reason, origin=self._origin) if statements else self._use()
+    def _derive(self, _: object, depth: int = 1) -> Any:
+        if not statements or sys._getframe(depth).f_code.co_flags & CO_OPTIMIZED:  # That flag marks a function.
+            self._inspect(None, depth + 1)
+        return Unavailable(self._name, self._reason, origin=self._origin)
 
-    def _inspect(self, answer: Any) -> Any:
-        caller = str(sys._getframe(2).f_globals.get("__name__"))
+    def _inspect(self, answer: Any, depth: int = 2) -> Any:
+        caller = str(sys._getframe(depth).f_globals.get("__name__"))
         return answer if statements and caller in _ANNOTATING_MODULES else self._use()
 
     def __getattr__(self, name: str) -> Any:
         # Python looks for optional protocols in the attributes and the annotations of a new class.
         if statements and name.startswith("_") and name not in ("__version__", "__name__", "__file__"):
             raise AttributeError(name)
-        return self._derive(name)
+        return self._derive(name, depth=2)
 
     @property  # type: ignore[misc]
-    def __class__(self) -> type:
-        is_exempt = statements or sys._getframe(1).f_globals.get("__package__") == __package__
-        return Unavailable if is_exempt else self._use()
+    def __class__(self) -> Any:
+        if sys._getframe(1).f_globals.get("__package__") == __package__:
+            return Unavailable
+        if statements and not self._origin:  # Any library that builds classes may examine an imported name in an annotation.
+            return Unavailable
+        return self._inspect(Unavailable)
 
     def __eq__(self, other: object) -> Any:
         return self._inspect(self is other)
@@ -97,9 +103,11 @@ def missing_capability(frame: types.FrameType, error: BaseException) -> tuple[st
     """Return the note for an exception in one of the modules of FAILURES, unless it has an ordinary cause."""
     kind, pattern = FAILURES[frame.f_globals["__name__"]]
     if type(error).__name__ == "UnidentifiedImageError":  # Only the file's signature shows whether it is broken.
-        signature = frame.f_locals.get("prefix", b"")[8:12]
-        return (kind, signature.decode()) if signature in (b"WEBP", b"avif", b"heic") else None
+        prefix = frame.f_locals.get("prefix", b"")
+        return (kind, prefix[8:12].decode()) if prefix[8:12] in (b"WEBP", b"avif", b"heic") else ("plugin", f"image {prefix.hex()}")
     match = re.search(pattern, str(error))
+    if not match and kind == "codec" and type(error) is KeyError and frame.f_code.co_name == "save":
+        return "plugin", f"format {error.args[0]}"
     return (kind, match[match.lastindex or 0]) if match else None
 
 
@@ -114,6 +122,12 @@ def missing_names(error: BaseException | None) -> Iterator[tuple[str, str]]:
         elif isinstance(error, AttributeError) and type(error.obj) is types.ModuleType:
             name = f"{error.obj.__name__}.{error.name}"
             yield _KIND_OF.get(name, "attribute"), name
+        elif isinstance(error, AttributeError) and error.name:
+            cls: Any = error.obj if issubclass(type(error.obj), type) else type(error.obj)
+            if cls.__module__ != "builtins" and not any(error.name in vars(base) for base in cls.__mro__):
+                yield "plugin", f"attribute {cls.__module__}.{cls.__name__}.{error.name}"
+        elif type(error) is LookupError and (match := re.fullmatch(r"unknown encoding: (.*)", str(error))):
+            yield "plugin", f"encoding {match[1]}"
         elif isinstance(error, NameError) and (match := re.search(r"'(\w+)' is not defined", str(error))):
             yield "name", match[1]
         error = error.__cause__ or error.__context__

@@ -158,7 +158,7 @@ class Watch:
         if module in FAILURES:
             if (found := missing_capability(frame, error)) and self._origin(_QUIET_FAILURE):
                 self.note(*found)
-        elif isinstance(error, LOOKUP_ERRORS) or error.__context__ is not None:
+        elif isinstance(error, LOOKUP_ERRORS) or type(error) is LookupError or error.__context__ is not None:
             # Libraries probe for many names that they can do without. A name counts once they have given up.
             if code.co_filename.startswith((SITE, "<shardy")) and module != __name__:
                 if self._origin((), through=True) == "user":

@@ -24,6 +24,7 @@ from ._library_state import LIBRARY_SETTINGS
 from ._modules import is_importable, is_own
 from ._packages import module_name
 from ._secrets import text_of
+from ._singletons import is_singleton
 from ._source import names_in, notebook_cells
 from ._steps import Steps
 from ._withholding import Held
@@ -263,9 +264,10 @@ class ModuleState:
         value = vars(module).get(name, _ABSENT)
         if value is _ABSENT or name.startswith("__") or not self._capture.can_import(module.__name__):
             return
-        computed = name in self._read(vars(module).get("__file__") or "").computed
+        changes = self._read(vars(module).get("__file__") or "")
         # Settings that were read from a file beside the module can have been changed like any others.
-        computed = computed and not isinstance(value, dict | list | set)
+        is_setting = isinstance(value, dict | list | set) or (name in changes.located and is_singleton(value))
+        computed = name in changes.computed and not is_setting
         is_default = computed or isinstance(value, types.ModuleType) or type(value) is object
         if is_default and not self.is_assigned(name) and not _is_from_script(value):
             self.reach(value)

@@ -13,14 +13,15 @@ from ._codec import EncodeError
 from ._installed import Installed
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
+from ._singletons import Names, singleton_names
 from ._source import Import, imports_of, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
 # A plan tells _job_imports how to import a module. It has the imports that become placeholders, the client's environment
-# variables that the module names, and whether the client has imported it.
+# variables that the module names, whether the client has imported it, and the result of singleton_names.
 Missing = tuple[str, str, tuple[str, ...]]  # "module" or "module:member", the reason, and the names that * stands for
-Plan = tuple[tuple[Missing, ...], tuple[str, ...], bool]
+Plan = tuple[tuple[Missing, ...], Names, bool, tuple[Names, Names]]
 
 _VARIABLE = re.compile(rb"""[(\[]\s*["'](\w+)["'](?!\] *=[^=])""")  # A function of the user's may read it.
 _ENVIRONMENT = re.compile(rb"environ|getenv")
@@ -105,7 +106,7 @@ class Modules:
         if name not in self._plans or self._plans[name][0] is not files:
             plans = dict(self._make_plans(name, files))
             reads_environment = any(map(_ENVIRONMENT.search, files.values()))
-            is_needed = any(missing or (variables and reads_environment) for missing, variables, _ in plans.values())
+            is_needed = any(missing or (variables and reads_environment) for missing, variables, *_ in plans.values())
             is_needed = is_needed or any(map(_MODULE_TABLE.search, files.values()))
             self._plans[name] = files, plans if is_needed else {}
         return self._plans[name][1]
@@ -129,7 +130,7 @@ class Modules:
                     pending += module, *(f"{module}.{member}" for member in found.names)
                     missing += self._missing(module, found)
             variables = tuple(key for key in map(bytes.decode, _VARIABLE.findall(data)) if key in os.environ)
-            yield name, (tuple(missing), variables, name in sys.modules)
+            yield name, (tuple(missing), variables, name in sys.modules, singleton_names(sys.modules.get(name), data))
 
     def _missing(self, module: str, found: Import) -> Iterator[Missing]:
         if not found.names and (reason := self.unavailable(module)):

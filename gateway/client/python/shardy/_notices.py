@@ -26,6 +26,7 @@ from ._job_watch import MAX_DETAIL, MAX_DETAILS
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import read_packages
 from ._pages import split_last
+from ._plugins import extensions
 from ._report import CAUGHT
 from ._text import escape, escape_lines
 
@@ -48,6 +49,7 @@ _MISSING = {
     "make that test on the client, and pass its result as an argument",
     "unavailable": "used {}",
     "attribute": f"needed {{}}, which a job lacks: {ON_CLIENT}",
+    "plugin": f"needed {{}}, which only the client has: if a pure-Python plugin adds it, import that in the function, or else {ON_CLIENT}",
     "name": "looked for the global {}, which was not sent because only a string names it: pass it as an argument",
     "statement": "imported {0} without the statements that a job cannot run: import {0} on the client before the call",
     "effects": "ran without the statement in {}, which a job cannot run, and may lack its effects: "
@@ -243,6 +245,8 @@ class Notices:
                 module, _, name = detail.rpartition(".")
                 if name in getattr(sys.modules.get(module or "__main__"), "__dict__", ()):
                     yield detail
+            elif kind == "plugin":
+                yield from extensions(detail)
             elif kind == "digest":
                 if detail.lower() in hashlib.algorithms_available:
                     yield detail

@@ -72,10 +72,34 @@ class PlaceholderTest(unittest.TestCase):
             self.assertEqual(self.call(text), ([1], {}), text)
 
     def test_placeholder_is_noticed_behind_other_names(self) -> None:
-        head = "import psutil, types\nN = psutil.cpu_count() and None\ndef f(x, n=N):\n    m = n\n    s = types.SimpleNamespace(n=n)\n"
+        head = "import psutil, types\nN = psutil.cpu_count()\ndef f(x, n=N):\n    m = n\n    s = types.SimpleNamespace(n=n)\n"
         for test in ("m is None", "None is s.n", "callable(s.n)", "type([m][0])", "match m:\n        case None: pass"):
             self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, f"    {test}", head)
         self.assertEqual(self.call("def f(x): return psutil is None"), ([False], {}))
+
+    def test_library_does_not_get_the_placeholder_of_a_singleton(self) -> None:
+        head = (
+            "import functools, operator, psutil, types\nN = psutil.cpu_count() and None\nK = psutil.cpu_count()\n"
+            "D = {'n': N, 'k': K}\nS = types.SimpleNamespace(n=N)\nL = [N]\nclass C:\n    m = N\n    def get(self): return self.m\n"
+            "def read(s): return s.n\ndef get(): return N\n"
+        )
+        for value in ("N", "D['n']", "S.n", "L[0]", "C.m", "C().get()", "read(S)", "get()", "psutil.POSIX"):
+            with self.subTest(value):
+                self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, f"def f(x, v={value}): return operator.is_(v, None)", head)
+        self.assertEqual(self.call("def f(x, k=K, j=D['k'], unused=N): return operator.is_(C.m, N)", head), ([True], {}))
+        self.assertEqual(self.call("P = psutil.cpu_count() and not __file__\ndef f(x): return operator.is_(P, False)", head)[0], [True])
+
+    def test_library_cannot_ask_for_the_class_of_a_variable(self) -> None:
+        text = "N = psutil.cpu_count()\ndef f(x, n=next(map(isinstance, [N], [int]))): return n"
+        self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, text)
+
+    def test_annotations_are_not_uses(self) -> None:
+        text = (
+            "import dataclasses, typing\nProcess = None\nclass P(psutil.Process): pass\nAlias = typing.Optional[P]\n"
+            "@dataclasses.dataclass\nclass C:\n    p: psutil.Process | None = None\n    q: Alias = None\n    r: P = None\n"
+            "def f(x: psutil.Process, y: typing.List[P] = ()) -> psutil.Process: return C().p"
+        )
+        self.assertEqual(self.call(text), ([None], {}))
 
     def test_search_for_loaded_module_is_noted(self) -> None:
         for test in ("'psutil' in sys.modules", "bool(sys.modules.get('psutil'))", "'psutil' in modules"):

@@ -79,6 +79,10 @@ class WarningTest(unittest.TestCase):
             image + "new('L', (1, 1)).save(io.BytesIO(), 'WEBP')": ["codec WEBP"],
             image + "new('L', (1, 1)).save(io.BytesIO(), 'JPEG2000')": ["codec jpeg2k"],
             "import os; hasattr(os, 'fork'); os.misspelt": [],
+            image + "open(io.BytesIO(b'no image'))": [],
+            image + "new('L', (1, 1)).save(io.BytesIO(), 'misspelt')": [],
+            image + "new('L', (1, 1)).misspelt": [],
+            "'a'.encode('misspelt')": [],
         }.items():
             with self.subTest(statement):
                 found = self.warnings_of(functools.partial(attempt, statement))

@@ -1,0 +1,38 @@
+"""Finds out whether the client's libraries have an extension that a job has looked for in vain."""
+
+import codecs
+import contextlib
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+
+def extensions(detail: str) -> Iterator[str]:
+    """Yield the client's extensions that answer a note of the kind "plugin". The note comes from a worker."""
+    kind, _, name = detail.partition(" ")
+    pillow = sys.modules.get("PIL.Image")
+    if kind == "attribute":
+        yield from _attributes(name)
+    elif kind == "encoding":
+        with contextlib.suppress(LookupError, ValueError):
+            yield f"the encoding {codecs.lookup(name).name}"
+    elif kind == "format" and pillow:
+        if _is_plugin(pillow.SAVE.get(pillow.EXTENSION.get(name, name))):
+            yield f"the image format {name}"
+    elif kind == "image" and pillow:
+        for label, (reader, accepts) in list(pillow.OPEN.items()):
+            with contextlib.suppress(Exception):  # Pillow also ignores the errors of this test.
+                if _is_plugin(reader) and (not accepts or accepts(bytes.fromhex(name))):
+                    yield f"the image format {label}"
+
+
+def _attributes(path: str) -> Iterator[str]:
+    owner, _, attribute = path.rpartition(".")
+    module, _, name = owner.rpartition(".")
+    cls = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+    if isinstance(cls, type) and any(attribute in vars(base) for base in cls.__mro__):
+        yield f"the attribute {name}.{attribute}"
+
+
+def _is_plugin(handler: Any) -> bool:
+    return handler is not None and not str(getattr(handler, "__module__", "")).startswith("PIL.")
