@@ -1,7 +1,9 @@
 """Finds in the text of a program which settings it may change, and which a job must determine for itself."""
 
 import ast
+import collections
 import functools
+import linecache
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -10,18 +12,25 @@ from ._source import parse
 
 _MUTATORS = frozenset("add append clear discard extend insert pop remove setdefault update".split())
 _SETTER = re.compile("set|config|register|enable|disable|use")
+_COMPUTED_ASSIGNMENT = re.compile(r"setattr\((?!self\b)|\b(exec|globals|patch[\w.]*)\(|((?<!self)\.__dict__|vars\([\w.]*\))(\.update|\[)")
 _UNSEEDED = re.compile(r"[\w.]*\b(Random|default_rng|RandomState)\(\)")
 
 
 @dataclass
 class Changes:
     assigned: set[str] = field(default_factory=set)  # the attributes that are assigned, on whatever object
+    assigns_any: bool = False  # The text may also assign attributes or globals whose names it computes.
+    set_once: set[str] = field(default_factory=set)  # the globals and class attributes that only one statement sets
     # For each imported package, the dotted names below it that the program will "assign", "mutate" or "call".
     paths: dict[str, list[tuple[str, str]]] = field(default_factory=dict)
     # The globals that are definitions, or depend on optional imports, on the file's location or on entropy.
     computed: set[str] = field(default_factory=set)
     located: set[str] = field(default_factory=set)  # those of them that depend on the file's location
     labels: set[str] = field(default_factory=set)  # the strings that are the first argument of a call
+
+
+def changes_in_file(path: str) -> Changes:
+    return changes_in(("".join(linecache.getlines(path)),))
 
 
 @functools.lru_cache(maxsize=256)
@@ -31,11 +40,13 @@ def changes_in(texts: tuple[str, ...]) -> Changes:
     nodes = list(ast.walk(tree))
     imported = dict(_imported(nodes))
     computed, located = _computed(tree)
-    changes = Changes(computed=computed | located, located=located)
+    changes = Changes(computed=computed | located, located=located, set_once=_set_once(tree.body))
+    changes.assigns_any = any(map(_COMPUTED_ASSIGNMENT.search, texts))
     for node in nodes:
         match node:
             case ast.Global():
                 changes.computed -= set(node.names)
+                changes.set_once -= set(node.names)
             case ast.Call(args=[ast.Constant(value=str(label)), *_]):
                 changes.labels.add(label)
         for action, target in _actions(node):
@@ -81,6 +92,19 @@ def _actions(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
             yield "mutate", owner
         case ast.Call(func=ast.Attribute(attr=name) | ast.Name(id=name)) if _SETTER.match(name):
             yield "call", node.func
+
+
+def _set_once(body: list[ast.stmt]) -> set[str]:
+    counts = collections.Counter[str]()
+    for statement in body:
+        if isinstance(statement, ast.ClassDef):
+            counts.update(f"{statement.name}.{name}" for name in _set_once(statement.body))
+        elif not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef):
+            nodes = list(ast.walk(statement))
+            names = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
+            names.update(dict(_imported(nodes)))
+            counts.update(names.union(counts) if "*" in names else names)
+    return {name for name, count in counts.items() if count == 1}
 
 
 def _computed(tree: ast.Module) -> tuple[set[str], set[str]]:

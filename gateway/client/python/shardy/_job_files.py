@@ -90,6 +90,7 @@ class View:
         self._undeclared: dict[str, bool] = {}
         self._latest: dict[str, str] = {}  # for each last part of a name, the path that the call has changed last
         self._namesakes: dict[str, None] = {}
+        self._dated: dict[str, Change] = {}  # the existing directories whose times the call has set
         self.end_setup()
 
     def end_setup(self) -> None:
@@ -109,6 +110,7 @@ class View:
         report = list(self._requests), self._undeclared, {} if is_void else self._changes(), list(self._namesakes)
         self._latest = {}
         self._namesakes = {}
+        self._dated = {}
         start = self._start
         self.substituted = self._requests != start.requests and not isinstance(error, FileRequest)
         for body in self._originals.keys() - start.originals.keys():
@@ -127,7 +129,7 @@ class View:
         return [encode(reports), encode((requests, list(self.used)))]
 
     def _changes(self) -> dict[str, tuple[Any, ...]]:
-        changes = {}
+        changes = {path: tuple(change) for path, change in self._dated.items()}
         for path, entry in self._changed.items():
             is_old = entry is self._start.changed.get(path) and entry.body not in self._originals
             if is_old or self._is_unchanged(path, entry):
@@ -280,6 +282,7 @@ class View:
     def _touch_parent(self, path: str) -> None:
         """A new or removed name gives its directory the current time."""
         parent = os.path.dirname(path)
+        self._dated.pop(parent, None)
         if self._changed.get(parent, ABSENT).mtime_ns is not None:
             self._changed[parent] = self._changed[parent]._replace(mtime_ns=None)
 
@@ -311,13 +314,13 @@ class View:
         self._changed[path] = self._changed[path]._replace(**fields)
         self._originals[self._changed[path].body] = path, ""
 
-    def set_times(self, path: str, atime_ns: int | None, mtime_ns: int | None, is_copy: bool) -> None:
+    def set_times(self, path: str, atime_ns: int | None, mtime_ns: int | None) -> None:
         if not stat.S_ISDIR(self.existing(path, writing=True).mode):
             self._amend(path, atime_ns=atime_ns, mtime_ns=mtime_ns)
         elif path in self._changed:
             self._changed[path] = self._changed[path]._replace(atime_ns=atime_ns, mtime_ns=mtime_ns)
-        elif mtime_ns is not None or not is_copy:
-            self.note("directory time", path)
+        else:
+            self._dated[path] = Change(True, atime_ns=atime_ns, mtime_ns=mtime_ns)
 
     def set_permissions(self, path: str, permissions: int) -> None:
         entry = self.existing(path, writing=True)

@@ -10,13 +10,14 @@ import ast
 import builtins
 import sys
 import types
+from collections import Counter
 from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from typing import Any
 
-from ._job_checks import SingletonChecks, add_checks
+from ._job_checks import add_checks
 from ._job_effects import FUNCTIONS, add_functions, is_contained, is_container
-from ._job_missing import Unavailable, statements, unset
+from ._job_missing import Unavailable, statements, traced, unset
 from ._job_withheld import uses
 
 _guarded: list[ast.stmt] = []
@@ -28,7 +29,7 @@ class Importer:
     def __init__(self) -> None:
         self._loaders: dict[str, _Loader] = {}
         self.plans: dict[str, Any] = {}
-        vars(builtins).update(__unavailable__=Unavailable, __statement__=_Statement)
+        vars(builtins).update(__unavailable__=_imported, __statement__=_Statement)
         sys.meta_path.insert(0, self)
 
     def find_spec(self, name: str, path: Any = None, target: object = None) -> ModuleSpec | None:
@@ -47,13 +48,12 @@ class _Loader(SourceFileLoader):
     def get_code(self, fullname: str) -> types.CodeType:
         if self._code is None:
             tree = ast.parse(self.get_data(self.path), self.path)
-            imports, _, _, singletons = importer.plans[fullname]
-            if missing := {key: rest for key, *rest in imports}:
+            if missing := {key: rest for key, *rest in importer.plans[fullname][0]}:
                 _replace_imports(tree, missing)
-            SingletonChecks(*singletons).visit(tree)
             nodes = list(ast.walk(tree))
             add_checks(nodes)
             add_functions(self.path, nodes)
+            _guard_attributes(tree.body)
             tree.body = list(map(_guard, tree.body))
             self._code = compile(tree, self.path, "exec", dont_inherit=True)
         return self._code
@@ -65,6 +65,7 @@ class _Statement:
     def __init__(self, index: int) -> None:
         self._node = _guarded[index]
         self._unset = dict(unset)
+        self._references = _count_references()
 
     def __enter__(self) -> None:
         statements.append("")
@@ -73,6 +74,8 @@ class _Statement:
         frame = sys._getframe(1)
         reason = statements.pop() or self._missing_variable(error)
         if not reason:
+            for path in _count_references() - self._references:
+                uses.note("stored", path)
             return False
         module = frame.f_globals["__spec__"].name
         _, _, is_loaded, _ = importer.plans[module]
@@ -84,7 +87,7 @@ class _Statement:
         stored, loaded = _names(self._node)
         unfinished = [name for name in loaded if is_container(variables.get(name))]
         for name in (*stored, *unfinished):
-            variables[name] = Unavailable(f"{module}.{name}", reason, origin=(self._node, frame.f_globals))
+            variables[name] = _substitute(frame, name, reason, origin=(self._node, frame.f_globals))
         return True
 
     def _missing_variable(self, error: BaseException | None) -> str:
@@ -99,6 +102,26 @@ class _Statement:
             if name not in self._unset and unset.pop(name) == 1:
                 uses.retract("environment", name)
         return f"it depends on the environment variable {names[-1]}: pass the value as an argument" if names else ""
+
+
+def _count_references() -> Counter[str]:
+    counts = Counter[str]()
+    for placeholder in traced.values():
+        counts[placeholder._path] += sys.getrefcount(placeholder)
+    return counts
+
+
+def _substitute(frame: types.FrameType, name: str, reason: str, is_definition: bool = False, origin: object = None) -> object:
+    """Return the client's constant for a variable of a module or a class, or else a placeholder."""
+    module = frame.f_globals["__spec__"].name
+    keys = [name] if frame.f_locals is frame.f_globals else [*frame.f_locals["__qualname__"].split("."), name]
+    constants = dict(importer.plans[module][-1])
+    shown = ".".join((module, *keys)) if origin else name
+    return constants.get(".".join(keys), Unavailable(shown, reason, is_definition, origin, "\t".join((module, *keys))))
+
+
+def _imported(name: str, reason: str, is_definition: bool) -> object:
+    return _substitute(sys._getframe(1), name, reason, is_definition)
 
 
 def _replace_imports(node: ast.AST, missing: dict[str, Any]) -> None:
@@ -146,6 +169,36 @@ def _names(node: ast.stmt) -> tuple[list[str], list[str]]:
         elif not isinstance(part, ast.comprehension):  # Its variables are its own.
             pending += ast.iter_child_nodes(part)
     return stored, loaded
+
+
+def _guard_attributes(body: list[ast.stmt]) -> None:
+    """Guard the assignments in plain classes and dataclasses one by one. Other classes may interpret their attributes."""
+    plain = {"object"}
+    for node in body:
+        if isinstance(node, ast.ClassDef) and not node.keywords and plain.issuperset(map(ast.unparse, node.bases)):
+            has_hook = any(getattr(child, "name", "") == "__init_subclass__" for child in node.body)
+            if not has_hook and all(_callee(decorator) == "dataclass" for decorator in node.decorator_list):
+                plain.add(node.name)
+                node.body = [new for child in node.body for new in _guard_attribute(child)]
+
+
+def _guard_attribute(node: ast.stmt) -> list[ast.stmt]:
+    if not isinstance(node, ast.Assign | ast.AnnAssign) or not node.value or isinstance(node.value, ast.Constant):
+        return [node]
+    if _callee(node.value) == "field" or any(name.startswith("__") for name in _names(node)[0]):
+        return [node]
+    if isinstance(node, ast.Assign):
+        return [_guard(node)]
+    # A dataclass needs the annotation even if the assignment is abandoned.
+    assignment = ast.copy_location(ast.Assign([node.target], node.value), node)
+    node.value = None
+    return [_guard(assignment), node]
+
+
+def _callee(node: ast.expr) -> str:
+    """Return the last name of a function that is called or used as a decorator."""
+    function = node.func if isinstance(node, ast.Call) else node
+    return getattr(function, "attr", "") or getattr(function, "id", "")
 
 
 def _guard(node: ast.stmt) -> ast.stmt:

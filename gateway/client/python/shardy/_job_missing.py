@@ -3,8 +3,8 @@
 import re
 import sys
 import types
+import weakref
 from collections.abc import Iterator
-from inspect import CO_OPTIMIZED
 from typing import Any, NoReturn
 
 from ._job_withheld import WithheldError, uses
@@ -39,6 +39,8 @@ invert iter le len lt mro_entries neg next pos reduce_ex round setattr setitem s
 statements: list[str] = []
 # The environment variables that such statements have not found, each with the number of attempts.
 unset: dict[str, int] = {}
+# The placeholders for which _job_imports notes whether a statement stores them, by id.
+traced: "weakref.WeakValueDictionary[int, Unavailable]" = weakref.WeakValueDictionary()
 
 
 class UnavailableError(WithheldError):
@@ -48,9 +50,14 @@ class UnavailableError(WithheldError):
 class Unavailable:
     """Stands for any object. While a module is imported, it allows the operations that annotations need."""
 
-    def __init__(self, name: str, reason: str, is_definition: bool = False, origin: object = None) -> None:
-        """A definition is a module, a class or a function. origin has an abandoned statement and its globals."""
-        vars(self).update(_name=name, _reason=reason, _is_definition=is_definition, _origin=origin)
+    def __init__(self, name: str, reason: str, is_definition: bool = False, origin: object = None, path: str = "") -> None:
+        """A definition is a module, a class or a function. origin has an abandoned statement and its globals.
+
+        path leads to the client's value. It has a module and some attributes or keys, separated by tabs.
+        """
+        vars(self).update(_name=name, _reason=reason, _is_definition=is_definition, _origin=origin, _path=path)
+        if path and not is_definition:
+            traced[id(self)] = self
 
     def _use(self, /, *_: object, **__: object) -> NoReturn:
         error = UnavailableError(f"{self._name} cannot be used in a job, because {self._reason}")
@@ -60,20 +67,21 @@ class Unavailable:
         uses.note("unavailable", f"{self._name}, but {self._reason}")  # The program may discard the call's exception.
         raise uses.record(error)
 
-    def _derive(self, _: object, depth: int = 1) -> Any:
-        if not statements or sys._getframe(depth).f_code.co_flags & CO_OPTIMIZED:  # That flag marks a function.
-            self._inspect(None, depth + 1)
-        return Unavailable(self._name, self._reason, origin=self._origin)
+    def _derive(self, key: object) -> Any:
+        if not statements:
+            self._use()
+        path = f"{self._path}\t{key}" if self._path and type(key) in (str, int) else ""
+        return Unavailable(self._name, self._reason, origin=self._origin, path=path)
 
-    def _inspect(self, answer: Any, depth: int = 2) -> Any:
-        caller = str(sys._getframe(depth).f_globals.get("__name__"))
+    def _inspect(self, answer: Any) -> Any:
+        caller = str(sys._getframe(2).f_globals.get("__name__"))
         return answer if statements and caller in _ANNOTATING_MODULES else self._use()
 
     def __getattr__(self, name: str) -> Any:
         # Python looks for optional protocols in the attributes and the annotations of a new class.
         if statements and name.startswith("_") and name not in ("__version__", "__name__", "__file__"):
             raise AttributeError(name)
-        return self._derive(name, depth=2)
+        return self._derive(name)
 
     @property  # type: ignore[misc]
     def __class__(self) -> Any:

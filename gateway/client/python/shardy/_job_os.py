@@ -203,7 +203,7 @@ class Redirection:
 
     def utime(self, path: str, _: Any, times: Any = None, *, ns: Any = (None, None), **__: object) -> None:
         atime, mtime = (int(time // 1) * 10**9 + int(time % 1 * 1e9) for time in times) if times else ns
-        self._view.set_times(path, atime, mtime, is_copy=_package(2) == "shutil")
+        self._view.set_times(path, atime, mtime)
 
     def chmod(self, path: str, _: Any, mode: int, **__: object) -> None:
         self._view.set_permissions(path, mode)

@@ -80,7 +80,10 @@ def slots_of(cls: Any) -> dict[str, Any]:
 
 
 def dict_of(value: object) -> dict[str, Any]:
-    return object.__getattribute__(value, "__dict__") if type(value).__dictoffset__ else {}
+    try:
+        return object.__getattribute__(value, "__dict__") if type(value).__dictoffset__ else {}
+    except AttributeError:  # A TypeVar has a dictionary, but does not show it.
+        return {}
 
 
 def slot_values(value: Any) -> dict[str, Any]:

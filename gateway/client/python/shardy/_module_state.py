@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from . import _layout
-from ._changes import Changes, changes_in
+from ._changes import Changes, changes_in, changes_in_file
 from ._library_state import LIBRARY_SETTINGS
 from ._modules import is_importable, is_own
 from ._packages import module_name
@@ -321,7 +321,7 @@ class ModuleState:
 
     def _read(self, filename: str) -> Changes:
         if filename not in self._files:
-            self._files[filename] = changes_in(("".join(linecache.getlines(filename)),))
+            self._files[filename] = changes_in_file(filename)
             for library in self._libraries:
                 self._apply(self._files[filename], library)
         return self._files[filename]

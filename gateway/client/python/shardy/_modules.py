@@ -9,19 +9,20 @@ import sys
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from ._changes import changes_in, changes_in_file
 from ._codec import EncodeError
 from ._installed import Installed
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
-from ._singletons import Names, singleton_names
-from ._source import Import, imports_of, parse
+from ._singletons import constants
+from ._source import Import, imports_of, notebook_cells, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
 # A plan tells _job_imports how to import a module. It has the imports that become placeholders, the client's environment
-# variables that the module names, whether the client has imported it, and the result of singleton_names.
+# variables that the module names, whether the client has imported it, and the constants from _singletons.
 Missing = tuple[str, str, tuple[str, ...]]  # "module" or "module:member", the reason, and the names that * stands for
-Plan = tuple[tuple[Missing, ...], Names, bool, tuple[Names, Names]]
+Plan = tuple[tuple[Missing, ...], tuple[str, ...], bool, tuple[tuple[str, bool | None], ...]]
 
 _VARIABLE = re.compile(rb"""[(\[]\s*["'](\w+)["'](?!\] *=[^=])""")  # A function of the user's may read it.
 _ENVIRONMENT = re.compile(rb"environ|getenv")
@@ -108,7 +109,7 @@ class Modules:
             reads_environment = any(map(_ENVIRONMENT.search, files.values()))
             is_needed = any(missing or (variables and reads_environment) for missing, variables, *_ in plans.values())
             is_needed = is_needed or any(map(_MODULE_TABLE.search, files.values()))
-            self._plans[name] = files, plans if is_needed else {}
+            self._plans[name] = files, _with_constants(plans) if is_needed else {}
         return self._plans[name][1]
 
     def _make_plans(self, first: str, files: Files) -> Iterator[tuple[str, Plan]]:
@@ -130,7 +131,7 @@ class Modules:
                     pending += module, *(f"{module}.{member}" for member in found.names)
                     missing += self._missing(module, found)
             variables = tuple(key for key in map(bytes.decode, _VARIABLE.findall(data)) if key in os.environ)
-            yield name, (tuple(missing), variables, name in sys.modules, singleton_names(sys.modules.get(name), data))
+            yield name, (tuple(missing), variables, name in sys.modules, ())
 
     def _missing(self, module: str, found: Import) -> Iterator[Missing]:
         if not found.names and (reason := self.unavailable(module)):
@@ -194,6 +195,13 @@ class Modules:
             except (OSError, SyntaxError, ValueError) as error:
                 raise EncodeError(f"cannot read the module {name} from {path}: {error}") from None
         return self._parsed[path]
+
+
+def _with_constants(plans: dict[str, Plan]) -> dict[str, Plan]:
+    names = ("__main__", *plans, *filter(is_own, list(sys.modules)))
+    changes = {name: changes_in_file(getattr(sys.modules.get(name), "__file__", None) or "") for name in names}
+    program = [changes_in(notebook_cells()), *changes.values()]
+    return {name: (*plan[:3], tuple(constants(name, changes[name], program))) for name, plan in plans.items()}
 
 
 def _stamp(path: str) -> Stamp:

@@ -21,6 +21,7 @@ ADVICE = {
     "cv2": f"use Pillow or NumPy in the function, or {ON_CLIENT}",
     "lxml": f"use xml.etree or the parser html.parser in the function, or {ON_CLIENT}",
     "matplotlib": "return the data, and plot it on the client",
+    "pillow_heif": "convert the image to PNG or JPEG on the client",
     "scipy": "use NumPy or the modules math and statistics in the function, or call SciPy on the client",
     "sklearn": "train the scikit-learn model on the client, export it to ONNX, and apply it with `shardy infer`",
     "tensorflow": "export the model to ONNX, and apply it with `shardy infer`",

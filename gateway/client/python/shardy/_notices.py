@@ -28,6 +28,7 @@ from ._packages import read_packages
 from ._pages import split_last
 from ._plugins import extensions
 from ._report import CAUGHT
+from ._singletons import stored_singletons
 from ._text import escape, escape_lines
 
 MAX_PENDING_BYTES = 16 << 20
@@ -48,6 +49,8 @@ _MISSING = {
     "loaded": "looked in sys.modules for {}, which only the client has imported: "
     "make that test on the client, and pass its result as an argument",
     "unavailable": "used {}",
+    "stored": "may use a placeholder that an import has stored for {}, and that libraries cannot recognise as None, a "
+    "Boolean or a similar constant: read that variable inside the function, or pass its value as an argument",
     "attribute": f"needed {{}}, which a job lacks: {ON_CLIENT}",
     "plugin": f"needed {{}}, which only the client has: if a pure-Python plugin adds it, import that in the function, or else {ON_CLIENT}",
     "name": "looked for the global {}, which was not sent because only a string names it: pass it as an argument",
@@ -73,7 +76,7 @@ _MESSAGES = {
     "file status": "read {}, which a job does not know: read it on the client, before or after the call",
     "owner": "gave {} the owner 0 in a tar archive. If that does not matter, use warnings.filterwarnings('ignore', '.* the owner 0')",
     "permissions": "set permissions of {} that workers may not set: call os.chmod on the client",
-    "directory time": "could not set or copy the time of the directory {}: call os.utime on the client, "
+    "directory time": "could not copy the time of the directory {}: call os.utime on the client, "
     "or use warnings.filterwarnings('ignore', '.* time of the directory')",
     "archive time": "gave entries of an archive the year 1970 or 1980, because a job does not know the date: set their "
     "times with os.utime or ZipInfo, or use warnings.filterwarnings('ignore', '.* entries of an archive')",
@@ -180,6 +183,10 @@ class Notices:
             found["local time"] = found["archive zone"] = []
         found["C long"] = [""] if "C long" in traits else []
         ignored = {*_DISPENSABLE, *notes.get("module", ())}
+        if "html.parser" in traits and "other parser" not in traits:
+            ignored.update(("html5lib bs4", "lxml bs4"))
+        if "image formats" in traits:
+            found["plugin"] = ["formats", *notes.get("plugin", ())]
         found["optional"] = [pair for pair in notes.get("optional", ()) if ignored.isdisjoint((pair, pair.partition(" ")[0]))]
         with self._lock:
             for kind, message in _MESSAGES.items():
@@ -245,6 +252,8 @@ class Notices:
                 module, _, name = detail.rpartition(".")
                 if name in getattr(sys.modules.get(module or "__main__"), "__dict__", ()):
                     yield detail
+            elif kind == "stored":
+                yield from stored_singletons(detail)
             elif kind == "plugin":
                 yield from extensions(detail)
             elif kind == "digest":

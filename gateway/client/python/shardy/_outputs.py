@@ -64,10 +64,9 @@ class Outputs:
     def apply(self, writer: Writer, changes: Mapping[str, Change], journal: Journal | None) -> None:
         """Apply a call's changes, or raise TransferError. No file is replaced before all new content has been written."""
         with self._lock, contextlib.ExitStack() as cleanup:
-            targets = {self._target(writer, path, c.content): c for path, c in changes.items() if c.content is not False or may_exist(path)}
+            targets = {self._target(writer, path, c): c for path, c in changes.items() if c.content is not False or may_exist(path)}
             removed = [path for path, change in targets.items() if change.content is False]
             partial = {}
-            created = []
             try:
                 for path, change in sorted(targets.items()):  # A directory precedes its files.
                     if isinstance(change.content, bytes):
@@ -77,7 +76,6 @@ class Outputs:
                     elif change.content and not os.path.isdir(path):
                         _make_directory(path, writer, journal)
                         self._set_permissions(path, stat.S_IFDIR, change)
-                        created.append(path)
                 # Removals come last, and that of a directory after those of its files.
                 for path in (*partial, *sorted(removed, reverse=True)):
                     if journal:
@@ -87,8 +85,9 @@ class Outputs:
                     else:
                         _remove(path)
                     self._written[path] = writer, time.monotonic()
-                for path in created:
-                    _set_times(path, targets[path])
+                for path, change in targets.items():
+                    if change.content is True and root_of(path, self.declared.writable):
+                        _set_times(path, change)
             except OSError as error:
                 raise TransferError(f"{shown(path)} cannot be changed: {error.strerror}") from None
 
@@ -112,10 +111,11 @@ class Outputs:
         mode = self.declared.look(path, STATUS).entry.mode
         return stat.S_IMODE(mode) if stat.S_ISREG(mode) else FILE_MODE & ~self.declared.umask
 
-    def _target(self, writer: Writer, path: str, content: bytes | bool) -> str:
+    def _target(self, writer: Writer, path: str, change: Change) -> str:
+        content = change.content
         real = os.path.realpath(path) if root_of(path, self.declared.roots) else path
         root = root_of(real, self.declared.writable)
-        if not root and not (content is True and real in self.declared.above_writable):
+        if not root and not (content is True and change.mtime_ns is None and real in self.declared.above_writable):
             raise TransferError(f"it has changed {shown(real)}, which is not declared: {advice('outputs', real)}")
         if root and "/." in os.path.dirname(real)[len(root.rstrip("/")) :]:  # A file in .git, for example, could run code.
             raise TransferError(f"it has changed {shown(real)} in a hidden directory: {advice('outputs', real)}")
@@ -158,7 +158,9 @@ class Outputs:
 
 
 def _set_times(path: str, change: Change) -> None:
-    if change.mtime_ns is not None:
+    if change.mtime_ns is None:
+        os.utime(path)
+    else:
         os.utime(path, ns=(time.time_ns() if change.atime_ns is None else change.atime_ns, change.mtime_ns))
 
 

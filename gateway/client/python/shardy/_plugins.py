@@ -19,10 +19,10 @@ def extensions(detail: str) -> Iterator[str]:
     elif kind == "format" and pillow:
         if _is_plugin(pillow.SAVE.get(pillow.EXTENSION.get(name, name))):
             yield f"the image format {name}"
-    elif kind == "image" and pillow:
+    elif kind in ("image", "formats") and pillow:
         for label, (reader, accepts) in list(pillow.OPEN.items()):
             with contextlib.suppress(Exception):  # Pillow also ignores the errors of this test.
-                if _is_plugin(reader) and (not accepts or accepts(bytes.fromhex(name))):
+                if _is_plugin(reader) and (kind == "formats" or not accepts or accepts(bytes.fromhex(name))):
                     yield f"the image format {label}"
 
 

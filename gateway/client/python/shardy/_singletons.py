@@ -1,53 +1,52 @@
-"""Finds the names under which a module's code may read a value that is recognised by its identity, such as None.
+"""Deals with the values that code recognises by their identity, such as None.
 
-A placeholder cannot intercept "value is None" in a library, and would give the wrong answer for such a value. Jobs
-therefore treat reading one of these names as a use of the placeholder.
+A placeholder cannot intercept "value is None" in a library, and would give the wrong answer for such a value. A job
+therefore gets None and Booleans themselves if they cannot have changed since the import. There is a warning if it stores
+the placeholder of any other.
 """
 
 import enum
-import re
-import types
-from collections.abc import Iterator
+import inspect
+import sys
+from collections.abc import Collection, Iterator
 from typing import Any
 
-from ._layout import dict_of
+from ._changes import Changes
 
-MAX_OBJECTS = 4096  # If a module reaches more, all of its words count.
-
-Names = tuple[str, ...]
+_UNKNOWN = ...
 
 
 def is_singleton(value: object) -> bool:
     return value is None or type(value) in (bool, object) or issubclass(type(value), enum.Enum)
 
 
-def singleton_names(module: object, source: bytes) -> tuple[Names, Names]:
-    """Return such words of the source: those for the variables of modules, and those for the attributes and keys of any object."""
-    words = set(re.findall(r"\w+", source.decode(errors="replace")))
-    variables = set()
-    members = set()
-    seen = {id(module)}
-    owners = [module]
-    for owner in owners:
-        if len(owners) > MAX_OBJECTS:
-            variables = members = words
-            break
-        for name, value in _members(owner, words):
-            if is_singleton(value) or hasattr(type(value), "__set__"):  # The value of a property or a slot is unknown.
-                members.add(name)
-                if type(owner) is types.ModuleType:
-                    variables.add(name)
-            elif id(value) not in seen:
-                seen.add(id(value))
-                owners.append(value)
-    return tuple(sorted(variables)), tuple(sorted(members))
+def constants(module: str, own: Changes, program: Collection[Changes]) -> Iterator[tuple[str, bool | None]]:
+    """Yield such variables and class attributes of a module, given the changes by its text and by all of the program."""
+    if any(changes.assigns_any for changes in program):
+        return
+    for name in sorted(own.set_once):
+        value = _resolve(module, name.split("."))
+        if (value is None or type(value) is bool) and all(changes.assigned.isdisjoint(name.split(".")) for changes in program):
+            yield name, value
 
 
-def _members(owner: Any, words: set[str]) -> Iterator[tuple[str, object]]:
-    """Yield the attributes and the items that the words name, without running the owner's code."""
-    kind = type(owner)
-    tables: list[Any] = [dict_of(owner), *map(vars, (owner if issubclass(kind, type) else kind).__mro__)]
-    for table in tables:
-        yield from ((name, table[name]) for name in table.keys() & words)
-    if issubclass(kind, dict):
-        yield from ((name, dict.get(owner, name)) for name in dict.keys(owner) & words)
+def stored_singletons(detail: str) -> Iterator[str]:
+    """Yield the name in a note of the kind "stored" if its value may be a singleton. The note comes from a worker."""
+    module, *keys = detail.split("\t")
+    value = _resolve(module, keys)
+    if is_singleton(value) or inspect.isdatadescriptor(value):
+        yield ".".join((module, *keys))
+
+
+def _resolve(module: str, keys: list[str]) -> Any:
+    """Follow attributes, keys and indexes without running the code of their owners. Stop at a property or a slot."""
+    value: Any = sys.modules.get(module) or _UNKNOWN
+    for key in keys:
+        index = int(key) if len(key) < 10 and key.removeprefix("-").isdecimal() else None
+        if issubclass(type(value), dict) and (dict.__contains__(value, key) or index is not None):
+            value = dict.get(value, key, dict.get(value, index, _UNKNOWN))
+        elif type(value) in (list, tuple) and index is not None:
+            value = value[index] if -len(value) <= index < len(value) else _UNKNOWN
+        elif value is not _UNKNOWN and not inspect.isdatadescriptor(value):
+            value = inspect.getattr_static(value, key, _UNKNOWN)
+    return value

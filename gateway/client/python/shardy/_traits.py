@@ -21,6 +21,9 @@ _WORDS = {
 # Packages have these in code that few programs run, so only the user's code is searched for them.
 _OWN_PATTERNS = {
     "hash": re.compile(rb"\bhash\b"),
+    "html.parser": re.compile(rb"BeautifulSoup\(.*html\.parser"),
+    "other parser": re.compile(rb"BeautifulSoup( as |\((?!.*html\.parser))"),
+    "image formats": re.compile(rb"registered_extensions|Image\.(EXTENSION|MIME|OPEN|SAVE)\b"),
     "local time": re.compile(rb"\.fromtimestamp\([^,\n]*\n|\.(astimezone|timestamp)\(\)|\b(localtime|mktime|ctime)\("),
     "strict": re.compile(rb"""(simplefilter\(|filterwarnings\(|action=)["']error["'](\)|.*RuntimeWarning)"""),
     "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\w ]*[lLnNP][\w ]*["']"""),

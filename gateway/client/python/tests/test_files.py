@@ -184,6 +184,10 @@ class FilesTest(InDirectory):
         self.assertEqual({path for path in tree("out") if os.path.getmtime(path) == 1e9}, {"out/copy", "out/copy/rewritten", "out/copy/extended/a"})
         with zipfile.ZipFile("out/all.zip") as archive:
             self.assertEqual({entry.date_time[0] for entry in archive.infolist()}, {2001})
+        self.map(lambda source: shutil.copytree(source, "out/copy", dirs_exist_ok=True), ["data"], inputs=["data"], outputs=["out"])
+        self.assertEqual({path for path in tree("out") if os.path.getmtime(path) != 1e9}, {"out/old", "out/all.zip", "out/copy/extended/b"})
+        with self.assertRaisesRegex(shardy.TransferError, "add '.' to outputs"):
+            self.map(lambda path: os.utime(path, (1, 1)), ["."], outputs=["out"])
 
     @mock.patch.multiple("time", timezone=0, daylight=0)
     def test_advice_for_undated_archive_works(self) -> None:
@@ -212,7 +216,6 @@ class FilesTest(InDirectory):
             "import tarfile; os.utime('out/new', (1, 1)); tarfile.open('out/tar', 'w').add('out/new')": "out/new the owner 0",
             "import tarfile; tarfile.open('out/tar', 'w').add('out/new')": "the year 1970",
             "import shutil; os.mkdir('out/d'); shutil.copystat('out', 'out/d')": "copy the time of the directory",
-            "os.utime('out', (1, 1))": "call os.utime on the client",
         }
         for text, message in cases.items():
             with self.subTest(text), self.assertRaisesRegex(shardy.PlatformWarning, message):

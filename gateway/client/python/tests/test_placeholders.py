@@ -3,6 +3,7 @@
 import functools
 import importlib.util
 import os
+import random
 import subprocess
 import sys
 import types
@@ -12,7 +13,7 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _notices
+from shardy import _notices, _plugins, _singletons, _traits
 
 from . import deployment, native
 
@@ -24,9 +25,11 @@ class PlaceholderTest(unittest.TestCase):
     def call(self, text: str, head: str = "import functools, gc, logging, psutil\ndef f(x): return x\n") -> Any:
         directory = deployment.directory()
         (directory / "planned.py").write_text(head + text)
-        with mock.patch.object(sys, "path", [str(directory), *sys.path]):
+        alone = mock.patch("shardy._modules.is_own", "planned".__eq__)  # The tests' own modules assign computed names.
+        with mock.patch.object(sys, "path", [str(directory), *sys.path]), alone:
             try:
                 values, notes = native.run_batch(importlib.import_module("planned").f, [1])
+                notes["stored"] = [name for detail in notes.get("stored", ()) for name in _singletons.stored_singletons(detail)]
                 return values, {kind: found for kind, found in notes.items() if found and kind != "ticks"}  # A real clock runs.
             finally:
                 del sys.modules["planned"]
@@ -34,7 +37,7 @@ class PlaceholderTest(unittest.TestCase):
     def test_lost_effects_are_noted(self) -> None:
         for text in (
             "g = functools.singledispatch(f)\n@g.register(int)\ndef _(x, n=psutil.cpu_count()): pass",
-            "class Base: pass\nclass Plugin(Base): n = psutil.cpu_count()",
+            "class Base(dict): pass\nclass Plugin(Base): n = psutil.cpu_count()",
             "def g(n): gc.enable()\nX = g(psutil.cpu_count())",
             "def g(n): gc.enable()\nX = g(n=psutil.POSIX + 1)",
             "X = psutil.cpu_count(), gc.enable()",
@@ -42,7 +45,7 @@ class PlaceholderTest(unittest.TestCase):
             "HOOKS = [gc.enable]\nfor hook in HOOKS * psutil.cpu_count(): hook()",
             "def g(): return psutil.cpu_count() and gc.enable()\nX = g()",
             "def g(n=psutil.cpu_count()): gc.enable()\ng()",
-            "class C: n = psutil.cpu_count(); gc.enable()",
+            "class C(dict): n = psutil.cpu_count(); gc.enable()",
             "if psutil.POSIX: import colorsys",
             "A = B = []\nA.append(psutil.cpu_count())\ndef f(x, n=len(B)): return n",
             "I = iter([1, 2])\nX = psutil.cpu_count() + next(I)",
@@ -77,17 +80,54 @@ class PlaceholderTest(unittest.TestCase):
             self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, f"    {test}", head)
         self.assertEqual(self.call("def f(x): return psutil is None"), ([False], {}))
 
-    def test_library_does_not_get_the_placeholder_of_a_singleton(self) -> None:
+    def test_library_gets_the_value_of_a_constant(self) -> None:
         head = (
-            "import functools, operator, psutil, types\nN = psutil.cpu_count() and None\nK = psutil.cpu_count()\n"
-            "D = {'n': N, 'k': K}\nS = types.SimpleNamespace(n=N)\nL = [N]\nclass C:\n    m = N\n    def get(self): return self.m\n"
-            "def read(s): return s.n\ndef get(): return N\n"
+            "import operator, psutil, typing\nfrom psutil import WINDOWS\nT = typing.TypeVar('T')\nN = psutil.cpu_count() < 0\n"
+            "D = {'n': N}\nclass C: m = psutil.cpu_count() < 0\nP = psutil.cpu_count() and not __file__\n"
         )
-        for value in ("N", "D['n']", "S.n", "L[0]", "C.m", "C().get()", "read(S)", "get()", "psutil.POSIX"):
-            with self.subTest(value):
-                self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, f"def f(x, v={value}): return operator.is_(v, None)", head)
-        self.assertEqual(self.call("def f(x, k=K, j=D['k'], unused=N): return operator.is_(C.m, N)", head), ([True], {}))
-        self.assertEqual(self.call("P = psutil.cpu_count() and not __file__\ndef f(x): return operator.is_(P, False)", head)[0], [True])
+        text = "def f(x, v=(N, WINDOWS, D['n'], C.m, P)): return [operator.is_(one, False) for one in v]"
+        self.assertEqual(self.call(text, head), ([[True] * 5], {}))
+
+    def test_stored_placeholder_of_a_singleton_is_noted(self) -> None:
+        head = "import psutil, sys\nN = psutil.cpu_count() and None\nD = {'n': [None], 'k': psutil.cpu_count()}\n"
+        for value, later, names in (
+            ("D['n'][0]", "", ["planned.D.n.0"]),
+            ("psutil.POSIX", "", ["planned.psutil.POSIX"]),
+            ("N", "N = True", ["planned.N"]),
+            ("N", "def g(): global N; N = True", ["planned.N"]),
+            ("N", "def g(module): module.N = True", ["planned.N"]),
+            ("N", "def g(module, name): setattr(module, name, True)", ["planned.N"]),
+            ("D['k']", "N = True", None),
+        ):
+            self.assertEqual(self.call(f"def f(x, v={value}): pass\n{later}", head)[1].get("stored"), names, (value, later))
+        self.assertEqual(self.call("def f(x): return D['n'][0]", head), ([None], {}))
+
+    def test_class_of_settings_outlives_one_attribute(self) -> None:
+        for text in (
+            "class C:\n    process = psutil.Process()\n    size = 4",
+            "class B(object): size = 4\nclass C(B): process: psutil.Process = psutil.Process()",
+            "import dataclasses\n@dataclasses.dataclass\nclass D:\n    n: int = psutil.cpu_count()\n    size: int = 3\ndef C(): return D(1, 4)",
+        ):
+            self.assertEqual(self.call(text + "\ndef f(x): return C().size"), ([4], {}), text)
+        text = "import enum\nclass E(enum.Enum): A = psutil.cpu_count()\ndef f(x): return len(E)"
+        self.assertRaisesRegex(shardy.RemoteError, "cannot be used", self.call, text)
+
+    def test_parser_of_beautiful_soup_matters_unless_it_is_named(self) -> None:
+        named = b"BeautifulSoup(text, 'html.parser')\n"
+        for source, count in ((named, 0), (named + b"BeautifulSoup(text)", 1), (b"", 1)):
+            notices = _notices.Notices({"lxml": "it is native"})
+            notices.add_notes("f", _traits.own_traits(source), {"optional": ["lxml bs4"]})
+            with warnings.catch_warnings(record=True) as caught:
+                warnings.simplefilter("always")
+                notices.show()
+            self.assertEqual(len(caught), count, source)
+
+    def test_notes_of_a_liar_raise_no_error(self) -> None:
+        pieces = "sys os path modules __doc__ attribute encoding format image 0 -1 99 ² \0 \ud800 . . \t \t \t".split(" ") + [" "] * 3
+        draw = random.Random(1)
+        details = ["".join(draw.choices(pieces, k=draw.randint(1, 6))) for _ in range(20_000)]
+        found = {name for detail in details for name in (*_singletons.stored_singletons(detail), *_plugins.extensions(detail))}
+        self.assertEqual(found, set())
 
     def test_library_cannot_ask_for_the_class_of_a_variable(self) -> None:
         text = "N = psutil.cpu_count()\ndef f(x, n=next(map(isinstance, [N], [int]))): return n"
