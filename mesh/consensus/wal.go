@@ -16,6 +16,9 @@ import (
 // The vote log records the latest messages that this validator has signed, so that it does not sign
 // conflicting ones after a restart.
 
+// anchorBytes is the size of the record with which SmartBFT begins each file. It contains no vote.
+const anchorBytes = 16
+
 // voteLogDir returns the directory of the vote log within the engine's directory.
 func voteLogDir(dir string) string { return filepath.Join(dir, "votes") }
 
@@ -53,6 +56,11 @@ func truncateTornRecord(dir string) error {
 	b, err := os.ReadFile(last)
 	if err != nil {
 		return err
+	}
+	// SmartBFT begins a file at every start, and refuses the whole log if a crash has interrupted that. The earlier
+	// files have all votes. Without one, the log may have been emptied in another way, and must count as lost.
+	if len(b) <= anchorBytes && len(names) > 1 {
+		return os.Remove(last)
 	}
 	const header = 8 // length and checksum; the data is padded to a multiple of 8 bytes
 	for at := 0; at+header <= len(b); {

@@ -2,6 +2,8 @@ package consensus
 
 import (
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -52,6 +54,26 @@ func TestGarbageAfterVoteLog(t *testing.T) {
 	}
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestCrashWhileVoteLogBeginsFile checks that an unfinished new file does not make the earlier votes unreadable.
+func TestCrashWhileVoteLogBeginsFile(t *testing.T) {
+	for size := range anchorBytes + 1 {
+		dir, log := t.TempDir(), &libraryLog{log: testLog(0)}
+		for votes := range 3 {
+			w, entries, err := openVoteLog(dir, log)
+			if err != nil || len(entries) != votes {
+				t.Fatalf("after %d bytes: %d of %d votes, %v", size, len(entries), votes, err)
+			}
+			if err := errors.Join(w.Append(marshal(savedProposal(1)), votes == 0), w.Close()); err != nil {
+				t.Fatal(err)
+			}
+			next := filepath.Join(voteLogDir(dir), fmt.Sprintf("%016x.wal", votes+2))
+			if err := os.WriteFile(next, make([]byte, size), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 }
 
