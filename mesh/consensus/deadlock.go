@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"github.com/hyperledger-labs/SmartBFT/pkg/consensus"
@@ -12,27 +13,40 @@ import (
 // decided. It commits the block and then waits forever for the view to acknowledge the decision.
 // From then on it neither votes nor leads. Under a steady stream of blocks this race is common, so
 // an instance that does not proceed after delivering a block is replaced.
+//
+// Its view changer has a similar race. If a view change times out just as the block in flight is
+// decided, it waits for that block's view to end, while the view waits to report the decision. The
+// validator then takes part in no further view change.
 
 var errDeadlock = errors.New("smartbft is deadlocked after delivering a block")
 
-// setDeciding records that SmartBFT has delivered a decided block (true) or has proceeded past it
-// (false).
-func (in *instance) setDeciding(delivered bool) {
-	if delivered {
-		in.deciding.Store(in.decisions.Add(1))
-	} else {
-		in.deciding.Store(0)
-	}
+// step follows an operation of SmartBFT that is brief unless it has deadlocked.
+type step struct {
+	begun   atomic.Uint64 // number of times that the operation has begun
+	current atomic.Uint64 // value of begun while the operation runs; otherwise 0
+	checked uint64        // value of current at the previous check; owned by feedLoop
 }
 
-// checkProgress fails the instance if SmartBFT is still stuck after the same delivered block as at
-// the previous call. last is the result of that call.
-func (in *instance) checkProgress(last uint64) (now uint64) {
-	now = in.deciding.Load()
-	if now != 0 && now == last {
+func (s *step) begin() { s.current.Store(s.begun.Add(1)) }
+
+func (s *step) end() { s.current.Store(0) }
+
+// checkProgress fails the instance if a step has been running since the previous check.
+func (in *instance) checkProgress(s *step) {
+	now := s.current.Load()
+	if now != 0 && now == s.checked {
 		in.fail(errDeadlock)
 	}
-	return now
+	s.checked = now
+}
+
+// checkAbort checks the view changer, unless a block is being committed. The instance could not stop
+// before that has ended, and the engine would fail for good if the disk took too long.
+func (in *instance) checkAbort() {
+	if in.engine.chain.TryLock() {
+		defer in.engine.chain.Unlock()
+		in.checkProgress(&in.aborting)
+	}
 }
 
 // errStuck reports that SmartBFT did not stop in time. Its goroutines leak, but they can neither

@@ -26,9 +26,9 @@ func TestDeadlock(t *testing.T) {
 	net.awaitTxs([]*node{n}, txs)
 	in := n.engine.running.Load()
 	net.await("the library logs that it has delivered and proceeded past every block", func() bool {
-		return in.decisions.Load() == n.ledger.Height() && in.deciding.Load() == 0
+		return in.deciding.begun.Load() == n.ledger.Height() && in.deciding.current.Load() == 0
 	})
-	in.setDeciding(true)
+	in.deciding.begin()
 	net.await("a new instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
 	more := toyTxs(1000, 20)
 	net.submit([]*node{n}, more...)
@@ -69,6 +69,49 @@ func TestSlowDisk(t *testing.T) {
 	if s := n.engine.Status(); s.Restarts != 0 {
 		t.Fatalf("status %+v", s)
 	}
+}
+
+// slowFirstCommit delays only the Commit of the first block.
+type slowFirstCommit struct{ slowApplication }
+
+func (s slowFirstCommit) Commit(b *ledgerv1.Block, c *ledgerv1.Certificate) error {
+	if c.Height == 1 {
+		return s.slowApplication.Commit(b, c)
+	}
+	return s.Application.Commit(b, c)
+}
+
+// TestViewChangeTimesOutDuringCommit checks that validators can still replace their leader after a
+// view change has timed out while they were committing the block in flight.
+func TestViewChangeTimesOutDuringCommit(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	net := newNetwork(t, 4, func(c *Config) {
+		c.Heartbeat = 2 * time.Second
+		c.Application = slowFirstCommit{slowApplication{c.Application, 3 * c.Heartbeat}}
+	})
+	var changed atomic.Bool
+	net.x.Alter(func(_, _ Key, frame []byte) [][]byte {
+		m := new(message)
+		if frame[0] == frameConsensus && proto.Unmarshal(frame[1:], m) == nil && m.GetNewView() != nil {
+			changed.Store(true)
+		}
+		if m.GetCommit() != nil && !changed.Load() {
+			return nil
+		}
+		return [][]byte{frame}
+	})
+	nodes := net.startAll()
+	for i := range 2 {
+		net.submit(nodes, toyTx(i))
+		net.awaitTxs(nodes, toyTxs(0, i+1))
+	}
+	leader := net.leader()
+	net.stop(leader)
+	rest := without(nodes, leader)
+	net.submit(rest, toyTx(2))
+	net.awaitTxs(rest, toyTxs(0, 3))
+	net.checkAgreement(rest)
 }
 
 // stalledProposer makes the first Propose of a network wait until release is closed, and then fail.

@@ -26,7 +26,7 @@
 //     reports two conflicting votes as evidence.
 //   - supervise.go catches up before starting the library, restarts it when it lags or fails or
 //     when the validator set changes, and runs as an observer when the node may not vote.
-//   - deadlock.go detects a deadlock of the library, and stops the library in that state.
+//   - deadlock.go detects the library's deadlocks, and stops the library in those states.
 //
 // A deliberate panic of the library ends only the calling goroutine and the current instance of the
 // library, not the process. A new instance starts from the vote log. After several failures without

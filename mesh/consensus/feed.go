@@ -21,7 +21,7 @@ func (in *instance) isLeader() bool {
 // SmartBFT.
 func (in *instance) viewStarted(view uint64) {
 	in.view.Store(view)
-	in.deciding.Store(0)
+	in.deciding.end()
 	in.sent.viewStarted(view)
 	in.ingress.viewStarted(view)
 	select {
@@ -42,7 +42,7 @@ func (in *instance) feedLoop() {
 	defer ticker.Stop()
 	heartbeat := time.NewTicker(in.engine.cfg.Heartbeat)
 	defer heartbeat.Stop()
-	var offeredUpTo, cutoff, overdueUpTo, decision uint64
+	var offeredUpTo, cutoff, overdueUpTo uint64
 	for {
 		select {
 		case <-in.ctx.Done():
@@ -53,11 +53,12 @@ func (in *instance) feedLoop() {
 			}
 			cutoff = in.engine.pending.last()
 		case <-heartbeat.C:
+			in.checkAbort()
 			in.forwardAgain(overdueUpTo)
 			overdueUpTo = offeredUpTo
 			continue
 		case <-ticker.C:
-			decision = in.checkProgress(decision)
+			in.checkProgress(&in.deciding)
 			in.retransmit()
 			in.offerAgain(offeredUpTo)
 		}

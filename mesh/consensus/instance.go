@@ -35,8 +35,8 @@ type instance struct {
 	feedDone     chan struct{}                // closed when feedLoop has returned
 	viewChanged  chan struct{}                // signals that a view has started
 
-	decisions atomic.Uint64 // number of blocks that SmartBFT has delivered
-	deciding  atomic.Uint64 // value of decisions while SmartBFT has not yet proceeded past that block; otherwise 0
+	deciding  step // from the delivery of a block until SmartBFT proceeds past it
+	aborting  step // from the timeout of a block in flight until its view has ended
 	lastSent  atomic.Pointer[encodedMessage]
 	lastBatch atomic.Pointer[batch]
 	offered   atomic.Pointer[offeredTx]
@@ -55,7 +55,7 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 		feedDone:    make(chan struct{}),
 		viewChanged: make(chan struct{}, 1),
 	}
-	log := &libraryLog{log: e.log, fail: in.fail, viewStarted: in.viewStarted, setDeciding: in.setDeciding}
+	log := &libraryLog{log: e.log, fail: in.fail, viewStarted: in.viewStarted, deciding: &in.deciding, aborting: &in.aborting}
 
 	e.chain.Lock()
 	height := e.height.Load()

@@ -8,13 +8,15 @@ import (
 )
 
 // These are the format strings that SmartBFT logs when a view starts accepting messages, when it
-// has delivered a block, and when it proceeds past that block. It offers no other signal for these
-// events, so the strings must match its source exactly. TestLeaderStopped and TestDeadlock check
-// that they still do.
+// has delivered a block, when it proceeds past that block, and before and after it aborts the view
+// of a block in flight. It offers no other signal for these events, so the strings must match its
+// source exactly. TestLeaderStopped and the tests of deadlock.go check that they still do.
 const (
 	logViewStarted = "Starting view with number %d, sequence %d, and decisions %d"
 	logDelivered   = "Node %d delivered proposal"
 	logDecided     = "view(%d) + (decisionsInView(%d) / decisionsPerLeader(%d)), N(%d), blacklist(%v)"
+	logAborting    = "Timeout expired waiting on In-flight %d with latest sequence view to commit %d"
+	logAborted     = "Node %d was unable to commit the in flight proposal, not changing the view"
 )
 
 // libraryLog is the logger given to SmartBFT. Instead of panicking, its Panicf fails the instance
@@ -22,20 +24,24 @@ const (
 type libraryLog struct {
 	log         *slog.Logger
 	viewStarted func(view uint64)
-	setDeciding func(bool)
+	deciding    *step
+	aborting    *step
 	fail        func(error)
 }
 
 func (l *libraryLog) Debugf(template string, _ ...any) {
 	switch template {
 	case logDelivered:
-		l.setDeciding(true)
+		l.deciding.begin()
 	case logDecided:
-		l.setDeciding(false)
+		l.deciding.end()
 	}
 }
 
 func (l *libraryLog) Infof(template string, args ...any) {
+	if template == logAborting {
+		l.aborting.begin()
+	}
 	if template == logViewStarted && len(args) > 0 {
 		if view, ok := args[0].(uint64); ok {
 			l.viewStarted(view)
@@ -44,7 +50,12 @@ func (l *libraryLog) Infof(template string, args ...any) {
 	l.write(slog.LevelDebug, template, args)
 }
 
-func (l *libraryLog) Warnf(template string, args ...any) { l.write(slog.LevelDebug, template, args) }
+func (l *libraryLog) Warnf(template string, args ...any) {
+	if template == logAborted {
+		l.aborting.end()
+	}
+	l.write(slog.LevelDebug, template, args)
+}
 
 func (l *libraryLog) Errorf(template string, args ...any) { l.write(slog.LevelWarn, template, args) }
 
