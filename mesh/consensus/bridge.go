@@ -39,6 +39,9 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	if in.outdated() {
 		return bft.Proposal{Metadata: metadata} // VerifyProposal refuses it before it is sent.
 	}
+	if bytes.Equal(e.accepted.Metadata, metadata) {
+		return e.accepted
+	}
 	m := in.members
 	at := Place{Height: md.GetLatestSequence(), Proposer: m.keys[m.leader(md.GetViewId())], ValidatorsVersion: m.set.Version}
 	// SmartBFT's pool may still hold transactions that are already committed, because their block
@@ -58,7 +61,7 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	p := bft.Proposal{
 		Header: header, Payload: encodePayload(txs), Metadata: metadata, VerificationSequence: int64(m.set.Version),
 	}
-	in.lastProposed = p
+	e.accepted = p
 	return p
 }
 
@@ -78,6 +81,8 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 		return nil, fmt.Errorf("%w: height %d does not follow height %d", errProposal, md.LatestSequence, e.height.Load())
 	case uint64(p.VerificationSequence) != m.set.Version:
 		return nil, fmt.Errorf("%w: validator set version %d, want %d", errProposal, p.VerificationSequence, m.set.Version)
+	case bytes.Equal(e.accepted.Metadata, p.Metadata) && !sameProposal(e.accepted, p):
+		return nil, fmt.Errorf("%w: view %d already has another proposal for height %d", errProposal, md.ViewId, md.LatestSequence)
 	case len(p.Header) > light.MaxHeaderBytes:
 		return nil, fmt.Errorf("%w: header is too large (%d bytes)", errProposal, len(p.Header))
 	}
@@ -89,7 +94,7 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 		return nil, err
 	}
 	in.lastMatched.Store(&p)
-	if sameProposal(in.lastProposed, p) { // The leader need not re-execute the block that it has just built.
+	if sameProposal(e.accepted, p) { // The leader need not re-execute the block that it has just built.
 		return b.infos, nil
 	}
 	at := Place{Height: md.LatestSequence, Proposer: m.keys[m.leader(md.ViewId)], ValidatorsVersion: m.set.Version}
@@ -97,6 +102,7 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 		e.log.Warn("rejected a proposed block", "height", at.Height, "proposer", at.Proposer, "err", err)
 		return nil, fmt.Errorf("%w: %w", errProposal, err)
 	}
+	e.accepted = p
 	return b.infos, nil
 }
 

@@ -80,6 +80,11 @@ type Engine struct {
 	wake   chan struct{}
 	done   chan struct{}
 	once   sync.Once
+
+	// accepted is the last proposal that was built or verified here; guarded by chain. SmartBFT forgets
+	// it when it starts the same view again after synchronising. A second proposal for that view and
+	// height could divide the validators so that no view change can decide between the two.
+	accepted bft.Proposal
 }
 
 // Open starts an engine at the height of its Application. It returns immediately, and the engine

@@ -17,23 +17,22 @@ import (
 // instance is one run of SmartBFT, from start to stop. An engine has at most one, and replaces it
 // when it fails, falls behind or is outdated.
 type instance struct {
-	engine       *Engine
-	node         uint64
-	members      *members // the validator set for which the instance was started
-	core         *consensus.Consensus
-	votes        *wal.WriteAheadLogFile
-	ingress      *ingress
-	limits       rateLimits
-	sent         sentMessages
-	ctx          context.Context // cancelled by stop; used for pulls and background work
-	cancel       context.CancelFunc
-	ticks        [3]*time.Ticker
-	lastProposed bft.Proposal                 // last proposal built here; guarded by engine.chain
-	lastMatched  atomic.Pointer[bft.Proposal] // last proposal found to match its header
-	restored     uint64                       // height of the proposal restored from the vote log; 0 if none
-	clockDone    chan struct{}                // closed when tickFilter has returned
-	feedDone     chan struct{}                // closed when feedLoop has returned
-	viewChanged  chan struct{}                // signals that a view has started
+	engine      *Engine
+	node        uint64
+	members     *members // the validator set for which the instance was started
+	core        *consensus.Consensus
+	votes       *wal.WriteAheadLogFile
+	ingress     *ingress
+	limits      rateLimits
+	sent        sentMessages
+	ctx         context.Context // cancelled by stop; used for pulls and background work
+	cancel      context.CancelFunc
+	ticks       [3]*time.Ticker
+	lastMatched atomic.Pointer[bft.Proposal] // last proposal found to match its header
+	restored    uint64                       // height of the proposal restored from the vote log; 0 if none
+	clockDone   chan struct{}                // closed when tickFilter has returned
+	feedDone    chan struct{}                // closed when feedLoop has returned
+	viewChanged chan struct{}                // signals that a view has started
 
 	deciding  step // from the delivery of a block until SmartBFT proceeds past it
 	aborting  step // from the timeout of a block in flight until its view has ended
