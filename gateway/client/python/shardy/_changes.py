@@ -19,6 +19,7 @@ _UNSEEDED = re.compile(r"[\w.]*\b(Random|default_rng|RandomState)\(\)")
 @dataclass
 class Changes:
     assigned: set[str] = field(default_factory=set)  # the attributes that are assigned, on whatever object
+    assigned_outside: set[str] = field(default_factory=set)  # those of them that are assigned on another object than self
     assigns_any: bool = False  # The text may also assign attributes or globals whose names it computes.
     set_once: set[str] = field(default_factory=set)  # the globals and class attributes that only one statement sets
     # For each imported package, the dotted names below it that the program will "assign", "mutate" or "call".
@@ -54,6 +55,8 @@ def changes_in(texts: tuple[str, ...]) -> Changes:
             root, dot, rest = path.partition(".")
             if action == "assign":
                 changes.assigned.add(path.rpartition(".")[2])
+                if root != "self" or "." in rest:
+                    changes.assigned_outside.add(path.rpartition(".")[2])
             if root in imported:
                 package = imported[root].partition(".")[0]
                 changes.paths.setdefault(package, []).append((action, imported[root] + dot + rest))

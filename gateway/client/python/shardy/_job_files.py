@@ -99,6 +99,8 @@ class View:
             if entry.body and not self._is_unchanged(path, entry):
                 self.note("setup file", path)
                 self._originals.pop(entry.body, None)
+        while self._dated:
+            self.note("setup file", self._dated.popitem()[0])
         self._start = _State(self.cwd, dict(self._changed), dict(self._originals), dict(self._requests), dict(self._undeclared))
 
     def end_call(self, error: BaseException | None, positions: Sequence[int]) -> dict[int, tuple[Any, ...]]:
@@ -319,8 +321,10 @@ class View:
             self._amend(path, atime_ns=atime_ns, mtime_ns=mtime_ns)
         elif path in self._changed:
             self._changed[path] = self._changed[path]._replace(atime_ns=atime_ns, mtime_ns=mtime_ns)
-        else:
+        elif root_of(path, self.roots):
             self._dated[path] = Change(True, atime_ns=atime_ns, mtime_ns=mtime_ns)
+        else:
+            self.note("directory time", path)
 
     def set_permissions(self, path: str, permissions: int) -> None:
         entry = self.existing(path, writing=True)

@@ -21,6 +21,10 @@ from ._job_missing import Unavailable, statements, traced, unset
 from ._job_withheld import uses
 
 _guarded: list[ast.stmt] = []
+# The paths of the placeholders among a function's defaults, by its index in _guarded, until its first call.
+_defaults: dict[int, list[str]] = {}
+# The reasons for the constants from the client, and for the classes with an abandoned attribute, by name.
+_substituted: dict[str, str] = {}
 
 
 class Importer:
@@ -29,7 +33,7 @@ class Importer:
     def __init__(self) -> None:
         self._loaders: dict[str, _Loader] = {}
         self.plans: dict[str, Any] = {}
-        vars(builtins).update(__unavailable__=_imported, __statement__=_Statement)
+        vars(builtins).update(__unavailable__=_imported, __statement__=_Statement, __stored__=_defaults, __called__=_note_defaults)
         sys.meta_path.insert(0, self)
 
     def find_spec(self, name: str, path: Any = None, target: object = None) -> ModuleSpec | None:
@@ -63,6 +67,7 @@ class _Statement:
     """Surrounds the statement that has an index in _guarded."""
 
     def __init__(self, index: int) -> None:
+        self._index = index
         self._node = _guarded[index]
         self._unset = dict(unset)
         self._references = _count_references()
@@ -72,10 +77,10 @@ class _Statement:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
         frame = sys._getframe(1)
-        reason = statements.pop() or self._missing_variable(error)
+        reason = statements.pop() or self._missing_variable(error) or self._follows_substitute(error, frame)
         if not reason:
-            for path in _count_references() - self._references:
-                uses.note("stored", path)
+            if paths := list(_count_references() - self._references):
+                self._note_stored(paths)
             return False
         module = frame.f_globals["__spec__"].name
         _, _, is_loaded, _ = importer.plans[module]
@@ -89,6 +94,23 @@ class _Statement:
         for name in (*stored, *unfinished):
             variables[name] = _substitute(frame, name, reason, origin=(self._node, frame.f_globals))
         return True
+
+    def _note_stored(self, paths: list[str]) -> None:
+        """Note the placeholders that the statement has stored, except in variables and attributes, which the client replaces."""
+        node = self._node
+        if isinstance(node, FUNCTIONS):
+            _defaults[self._index] = paths
+            return
+        if isinstance(node, ast.ClassDef) and not node.decorator_list and "NamedTuple" not in map(_callee, node.bases):
+            return
+        if any(isinstance(part, (ast.Call, ast.ClassDef, ast.Lambda, *FUNCTIONS)) for part in ast.walk(node)):
+            for path in paths:
+                uses.note("stored", path)
+
+    def _follows_substitute(self, error: BaseException | None, frame: types.FrameType) -> str:
+        """Explain an error in code that may be meant for the client's machine, as that after "if USE_GPU" is, or return ""."""
+        names = [frame.f_code.co_name, *_names(self._node)[1]] if isinstance(error, Exception) else []
+        return next(filter(None, map(_substituted.get, names)), "")
 
     def _missing_variable(self, error: BaseException | None) -> str:
         """Explain an error that follows the lack of one of the client's environment variables, or return "".
@@ -104,6 +126,11 @@ class _Statement:
         return f"it depends on the environment variable {names[-1]}: pass the value as an argument" if names else ""
 
 
+def _note_defaults(index: int) -> None:
+    for path in _defaults.pop(index):
+        uses.note("stored", path)
+
+
 def _count_references() -> Counter[str]:
     counts = Counter[str]()
     for placeholder in traced.values():
@@ -116,6 +143,8 @@ def _substitute(frame: types.FrameType, name: str, reason: str, is_definition: b
     module = frame.f_globals["__spec__"].name
     keys = [name] if frame.f_locals is frame.f_globals else [*frame.f_locals["__qualname__"].split("."), name]
     constants = dict(importer.plans[module][-1])
+    if len(keys) > 1 or name in constants:
+        _substituted[keys[0]] = reason
     shown = ".".join((module, *keys)) if origin else name
     return constants.get(".".join(keys), Unavailable(shown, reason, is_definition, origin, "\t".join((module, *keys))))
 
@@ -207,6 +236,9 @@ def _guard(node: ast.stmt) -> ast.stmt:
         return node
     if isinstance(node, ast.ClassDef):  # One method's decorator does not make the others unusable.
         node.body = [_guard(child) if isinstance(child, FUNCTIONS) else child for child in node.body]
+    if isinstance(node, FUNCTIONS) and (node.decorator_list or node.args.defaults or node.args.kw_defaults):
+        check = _parse_at(node, f"if {len(_guarded)} in __stored__: __called__({len(_guarded)})")
+        node.body.insert(ast.get_docstring(node, clean=False) is not None, check)
     guard = _parse_at(node, f"with __statement__({len(_guarded)}): pass")
     _guarded.append(node)
     vars(guard)["body"] = [node]

@@ -76,7 +76,7 @@ _MESSAGES = {
     "file status": "read {}, which a job does not know: read it on the client, before or after the call",
     "owner": "gave {} the owner 0 in a tar archive. If that does not matter, use warnings.filterwarnings('ignore', '.* the owner 0')",
     "permissions": "set permissions of {} that workers may not set: call os.chmod on the client",
-    "directory time": "could not copy the time of the directory {}: call os.utime on the client, "
+    "directory time": "could not set or copy the time of the directory {}: call os.utime on the client, "
     "or use warnings.filterwarnings('ignore', '.* time of the directory')",
     "archive time": "gave entries of an archive the year 1970 or 1980, because a job does not know the date: set their "
     "times with os.utime or ZipInfo, or use warnings.filterwarnings('ignore', '.* entries of an archive')",

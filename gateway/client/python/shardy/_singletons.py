@@ -5,6 +5,7 @@ therefore gets None and Booleans themselves if they cannot have changed since th
 the placeholder of any other.
 """
 
+import contextlib
 import enum
 import inspect
 import sys
@@ -26,7 +27,7 @@ def constants(module: str, own: Changes, program: Collection[Changes]) -> Iterat
         return
     for name in sorted(own.set_once):
         value = _resolve(module, name.split("."))
-        if (value is None or type(value) is bool) and all(changes.assigned.isdisjoint(name.split(".")) for changes in program):
+        if (value is None or type(value) is bool) and all(changes.assigned_outside.isdisjoint(name.split(".")) for changes in program):
             yield name, value
 
 
@@ -39,7 +40,7 @@ def stored_singletons(detail: str) -> Iterator[str]:
 
 
 def _resolve(module: str, keys: list[str]) -> Any:
-    """Follow attributes, keys and indexes without running the code of their owners. Stop at a property or a slot."""
+    """Follow attributes, keys and indexes without running the code of their owners. Stop at a property."""
     value: Any = sys.modules.get(module) or _UNKNOWN
     for key in keys:
         index = int(key) if len(key) < 10 and key.removeprefix("-").isdecimal() else None
@@ -48,5 +49,13 @@ def _resolve(module: str, keys: list[str]) -> Any:
         elif type(value) in (list, tuple) and index is not None:
             value = value[index] if -len(value) <= index < len(value) else _UNKNOWN
         elif value is not _UNKNOWN and not inspect.isdatadescriptor(value):
-            value = inspect.getattr_static(value, key, _UNKNOWN)
+            value = _attribute(value, key)
+    return value
+
+
+def _attribute(owner: object, name: str) -> object:
+    value: Any = inspect.getattr_static(owner, name, _UNKNOWN)
+    if type(value).__name__ in ("member_descriptor", "_tuplegetter"):  # a slot, or a field of a named tuple
+        with contextlib.suppress(AttributeError, TypeError):
+            return value.__get__(owner)
     return value

@@ -187,7 +187,7 @@ class FilesTest(InDirectory):
         self.map(lambda source: shutil.copytree(source, "out/copy", dirs_exist_ok=True), ["data"], inputs=["data"], outputs=["out"])
         self.assertEqual({path for path in tree("out") if os.path.getmtime(path) != 1e9}, {"out/old", "out/all.zip", "out/copy/extended/b"})
         with self.assertRaisesRegex(shardy.TransferError, "add '.' to outputs"):
-            self.map(lambda path: os.utime(path, (1, 1)), ["."], outputs=["out"])
+            self.map(lambda path: os.utime(path, (1, 1)), ["."], inputs=["."], outputs=["out"])
 
     @mock.patch.multiple("time", timezone=0, daylight=0)
     def test_advice_for_undated_archive_works(self) -> None:
@@ -215,6 +215,7 @@ class FilesTest(InDirectory):
             "os.chmod('out', 0o711)": "call os.chmod on the client",
             "import tarfile; os.utime('out/new', (1, 1)); tarfile.open('out/tar', 'w').add('out/new')": "out/new the owner 0",
             "import tarfile; tarfile.open('out/tar', 'w').add('out/new')": "the year 1970",
+            "os.utime('.', (1, 1))": "call os.utime on the client",
             "import shutil; os.mkdir('out/d'); shutil.copystat('out', 'out/d')": "copy the time of the directory",
         }
         for text, message in cases.items():

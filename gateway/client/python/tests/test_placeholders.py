@@ -102,6 +102,24 @@ class PlaceholderTest(unittest.TestCase):
             self.assertEqual(self.call(f"def f(x, v={value}): pass\n{later}", head)[1].get("stored"), names, (value, later))
         self.assertEqual(self.call("def f(x): return D['n'][0]", head), ([None], {}))
 
+    def test_stored_placeholder_is_quiet_if_the_call_cannot_get_it(self) -> None:
+        for text in (
+            "def g(k=psutil.AF_LINK): 'Text.'\nassert g.__doc__",
+            "class C:\n    def g(self, k=psutil.POSIX): pass",
+            "K = {'a': psutil.POSIX}\ndef f(x): return K['a'] and x",
+            "M = psutil.virtual_memory()\ndef f(x, n=M.total): return x",
+            "G = psutil.cpu_count() < 0\ndef g(self): self.G = 1\ndef f(x, g=G): return g or x",
+        ):
+            self.assertEqual(self.call(text), ([1], {}), text)
+
+    def test_code_for_the_clients_machine_may_fail(self) -> None:
+        head = "import psutil, sys\ndef read(): return 1 / ('unittest' in vars(sys)['modules'])\n"
+        for text in (
+            "G = psutil.cpu_count() > 0\nN = read() if G else 0\ndef f(x): return N",
+            "class C:\n    k = psutil.cpu_count()\n    n = read()\ndef f(x): return C.n",
+        ):
+            self.assertEqual(self.call(text, head)[0], [1], text)
+
     def test_class_of_settings_outlives_one_attribute(self) -> None:
         for text in (
             "class C:\n    process = psutil.Process()\n    size = 4",
