@@ -94,7 +94,7 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 		return nil, err
 	}
 	in.lastMatched.Store(&p)
-	if sameProposal(e.accepted, p) { // The leader need not re-execute the block that it has just built.
+	if sameProposal(e.accepted, p) { // This validator has already executed the block.
 		return b.infos, nil
 	}
 	at := Place{Height: md.LatestSequence, Proposer: m.keys[m.leader(md.ViewId)], ValidatorsVersion: m.set.Version}
@@ -104,6 +104,15 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 	}
 	e.accepted = p
 	return b.infos, nil
+}
+
+// restoreAccepted remembers a proposal from the vote log.
+func (e *Engine) restoreAccepted(p *smartbftprotos.Proposal) {
+	e.chain.Lock()
+	defer e.chain.Unlock()
+	e.accepted = bft.Proposal{
+		Header: p.GetHeader(), Payload: p.GetPayload(), Metadata: p.GetMetadata(), VerificationSequence: int64(p.GetVerificationSequence()),
+	}
 }
 
 // batch is a decoded proposal payload.

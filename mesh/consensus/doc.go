@@ -8,6 +8,9 @@
 //     verify on its own;
 //   - a transaction that an honest validator accepted is eventually included in a block.
 //
+// The last guarantee has one known exception. If a leader sends different blocks for one height, and
+// half of the validators prepare one of them, the library's view change cannot decide between them.
+//
 // Each key has one vote. With n = 3, one crash is tolerated but no Byzantine validator. With more
 // than f Byzantine validators, nothing is guaranteed. Transactions are opaque here; the Application
 // interprets them.

@@ -209,6 +209,11 @@ func maxMessageSize(m *message) int {
 func (f *messageFilter) plausible(from uint64, m *message) bool {
 	switch c := m.GetContent().(type) {
 	case *smartbftprotos.Message_PrePrepare:
+		// SmartBFT compares the two views only after VerifyProposal, which remembers the proposal for the view in its
+		// metadata. A leader could otherwise choose the block of its successor.
+		if metadataOf(c.PrePrepare.GetProposal().GetMetadata()).GetViewId() > c.PrePrepare.GetView() {
+			return false
+		}
 		return from == f.members.leader(c.PrePrepare.GetView()) && c.PrePrepare.GetProposal() != nil &&
 			len(c.PrePrepare.GetPrevCommitSignatures()) == 0
 	case *smartbftprotos.Message_Prepare:

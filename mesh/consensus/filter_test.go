@@ -531,3 +531,12 @@ func FuzzFilterBytes(f *testing.F) {
 		}
 	})
 }
+
+// TestProposalCannotNameALaterView checks that a leader cannot supply the next leader's block.
+func TestProposalCannotNameALaterView(t *testing.T) {
+	s, _ := newFilterTester(t, 1)
+	m := s.name("proposal", prePrepare(0, 1))
+	s.from(0, m, "proposal")
+	m.GetPrePrepare().Proposal.Metadata = marshal(&smartbftprotos.ViewMetadata{ViewId: 1, LatestSequence: 1})
+	s.from(0, m)
+}

@@ -102,6 +102,7 @@ func (in *instance) restoreSent(entries [][]byte) {
 			continue
 		}
 		in.restored = p.GetPrePrepare().GetSeq()
+		in.engine.restoreAccepted(p.GetPrePrepare().GetProposal())
 		if in.members.leader(p.GetPrePrepare().GetView()) == in.node {
 			in.recordSent(&message{Content: &smartbftprotos.Message_PrePrepare{PrePrepare: p.GetPrePrepare()}})
 		}
