@@ -1,9 +1,7 @@
 package consensus
 
 import (
-	"bytes"
 	"crypto/sha256"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -435,52 +433,22 @@ func TestEquivocationDetectedFromCertificate(t *testing.T) {
 func TestLibraryPanicRestartsInstance(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	var causes [4]restartCauses
-	opened := 0
-	net := newNetwork(t, 4, func(c *Config) {
-		longHeartbeat(c)
-		c.Log = slog.New(slog.NewMultiHandler(c.Log.Handler(), slog.NewTextHandler(&causes[opened], nil)))
-		opened++
-	})
+	net := newNetwork(t, 4, longHeartbeat)
 	nodes := net.startAll()
 	txs := toyTxs(0, 200)
 	net.submit(nodes, txs...)
 	net.awaitTxs(nodes, txs)
 	n := without(nodes, net.leader())[0]
-	cause := &causes[n.index]
-	var in *instance
-	net.await("a panic in an instance that is not already stopping", func() bool {
-		in = n.engine.running.Load()
-		if in != nil {
-			var library sync.WaitGroup // Panicf ends its goroutine.
-			library.Go(func() { (&libraryLog{log: n.engine.log, fail: in.fail}).Panicf("simulated panic on node %d", n.index) })
-			library.Wait()
-		}
-		return cause.failures.Load() > 0
-	})
+	in := n.engine.running.Load()
+	go (&libraryLog{log: n.engine.log, fail: in.fail}).Panicf("simulated panic on node %d", n.index)
 	net.await("a new instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
 	more := toyTxs(1000, 200)
 	net.submit(nodes, more...)
 	net.awaitTxs(nodes, more)
 	net.checkAgreement(nodes)
-	// A new instance is also replaced if a check finds it one block behind, which depends on the machine's load.
-	net.await("a validator that has restarted for exactly one failure", func() bool {
-		s := n.engine.Status()
-		return s.Role == Validator && cause.failures.Load() == 1 && s.Restarts <= 1+cause.lags.Load()
-	})
-}
-
-// restartCauses counts the lines of an engine's log that announce a restart.
-type restartCauses struct{ failures, lags atomic.Uint64 }
-
-func (c *restartCauses) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("consensus instance failed")) {
-		c.failures.Add(1)
+	if s := n.engine.Status(); s.Restarts != 1 {
+		t.Fatalf("status %+v", s)
 	}
-	if bytes.Contains(line, []byte("behind the chain")) {
-		c.lags.Add(1)
-	}
-	return len(line), nil
 }
 
 // TestRestorable checks which entries are restored for each way in which a vote log can end.

@@ -134,12 +134,7 @@ func TestVoteLogDamaged(t *testing.T) {
 			txs := toyTxs(0, 300)
 			net.submit(nodes, txs...)
 			net.awaitTxs(nodes, txs)
-			// One follower may have pulled all blocks, and then has no vote that could be damaged.
-			followers := without(nodes, net.leader())
-			n := followers[0]
-			if st, err := os.Stat(last(t, n.dir)); err != nil || st.Size() <= anchorBytes {
-				n = followers[1]
-			}
+			n := without(nodes, net.leader())[0]
 			net.stop(n)
 			damage(t, n.dir)
 			rest := without(nodes, n)

@@ -48,7 +48,7 @@ func (e *Engine) run(ctx context.Context) {
 		case <-ticker.C:
 			if fresh := s.in != nil && time.Since(s.startedAt) < freshFor*e.cfg.Heartbeat; n%checksPerHeartbeat == 0 || fresh {
 				s.reconcile(ctx)
-				s.checkLag(ctx, fresh)
+				s.checkLag(ctx)
 			}
 		}
 	}
@@ -197,8 +197,9 @@ func (s *supervisor) offer(in *instance) {
 
 // checkLag restarts the instance if the chain advances without it. SmartBFT detects most such
 // cases. It misses a gap of exactly one block on an idle chain, and some gaps that arise while the
-// process is paused.
-func (s *supervisor) checkLag(ctx context.Context, fresh bool) {
+// process is paused. One check is not enough, because it may fall between a peer's commit and this
+// node's commit of the same block.
+func (s *supervisor) checkLag(ctx context.Context) {
 	e := s.e
 	if s.in == nil {
 		return
@@ -211,11 +212,12 @@ func (s *supervisor) checkLag(ctx context.Context, fresh bool) {
 		s.lastHeight, s.behind = h, 0
 		return
 	}
-	if e.knownHeight(ctx) <= h {
+	if e.knownHeight(ctx) <= h || e.height.Load() != h { // Asking the peers takes time.
 		s.behind = 0
 		return
 	}
-	if s.behind++; s.behind < 2 && !fresh {
+	s.behind++
+	if s.behind < 2 {
 		return
 	}
 	e.log.Info("behind the chain; restarting consensus", "height", h)
