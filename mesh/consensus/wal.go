@@ -19,6 +19,9 @@ import (
 // anchorBytes is the size of the record with which SmartBFT begins each file. It contains no vote.
 const anchorBytes = 16
 
+// firstVoteFile is the file with which SmartBFT begins a new log.
+const firstVoteFile = "0000000000000001.wal"
+
 // voteLogDir returns the directory of the vote log within the engine's directory.
 func voteLogDir(dir string) string { return filepath.Join(dir, "votes") }
 
@@ -58,8 +61,10 @@ func truncateTornRecord(dir string) error {
 		return err
 	}
 	// SmartBFT begins a file at every start, and refuses the whole log if a crash has interrupted that. The earlier
-	// files have all votes. Without one, the log may have been emptied in another way, and must count as lost.
-	if len(b) <= anchorBytes && len(names) > 1 {
+	// files have all votes, and there were none before the first. If the only file is empty or a later one, the log may
+	// have been emptied in another way, and must count as lost.
+	tornAtCreation := filepath.Base(last) == firstVoteFile && len(b) > 0 && len(b) < anchorBytes
+	if tornAtCreation || len(b) <= anchorBytes && len(names) > 1 {
 		return os.Remove(last)
 	}
 	const header = 8 // length and checksum; the data is padded to a multiple of 8 bytes

@@ -77,6 +77,31 @@ func TestCrashWhileVoteLogBeginsFile(t *testing.T) {
 	}
 }
 
+// TestCrashWhileVoteLogIsCreated checks that a log which never had a vote is created again, and that
+// one which may have lost its votes is refused.
+func TestCrashWhileVoteLogIsCreated(t *testing.T) {
+	for _, name := range []string{firstVoteFile, "0000000000000002.wal"} {
+		for size := range int64(anchorBytes) {
+			dir, log := t.TempDir(), &libraryLog{log: testLog(0)}
+			w, _, err := openVoteLog(dir, log)
+			if err != nil {
+				t.Fatal(err)
+			}
+			first := filepath.Join(voteLogDir(dir), firstVoteFile)
+			if err := errors.Join(w.Close(), os.Truncate(first, size), os.Rename(first, filepath.Join(voteLogDir(dir), name))); err != nil {
+				t.Fatal(err)
+			}
+			w, _, err = openVoteLog(dir, log)
+			if err == nil {
+				err = w.Close()
+			}
+			if opens := name == firstVoteFile && size > 0; opens != (err == nil) {
+				t.Errorf("%s with %d bytes: error %v", name, size, err)
+			}
+		}
+	}
+}
+
 func savedProposal(seq uint64) *smartbftprotos.SavedMessage {
 	return &smartbftprotos.SavedMessage{Content: &smartbftprotos.SavedMessage_ProposedRecord{
 		ProposedRecord: &smartbftprotos.ProposedRecord{PrePrepare: &smartbftprotos.PrePrepare{Seq: seq}},
