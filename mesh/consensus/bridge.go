@@ -39,7 +39,7 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	if in.outdated() {
 		return bft.Proposal{Metadata: metadata} // VerifyProposal refuses it before it is sent.
 	}
-	if bytes.Equal(e.accepted.Metadata, metadata) {
+	if e.hasAccepted(md) {
 		return e.accepted
 	}
 	m := in.members
@@ -81,7 +81,7 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 		return nil, fmt.Errorf("%w: height %d does not follow height %d", errProposal, md.LatestSequence, e.height.Load())
 	case uint64(p.VerificationSequence) != m.set.Version:
 		return nil, fmt.Errorf("%w: validator set version %d, want %d", errProposal, p.VerificationSequence, m.set.Version)
-	case bytes.Equal(e.accepted.Metadata, p.Metadata) && !sameProposal(e.accepted, p):
+	case e.hasAccepted(md) && !sameProposal(e.accepted, p):
 		return nil, fmt.Errorf("%w: view %d already has another proposal for height %d", errProposal, md.ViewId, md.LatestSequence)
 	case len(p.Header) > light.MaxHeaderBytes:
 		return nil, fmt.Errorf("%w: header is too large (%d bytes)", errProposal, len(p.Header))
@@ -104,6 +104,13 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 	}
 	e.accepted = p
 	return b.infos, nil
+}
+
+// hasAccepted reports whether the accepted proposal is for the view and the height in md. The caller
+// must hold chain.
+func (e *Engine) hasAccepted(md *smartbftprotos.ViewMetadata) bool {
+	accepted := metadataOf(e.accepted.Metadata)
+	return accepted.GetViewId() == md.GetViewId() && accepted.GetLatestSequence() == md.GetLatestSequence()
 }
 
 // restoreAccepted remembers a proposal from the vote log.

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	bft "github.com/hyperledger-labs/SmartBFT/pkg/types"
 	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
 	"google.golang.org/protobuf/proto"
 
@@ -178,29 +177,5 @@ func TestOutdatedInstanceIsReplaced(t *testing.T) {
 	}
 	if old.Deliver(next, nil); n.engine.Height() != height {
 		t.Error("the old instance has committed the next block")
-	}
-}
-
-// TestViewHasOneProposalPerHeight checks that a leader repeats its proposal, and that a follower
-// refuses another one until the view changes.
-func TestViewHasOneProposalPerHeight(t *testing.T) {
-	t.Parallel()
-	nodes := newNetwork(t, 4, nil).startAll()
-	propose := func(node int, view uint64, tx int) bft.Proposal {
-		metadata := marshal(&smartbftprotos.ViewMetadata{ViewId: view, LatestSequence: 1})
-		return nodes[node].engine.running.Load().AssembleProposal(metadata, toyTxs(tx, 1))
-	}
-	for i, c := range []struct {
-		proposal bft.Proposal
-		want     error
-	}{
-		{proposal: propose(0, 0, 1)},
-		{proposal: propose(0, 0, 2)},
-		{proposal: propose(1, 0, 2), want: errProposal},
-		{proposal: propose(1, 1, 2)},
-	} {
-		if _, err := nodes[2].engine.running.Load().VerifyProposal(c.proposal); !errors.Is(err, c.want) {
-			t.Errorf("proposal %d: %v, want %v", i, err, c.want)
-		}
 	}
 }

@@ -210,8 +210,8 @@ func (f *messageFilter) plausible(from uint64, m *message) bool {
 	switch c := m.GetContent().(type) {
 	case *smartbftprotos.Message_PrePrepare:
 		// SmartBFT compares the two views only after VerifyProposal, which remembers the proposal for the view in its
-		// metadata. A leader could otherwise choose the block of its successor.
-		if metadataOf(c.PrePrepare.GetProposal().GetMetadata()).GetViewId() > c.PrePrepare.GetView() {
+		// metadata. A leader could otherwise choose the block of its successor, or make a follower forget its own.
+		if metadataOf(c.PrePrepare.GetProposal().GetMetadata()).GetViewId() != c.PrePrepare.GetView() {
 			return false
 		}
 		return from == f.members.leader(c.PrePrepare.GetView()) && c.PrePrepare.GetProposal() != nil &&

@@ -44,7 +44,7 @@ func newView(statements ...*smartbftprotos.SignedViewData) *message {
 
 func prePrepare(view, seq uint64) *message {
 	return &message{Content: &smartbftprotos.Message_PrePrepare{PrePrepare: &smartbftprotos.PrePrepare{
-		View: view, Seq: seq, Proposal: &smartbftprotos.Proposal{},
+		View: view, Seq: seq, Proposal: &smartbftprotos.Proposal{Metadata: marshal(&smartbftprotos.ViewMetadata{ViewId: view})},
 	}}}
 }
 
@@ -532,11 +532,13 @@ func FuzzFilterBytes(f *testing.F) {
 	})
 }
 
-// TestProposalCannotNameALaterView checks that a leader cannot supply the next leader's block.
-func TestProposalCannotNameALaterView(t *testing.T) {
-	s, _ := newFilterTester(t, 1)
-	m := s.name("proposal", prePrepare(0, 1))
-	s.from(0, m, "proposal")
-	m.GetPrePrepare().Proposal.Metadata = marshal(&smartbftprotos.ViewMetadata{ViewId: 1, LatestSequence: 1})
-	s.from(0, m)
+// TestProposalCannotNameAnotherView checks that a leader can supply a block only for its own view.
+func TestProposalCannotNameAnotherView(t *testing.T) {
+	s, _ := newFilterTester(t, 2)
+	m := s.name("proposal", prePrepare(1, 1))
+	s.from(1, m, "proposal")
+	for _, view := range []uint64{0, 2} {
+		m.GetPrePrepare().Proposal.Metadata = marshal(&smartbftprotos.ViewMetadata{ViewId: view, LatestSequence: 1})
+		s.from(1, m)
+	}
 }
