@@ -44,6 +44,7 @@ class Entry(NamedTuple):
     atime_ns: int | None = None  # if the call has set it
     mode_of: str = ""  # the path under which the call has written the file, unless it has decided on its permissions
     identity: str = ""  # equal for all names of a file; empty if that is the path itself
+    time_of: str = ""  # the directory whose time the call has copied to this path, if the job does not know that time
 
     @property
     def is_present(self) -> bool:

@@ -139,6 +139,8 @@ class View:
             if path.startswith(TEMPORARY):
                 self.note("temporary file", os.path.basename(path))
             else:
+                if entry.time_of:
+                    self.note("directory time", entry.time_of)
                 content = _read(entry.body) if entry.body else bool(entry.mode)
                 changes[path] = tuple(Change(content, self._permissions(path, entry), entry.atime_ns, entry.mtime_ns))
         return changes
@@ -269,15 +271,16 @@ class View:
             self.file(path, STATUS, writing=True)
         else:
             self.directory(os.path.dirname(path), writing=True)
+            # Asking whether the file is new may repeat the call, and matters only if that has set the directory's time.
+            if flags & os.O_EXCL or os.path.dirname(path) not in self._dated or not self.find(path, writing=True).mode:
+                self._touch_parent(path)
         if old.body not in self._originals:
             entry = old if old.mode and path in self._changed else self._written_entry(path, mode, is_new=bool(flags & os.O_EXCL))
             old = entry._replace(body=self._create(path, old.body if keeps else ""))
-        self._record(path, old._replace(mtime_ns=None))
+        self._record(path, old._replace(mtime_ns=None, time_of=""))
         return stored(old.body)
 
     def _record(self, path: str, entry: Entry) -> None:
-        if not self._changed.get(path, ABSENT).mode:
-            self._touch_parent(path)
         self._changed[path] = entry
         self._latest[os.path.basename(path)] = path
 
@@ -285,11 +288,13 @@ class View:
         """A new or removed name gives its directory the current time."""
         parent = os.path.dirname(path)
         self._dated.pop(parent, None)
-        if self._changed.get(parent, ABSENT).mtime_ns is not None:
-            self._changed[parent] = self._changed[parent]._replace(mtime_ns=None)
+        entry = self._changed.get(parent, ABSENT)
+        if entry.mtime_ns is not None or entry.time_of:
+            self._changed[parent] = entry._replace(mtime_ns=None, time_of="")
 
-    def is_changed(self, path: str) -> bool:
-        return path in self._changed
+    def unknown_time(self, path: str, entry: Entry) -> str:
+        """Return the time_of for a copy of an entry."""
+        return path if entry.mtime_ns is None and path not in self._changed else entry.time_of
 
     def _written_entry(self, path: str, mode: int, is_new: bool) -> Entry:
         """Return the entry of a file that the call writes for the first time. mode applies unless the client has the file."""
@@ -316,12 +321,14 @@ class View:
         self._changed[path] = self._changed[path]._replace(**fields)
         self._originals[self._changed[path].body] = path, ""
 
-    def set_times(self, path: str, atime_ns: int | None, mtime_ns: int | None) -> None:
+    def set_times(self, path: str, atime_ns: int | None, modified: int | str | None) -> None:
+        """modified is in nanoseconds, or is the result of unknown_time. None stands for now."""
+        mtime_ns, time_of = (None, modified) if isinstance(modified, str) else (modified, "")
         if not stat.S_ISDIR(self.existing(path, writing=True).mode):
-            self._amend(path, atime_ns=atime_ns, mtime_ns=mtime_ns)
+            self._amend(path, atime_ns=atime_ns, mtime_ns=mtime_ns, time_of=time_of)
         elif path in self._changed:
-            self._changed[path] = self._changed[path]._replace(atime_ns=atime_ns, mtime_ns=mtime_ns)
-        elif root_of(path, self.roots):
+            self._changed[path] = self._changed[path]._replace(atime_ns=atime_ns, mtime_ns=mtime_ns, time_of=time_of)
+        elif root_of(path, self.roots) and not time_of:
             self._dated[path] = Change(True, atime_ns=atime_ns, mtime_ns=mtime_ns)
         else:
             self.note("directory time", path)
@@ -332,7 +339,7 @@ class View:
         if mode == entry.mode and not entry.mode_of:
             return
         if not stat.S_ISDIR(mode):
-            self._amend(path, mode=mode, mode_of="", mtime_ns=entry.mtime_ns)
+            self._amend(path, mode=mode, mode_of="", mtime_ns=entry.mtime_ns, time_of=entry.time_of)
         elif path in self._changed:
             self._changed[path] = entry._replace(mode=mode, mode_of="")
         else:  # Opening an existing directory to others could expose files that no worker has seen.
@@ -342,6 +349,7 @@ class View:
         if self.find(path, writing=True).is_present:
             raise failure(errno.EEXIST)
         self.directory(os.path.dirname(path), writing=True)
+        self._touch_parent(path)
         self._record(path, Entry(stat.S_IFDIR | stat.S_IMODE(mode) & ~self._umask, mode_of=path if mode == DIRECTORY_MODE else ""))
 
     def remove_directory(self, path: str) -> None:
@@ -379,9 +387,8 @@ class View:
             self.make_directory(target)
             for name in self.names(source):
                 self.rename(f"{source}/{name}", f"{target}/{name}")
-            if entry.mtime_ns is None and source not in self._changed:
-                self.note("directory time", target)
-            entry = Entry(entry.mode, mtime_ns=entry.mtime_ns, atime_ns=entry.atime_ns, mode_of=entry.mode_of and target)
+            time_of = self.unknown_time(source, entry)
+            entry = Entry(entry.mode, mtime_ns=entry.mtime_ns, atime_ns=entry.atime_ns, mode_of=entry.mode_of and target, time_of=time_of)
         elif not root_of(entry.mode_of, self.roots):  # The client has no such file to take permissions from.
             entry = entry._replace(mode_of="")
         self._touch_parent(target)

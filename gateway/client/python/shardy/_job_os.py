@@ -249,7 +249,7 @@ class _Status:
                 seconds, fraction = divmod(ns, 10**9)
                 vars(self).update({name: seconds + fraction * 1e-9, f"{name}_ns": ns})
 
-    def __getattr__(self, name: str) -> int | None:
+    def __getattr__(self, name: str) -> int | str | None:
         if not name.startswith("st_") or not hasattr(os.stat_result, name):
             raise AttributeError(f"'os.stat_result' object has no attribute {name!r}")
         reader = _package(1)
@@ -257,10 +257,9 @@ class _Status:
             if reader not in _TYPE_TESTERS:
                 self._view.require_mode(self._entry.mode_of)
             return self._entry.mode
-        if reader == "shutil" and name.endswith("_ns"):  # It passes the value to utime, and the copy gets the current time.
-            if name == "st_mtime_ns" and not self._view.is_changed(self._path):
-                self._view.note("directory time", self._path)
-            return None
+        if reader == "shutil" and name.endswith("_ns"):  # It passes the value on to View.set_times.
+            source = self._view.unknown_time(self._path, self._entry)
+            return source if source and name == "st_mtime_ns" else None
         if reader == "tarfile" and name == "st_mtime":
             self._view.note("archive time", "")
         if reader == "tarfile" and name == "st_uid":

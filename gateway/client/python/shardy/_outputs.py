@@ -7,7 +7,7 @@ import stat
 import tempfile
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from ._channel import log
@@ -28,11 +28,19 @@ class Writer(NamedTuple):
     text: str
 
 
+class _Times(NamedTuple):
+    """A directory's status before and after a call has set its times."""
+
+    before: os.stat_result
+    after: os.stat_result
+
+
 class Journal:
     """Holds what some changes have replaced, so that a correction can take them back."""
 
     def __init__(self) -> None:
         self.entries: list[tuple[str, Writer, str | bool]] = []  # A path had this saved file, a directory or nothing.
+        self.times: dict[str, _Times] = {}
         self._saved: tempfile.TemporaryDirectory[str] | None = None
 
     def record(self, path: str, writer: Writer) -> None:
@@ -87,7 +95,7 @@ class Outputs:
                     self._written[path] = writer, time.monotonic()
                 for path, change in targets.items():
                     if change.content is True and root_of(path, self.declared.writable):
-                        _set_times(path, change)
+                        _date_directory(path, change, journal)
             except OSError as error:
                 raise TransferError(f"{shown(path)} cannot be changed: {error.strerror}") from None
 
@@ -98,7 +106,8 @@ class Outputs:
                 os.chmod(path, os.stat(like).st_mode & 0o777)  # A worker's content must not inherit a setuid bit.
             self._set_permissions(path, stat.S_IFREG, change)
             file.write(data)
-        _set_times(path, change)
+        if change.mtime_ns is not None:
+            _set_times(path, change)
 
     def _set_permissions(self, path: str, kind: int, change: Change) -> None:
         wanted = self._permissions_of(change.permissions) if isinstance(change.permissions, str) else change.permissions
@@ -133,14 +142,16 @@ class Outputs:
     def undo(self, journal: Journal) -> None:
         """Take changes back, except where a later call has changed the file again."""
         with self._lock, contextlib.ExitStack() as cleanup:
+            for path, times in journal.times.items():
+                with _restoring(path), contextlib.suppress(FileNotFoundError):
+                    if os.stat(path).st_mtime_ns == times.after.st_mtime_ns:
+                        os.utime(path, ns=(times.before.st_atime_ns, times.before.st_mtime_ns))
             for path, writer, before in reversed(journal.entries):
                 if self._written.get(path, (writer, 0))[0] != writer:
                     continue
                 self._written.pop(path, None)
-                try:
+                with _restoring(path):
                     _restore(path, before, cleanup)
-                except OSError as error:  # The correction itself must still be delivered.
-                    log.warning("%s is from a wrong result, and cannot be restored: %s", shown(path), error.strerror)
         journal.close()
 
     def note_failure(self, call: Future[Any]) -> None:
@@ -162,6 +173,21 @@ def _set_times(path: str, change: Change) -> None:
         os.utime(path)
     else:
         os.utime(path, ns=(time.time_ns() if change.atime_ns is None else change.atime_ns, change.mtime_ns))
+
+
+def _date_directory(path: str, change: Change, journal: Journal | None) -> None:
+    before = journal.times[path].before if journal and path in journal.times else os.stat(path)
+    _set_times(path, change)
+    if journal:
+        journal.times[path] = _Times(before, os.stat(path))
+
+
+@contextlib.contextmanager
+def _restoring(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:  # The correction itself must still be delivered.
+        log.warning("%s is from a wrong result, and cannot be restored: %s", shown(path), error.strerror)
 
 
 def _restore(path: str, before: str | bool, cleanup: contextlib.ExitStack) -> None:

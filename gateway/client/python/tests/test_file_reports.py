@@ -71,6 +71,21 @@ class LiarTest(InDirectory):
             channel.script.put("COMPLETED")
         self.assertEqual(tree("out"), before | {"out/result": b"right"})
 
+    def test_correction_restores_the_time_of_a_directory_unless_it_has_changed_again(self) -> None:
+        directories = "out/kept", "out/changed"
+        for path in directories:
+            os.mkdir(path)
+            os.utime(path, (1, 1))
+        channel = ScriptedChannel()
+        with self.assertRaises(shardy.CorrectedError), self.assertLogs("shardy"), channel.executor(0, outputs=["out"]) as pool:
+            send(channel, [], dict.fromkeys(directories, Change(True, mtime_ns=2 * 10**9)))
+            pool.submit(abs, 1).result(TIMEOUT)
+            self.assertEqual(os.path.getmtime("out/kept"), 2)
+            os.utime("out/changed", (3, 3))
+            send(channel, [], {"out/result": b"right"})
+            channel.script.put("COMPLETED")
+        self.assertEqual(list(map(os.path.getmtime, directories)), [1, 3])
+
     def test_dangerous_permissions_are_not_applied(self) -> None:
         self.addCleanup(os.umask, os.umask(0o022))
         os.chmod("out", 0o700)

@@ -205,6 +205,28 @@ class FilesTest(InDirectory):
         with mock.patch("time.timezone", 3600), self.assertRaisesRegex(shardy.PlatformWarning, "times in UTC"):
             self.map(work, [(1e9, 1e9)], outputs=["."])
 
+    def test_only_a_new_name_changes_the_time_that_a_directory_was_given(self) -> None:
+        def work(name: str) -> None:
+            os.utime(os.path.dirname(name), (1e9, 1e9))
+            with open(name, "a" if "append" in name else "w") as file:
+                file.write("new")
+
+        create({"out/append/a": "", "out/write/a": "", "out/write-new/a": ""})
+        self.map(work, ["out/append/a", "out/write/a", "out/write-new/b"], inputs=["out"], outputs=["out"])
+        self.assertEqual({path for path in tree("out") if os.path.getmtime(path) == 1e9}, {"out/append", "out/write"})
+
+    def test_unknown_time_of_a_directory_matters_only_if_a_copy_keeps_it(self) -> None:
+        def work(target: str) -> list[str]:
+            with tempfile.TemporaryDirectory() as scratch:
+                shutil.copytree("out/old", f"{scratch}/first")
+                os.rename(f"{scratch}/first", f"{scratch}/second")
+                return os.listdir(shutil.copytree(f"{scratch}/second", target or f"{scratch}/third"))
+
+        create({"out/old/a": ""})
+        self.assertEqual(self.map(work, [""], inputs=["out"], outputs=["out"]), [["a"]])
+        with self.assertRaisesRegex(shardy.PlatformWarning, "time of the directory .*out/old"):
+            self.map(work, ["out/new"], inputs=["out"], outputs=["out"])
+
     def test_status_that_a_job_cannot_read_or_set_is_reported(self) -> None:
         create({"out/old": ""})
         cases = {
