@@ -256,10 +256,11 @@ class Capture:
 
     def _plan(self, module: str) -> None:
         """Add a step for the placeholders that importing a module needs."""
-        plans = {name: plan for name, plan in self.modules.plans_for(module).items() if name not in self._planned}
+        plans = {name: tuple(plan) for name, plan in self.modules.plans_for(module).items() if name not in self._planned}
         if plans:
             self._planned.update(plans)
-            self._append(encode(("plans", tuple(plans.items()))), [], self._global_numbers, DEFINITIONS)
+            # The job numbers the mutable values of all steps. Encoding the plans separately keeps them out of that count.
+            self._append(encode(("plans", encode(plans))), [], self._global_numbers, DEFINITIONS)
 
     def _unavailable(self, value: Any) -> str:
         """Say why the job lacks a library's module, function or class, or return ""."""

@@ -25,6 +25,7 @@ setcontext setdefault seterr sort update vars""".split()
 _REPORTS = ("critical", "debug", "error", "exception", "exit", "info", "stderr", "warn", "warning")
 _DATA = (Unavailable, type(None), bool, int, float, complex, str, bytes, range, type(os.environ))
 _DATA_MODULES = ("datetime", "decimal", "fractions", "numpy", "pathlib", "pathlib._local", "re", "shardy._job_withheld", "typing")
+_INITIALIZERS = ("__init__", "__post_init__")
 _LOCAL = object()
 
 # The bodies of the functions in modules with a plan, by file and first line.
@@ -107,13 +108,12 @@ class _Analysis:
             name = getattr(value, "__qualname__", "<")  # Closures and partial functions have a state.
             return "<" not in name and name not in (*_MUTATORS, "eval")
         if isinstance(value, type):
-            members = [member for name, member in vars(value).items() if callable(member) or name[:2] != "__"]
-            return all(map(self._is_inert, [kind, *value.__bases__, *members]))
+            return all(map(self._is_inert, [kind, *value.__bases__, *_members(value)]))
         return kind is types.FunctionType and self._is_pure_function(value)
 
     def _is_pure_origin(self, statement: ast.stmt, scope: Mapping[str, Any]) -> bool:
         functions = [node for node in ast.walk(statement) if isinstance(node, FUNCTIONS)]
-        return all(self.is_pure(node.body, scope, ["self"]) for node in functions if node is statement or node.name == "__init__")
+        return all(self.is_pure(node.body, scope, ["self"]) for node in functions if node is statement or node.name in _INITIALIZERS)
 
     def _is_pure_function(self, function: types.FunctionType) -> bool:
         code = function.__code__
@@ -121,8 +121,23 @@ class _Analysis:
         if not body or set(code.co_freevars) - {"__class__"}:
             return False
         scope = function.__globals__ | dict.fromkeys((*code.co_varnames, *code.co_cellvars), _LOCAL)
-        writable = ["self"] if code.co_name == "__init__" else []
+        writable = ["self"] if code.co_name in _INITIALIZERS else []
         return self._is_inert((function.__defaults__, function.__kwdefaults__)) and self.is_pure(body, scope, writable)
+
+
+def _members(cls: type) -> Iterator[object]:
+    """Yield the values that code can reach through a class. The generated methods of a dataclass use only its fields."""
+    fields = vars(cls).get("__dataclass_fields__", {})
+    for field in fields.values():
+        yield from (value for value in (field.default, field.default_factory) if value is not sys.modules["dataclasses"].MISSING)
+    for name, member in vars(cls).items():
+        if not name.startswith("__") or (callable(member) and not (fields and _is_generated(name, member))):
+            yield member
+
+
+def _is_generated(name: str, method: object) -> bool:
+    function = getattr(method, "__wrapped__", None) if name == "__repr__" else method
+    return type(function) is types.FunctionType and function.__code__.co_filename == "<string>"
 
 
 def _changed(node: ast.AST) -> Iterator[ast.expr]:

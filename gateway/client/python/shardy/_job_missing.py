@@ -5,7 +5,7 @@ import sys
 import types
 import weakref
 from collections.abc import Iterator
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from ._job_withheld import WithheldError, uses
 
@@ -41,6 +41,16 @@ statements: list[str] = []
 unset: dict[str, int] = {}
 # The placeholders for which _job_imports notes whether a statement stores them, by id.
 traced: "weakref.WeakValueDictionary[int, Unavailable]" = weakref.WeakValueDictionary()
+
+
+class ImportPlan(NamedTuple):
+    """The client's instructions for importing one of the user's modules."""
+
+    # The imports that become placeholders, as "module" or "module:member", with the reason and the names that * stands for.
+    missing: dict[str, tuple[str, tuple[str, ...]]]
+    variables: tuple[str, ...]  # the client's environment variables that the module names
+    is_loaded: bool  # on the client
+    constants: dict[str, bool | None]  # from _singletons
 
 
 class UnavailableError(WithheldError):

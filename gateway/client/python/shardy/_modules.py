@@ -3,15 +3,18 @@
 import functools
 import importlib.machinery
 import importlib.util
+import linecache
 import os
 import re
 import sys
 from collections.abc import Collection, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from ._changes import changes_in, changes_in_file
 from ._codec import EncodeError
 from ._installed import Installed
+from ._job_missing import ImportPlan
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
 from ._singletons import constants
@@ -19,10 +22,6 @@ from ._source import Import, imports_of, notebook_cells, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
-# A plan tells _job_imports how to import a module. It has the imports that become placeholders, the client's environment
-# variables that the module names, whether the client has imported it, and the constants from _singletons.
-Missing = tuple[str, str, tuple[str, ...]]  # "module" or "module:member", the reason, and the names that * stands for
-Plan = tuple[tuple[Missing, ...], tuple[str, ...], bool, tuple[tuple[str, bool | None], ...]]
 
 _VARIABLE = re.compile(rb"""[(\[]\s*["'](\w+)["'](?!\] *=[^=])""")  # A function of the user's may read it.
 _ENVIRONMENT = re.compile(rb"environ|getenv")
@@ -32,7 +31,7 @@ _SITES = frozenset({"site-packages", "dist-packages"})
 
 def is_importable(name: str) -> bool:
     """Report whether the definitions in a loaded module travel by name. Those of scripts travel as source."""
-    return name not in ("__main__", "__mp_main__") and getattr(sys.modules.get(name), "__spec__", None) is not None
+    return name not in ("__main__", "__mp_main__") and _loaded_spec(name) is not None
 
 
 def locations(files: Collection[str]) -> dict[str, str]:
@@ -61,6 +60,15 @@ def _is_own_path(top: str, location: str) -> bool:
     return path.suffix in (".py", "") and not any(root.glob(f"{top}-*.dist-info"))
 
 
+class _Planned(NamedTuple):
+    plans: dict[str, ImportPlan]
+    files: Files
+    specs: dict[str, importlib.machinery.ModuleSpec | None]  # A module gets a new one whenever the client imports or reloads it.
+
+    def is_current(self, files: Files) -> bool:
+        return files is self.files and all(_loaded_spec(name) is spec for name, spec in self.specs.items())
+
+
 class Modules:
     """Finds the user's files that a module needs, without importing anything."""
 
@@ -69,7 +77,7 @@ class Modules:
         self._installed = installed
         self._parsed: dict[str, tuple[Stamp, bytes, list[Import]]] = {}  # by path
         self._closures: dict[tuple[str, bool], tuple[list[Stamp], Files]] = {}
-        self._plans: dict[str, tuple[Files, dict[str, Plan]]] = {}  # Each is valid for that result of files_for.
+        self._plans: dict[str, _Planned] = {}
 
     def in_base_runtime(self, name: str) -> bool:
         return name.partition(".")[0] in self._provided
@@ -101,18 +109,19 @@ class Modules:
             return str(error)
         return ""
 
-    def plans_for(self, name: str) -> dict[str, Plan]:
+    def plans_for(self, name: str) -> dict[str, ImportPlan]:
         """Return the plans for the user's modules that importing one runs, or none if they need no placeholders or checks."""
         files = self.files_for(name, False)
-        if name not in self._plans or self._plans[name][0] is not files:
+        if name not in self._plans or not self._plans[name].is_current(files):
             plans = dict(self._make_plans(name, files))
             reads_environment = any(map(_ENVIRONMENT.search, files.values()))
-            is_needed = any(missing or (variables and reads_environment) for missing, variables, *_ in plans.values())
+            is_needed = any(plan.missing or (plan.variables and reads_environment) for plan in plans.values())
             is_needed = is_needed or any(map(_MODULE_TABLE.search, files.values()))
-            self._plans[name] = files, _with_constants(plans) if is_needed else {}
-        return self._plans[name][1]
+            specs = {module: _loaded_spec(module) for module in plans}
+            self._plans[name] = _Planned(_with_constants(plans) if is_needed else {}, files, specs)
+        return self._plans[name].plans
 
-    def _make_plans(self, first: str, files: Files) -> Iterator[tuple[str, Plan]]:
+    def _make_plans(self, first: str, files: Files) -> Iterator[tuple[str, ImportPlan]]:
         """An optional import is not followed. It fails in the job, which runs the fallback with a warning."""
         unvisited = set(map(module_name, files))
         pending = [first]
@@ -123,17 +132,17 @@ class Modules:
                 continue
             unvisited.remove(name)
             _, data, imports = self._read(name, spec.origin)
-            missing: list[Missing] = []
+            variables = tuple(key for key in map(bytes.decode, _VARIABLE.findall(data)) if key in os.environ)
+            plan = ImportPlan(missing={}, variables=variables, is_loaded=name in sys.modules, constants={})
             optional = {(found.module, found.names) for found in imports if found.optional}
             for found in imports:
                 if found.required or (found.module, found.names) not in optional:  # The job replaces all equal imports.
                     module = importlib.util.resolve_name(found.module, spec.parent)
                     pending += module, *(f"{module}.{member}" for member in found.names)
-                    missing += self._missing(module, found)
-            variables = tuple(key for key in map(bytes.decode, _VARIABLE.findall(data)) if key in os.environ)
-            yield name, (tuple(missing), variables, name in sys.modules, ())
+                    plan.missing.update((key, (reason, names)) for key, reason, names in self._missing(module, found))
+            yield name, plan
 
-    def _missing(self, module: str, found: Import) -> Iterator[Missing]:
+    def _missing(self, module: str, found: Import) -> Iterator[tuple[str, str, tuple[str, ...]]]:
         if not found.names and (reason := self.unavailable(module)):
             yield module, reason, ()
         for member in found.names:
@@ -197,11 +206,14 @@ class Modules:
         return self._parsed[path]
 
 
-def _with_constants(plans: dict[str, Plan]) -> dict[str, Plan]:
+def _with_constants(plans: dict[str, ImportPlan]) -> dict[str, ImportPlan]:
     names = ("__main__", *plans, *filter(is_own, list(sys.modules)))
-    changes = {name: changes_in_file(getattr(sys.modules.get(name), "__file__", None) or "") for name in names}
+    paths = {name: getattr(sys.modules.get(name), "__file__", None) or "" for name in names}
+    for name in plans:
+        linecache.checkcache(paths[name])  # The job gets the file's present text.
+    changes = {name: changes_in_file(path) for name, path in paths.items()}
     program = [changes_in(notebook_cells()), *changes.values()]
-    return {name: (*plan[:3], tuple(constants(name, changes[name], program))) for name, plan in plans.items()}
+    return {name: plan._replace(constants=dict(constants(name, changes[name], program))) for name, plan in plans.items()}
 
 
 def _stamp(path: str) -> Stamp:
@@ -212,8 +224,12 @@ def _stamp(path: str) -> Stamp:
     return path, status.st_mtime_ns, status.st_size
 
 
+def _loaded_spec(name: str) -> importlib.machinery.ModuleSpec | None:
+    return getattr(sys.modules.get(name), "__spec__", None)
+
+
 def _find_spec(name: str) -> importlib.machinery.ModuleSpec | None:
-    spec: importlib.machinery.ModuleSpec | None = getattr(sys.modules.get(name), "__spec__", None)
+    spec = _loaded_spec(name)
     if spec is not None:
         return spec
     parent = name.rpartition(".")[0]

@@ -6,6 +6,11 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+# Python remembers every name that codecs.lookup is given, even an unknown one.
+MAX_ENCODINGS = 4096
+MAX_ENCODING_LENGTH = 128
+_looked_up: set[str] = set()
+
 
 def extensions(detail: str) -> Iterator[str]:
     """Yield the client's extensions that answer a note of the kind "plugin". The note comes from a worker."""
@@ -14,8 +19,7 @@ def extensions(detail: str) -> Iterator[str]:
     if kind == "attribute":
         yield from _attributes(name)
     elif kind == "encoding":
-        with contextlib.suppress(LookupError, ValueError):
-            yield f"the encoding {codecs.lookup(name).name}"
+        yield from _encodings(name[:MAX_ENCODING_LENGTH])
     elif kind == "format" and pillow:
         if _is_plugin(pillow.SAVE.get(pillow.EXTENSION.get(name, name))):
             yield f"the image format {name}"
@@ -24,6 +28,15 @@ def extensions(detail: str) -> Iterator[str]:
             with contextlib.suppress(Exception):  # Pillow also ignores the errors of this test.
                 if _is_plugin(reader) and (kind == "formats" or not accepts or accepts(bytes.fromhex(name))):
                     yield f"the image format {label}"
+
+
+def _encodings(name: str) -> Iterator[str]:
+    if name not in _looked_up and len(_looked_up) >= MAX_ENCODINGS:
+        yield f"more than {MAX_ENCODINGS} unknown encodings, perhaps including a plugin's"
+        return
+    _looked_up.add(name)
+    with contextlib.suppress(LookupError, ValueError):
+        yield f"the encoding {codecs.lookup(name).name}"
 
 
 def _attributes(path: str) -> Iterator[str]:

@@ -17,8 +17,8 @@ from collections import namedtuple
 from typing import Any
 
 from . import _layout
-from ._codec import SCALARS, Decoder, Reader
-from ._job_missing import Unavailable
+from ._codec import SCALARS, Decoder, Reader, decode
+from ._job_missing import ImportPlan, Unavailable
 from ._job_withheld import WithheldSecret, uses
 from ._library_state import LIBRARY_SETTINGS
 
@@ -106,10 +106,10 @@ class Builder(Reader):
     def step_import(self, name: str) -> Any:
         return importlib.import_module(name)
 
-    def step_plans(self, plans: tuple[tuple[str, Any], ...]) -> None:
+    def step_plans(self, plans: bytes) -> None:
         from ._job_imports import importer  # Most jobs do not need it.
 
-        importer.plans.update(plans)
+        importer.plans.update((name, ImportPlan(*plan)) for name, plan in decode(plans).items())
         self._expect_placeholders()
 
     def step_unavailable(self, namespace: dict[str, Any], name: str, reason: str) -> None:

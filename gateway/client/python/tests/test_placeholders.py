@@ -1,5 +1,6 @@
 """Tests the import of modules that need a package which a job lacks."""
 
+import contextlib
 import functools
 import importlib.util
 import os
@@ -9,30 +10,38 @@ import sys
 import types
 import unittest
 import warnings
+from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _notices, _plugins, _singletons, _traits
+from shardy import _calls, _notices, _plugins, _singletons, _traits
 
 from . import deployment, native
 
 SETUP = "def setup():\n    psutil.cpu_count()\n    gc.enable()\n"
+DATACLASS = "from dataclasses import asdict, dataclass, field\n@dataclass\nclass C:\n    n: int = psutil.cpu_count()\n"
+
+
+@contextlib.contextmanager
+def imported(text: str) -> Iterator[Any]:
+    """Import a text as the only module of a program. The tests' own modules would count as its parts otherwise."""
+    directory = deployment.directory()
+    (directory / "planned.py").write_text(text)
+    with mock.patch.object(sys, "path", [str(directory), *sys.path]), mock.patch("shardy._modules.is_own", "planned".__eq__):
+        try:
+            yield importlib.import_module("planned")
+        finally:
+            del sys.modules["planned"]
 
 
 @unittest.skipUnless(importlib.util.find_spec("psutil"), "this Python lacks psutil")
 class PlaceholderTest(unittest.TestCase):
     def call(self, text: str, head: str = "import functools, gc, logging, psutil\ndef f(x): return x\n") -> Any:
-        directory = deployment.directory()
-        (directory / "planned.py").write_text(head + text)
-        alone = mock.patch("shardy._modules.is_own", "planned".__eq__)  # The tests' own modules assign computed names.
-        with mock.patch.object(sys, "path", [str(directory), *sys.path]), alone:
-            try:
-                values, notes = native.run_batch(importlib.import_module("planned").f, [1])
-                notes["stored"] = [name for detail in notes.get("stored", ()) for name in _singletons.stored_singletons(detail)]
-                return values, {kind: found for kind, found in notes.items() if found and kind != "ticks"}  # A real clock runs.
-            finally:
-                del sys.modules["planned"]
+        with imported(head + text) as module:
+            values, notes = native.run_batch(module.f, [1])
+            notes["stored"] = [name for detail in notes.get("stored", ()) for name in _singletons.stored_singletons(detail)]
+            return values, {kind: found for kind, found in notes.items() if found and kind != "ticks"}  # A real clock runs.
 
     def test_lost_effects_are_noted(self) -> None:
         for text in (
@@ -51,6 +60,8 @@ class PlaceholderTest(unittest.TestCase):
             "I = iter([1, 2])\nX = psutil.cpu_count() + next(I)",
             "setattr(f, 'n', psutil.cpu_count())",
             "def g(): f.n = psutil.cpu_count()\nX = g()",
+            DATACLASS + "    k: None = field(default_factory=gc.enable)\nX = C(psutil.cpu_count())",
+            DATACLASS + "    def __post_init__(self): gc.enable()\nX = C(psutil.cpu_count())",
             SETUP + "setup()",
             SETUP + "DONE = setup()",
         ):
@@ -68,6 +79,8 @@ class PlaceholderTest(unittest.TestCase):
     def test_plain_data_and_pure_definitions_are_quiet(self) -> None:
         for text in (
             "import math, os\nX = f(math.sqrt(psutil.cpu_count())), os.path.join('a', 'b')",
+            DATACLASS + "    k: list = field(default_factory=list)\nD = asdict(C())\ndef f(x): return D['n'] and x",
+            DATACLASS + "    def __post_init__(self): self.k = self.n + 1\nX = C()",
             "T = {}\nfor n in range(2): T[n] = psutil.cpu_count()",
             "class C:\n    def __init__(self, n): self.n = n\nX = C(psutil.cpu_count())",
             "class C(psutil.Process):\n    def __init__(self): self.n = 1\n    def g(self): gc.enable()\nX = C()",
@@ -88,6 +101,17 @@ class PlaceholderTest(unittest.TestCase):
         text = "def f(x, v=(N, WINDOWS, D['n'], C.m, P)): return [operator.is_(one, False) for one in v]"
         self.assertEqual(self.call(text, head), ([[True] * 5], {}))
 
+    def test_shared_value_keeps_its_identity(self) -> None:
+        self.assertEqual(self.call("A = B = [1, 2]\ndef f(x): return A is B, A, B"), ([(True, [1, 2], [1, 2])], {}))
+
+    def test_constant_follows_a_reload(self) -> None:
+        with imported("import psutil\nG = psutil.cpu_count() > 0\ndef f(x, g=G): return g") as module:
+            first = native.prepare(module.f)
+            self.assertEqual(native.run_prepared(first, [1], [])[0], [True])
+            with mock.patch("psutil.cpu_count", return_value=0):
+                importlib.reload(module)
+            self.assertEqual(native.run_prepared(_calls.Function(first._preparer, module.f), [1], [])[0], [False])
+
     def test_stored_placeholder_of_a_singleton_is_noted(self) -> None:
         head = "import psutil, sys\nN = psutil.cpu_count() and None\nD = {'n': [None], 'k': psutil.cpu_count()}\n"
         for value, later, names in (
@@ -105,6 +129,7 @@ class PlaceholderTest(unittest.TestCase):
     def test_stored_placeholder_is_quiet_if_the_call_cannot_get_it(self) -> None:
         for text in (
             "def g(k=psutil.AF_LINK): 'Text.'\nassert g.__doc__",
+            "from psutil import AF_LINK",
             "class C:\n    def g(self, k=psutil.POSIX): pass",
             "K = {'a': psutil.POSIX}\ndef f(x): return K['a'] and x",
             "M = psutil.virtual_memory()\ndef f(x, n=M.total): return x",
@@ -146,6 +171,13 @@ class PlaceholderTest(unittest.TestCase):
         details = ["".join(draw.choices(pieces, k=draw.randint(1, 6))) for _ in range(20_000)]
         found = {name for detail in details for name in (*_singletons.stored_singletons(detail), *_plugins.extensions(detail))}
         self.assertEqual(found, set())
+
+    @mock.patch("shardy._plugins._looked_up", set())
+    def test_workers_cannot_fill_the_cache_of_encodings(self) -> None:
+        with mock.patch("codecs.lookup", side_effect=LookupError) as lookup:
+            found = [text for n in range(_plugins.MAX_ENCODINGS + 1) for text in _plugins.extensions(f"encoding e{n}")]
+        self.assertEqual(lookup.call_count, _plugins.MAX_ENCODINGS)
+        self.assertRegex("\n".join(found), "^more than .* encodings.*$")
 
     def test_library_cannot_ask_for_the_class_of_a_variable(self) -> None:
         text = "N = psutil.cpu_count()\ndef f(x, n=next(map(isinstance, [N], [int]))): return n"
