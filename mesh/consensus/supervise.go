@@ -36,7 +36,8 @@ func (e *Engine) run(ctx context.Context) {
 	defer close(e.done)
 	s := &supervisor{e: e}
 	defer s.stop()
-	ticker := time.NewTicker(e.cfg.Heartbeat / checksPerHeartbeat)
+	interval := e.cfg.Heartbeat / checksPerHeartbeat
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	s.start(ctx)
 	for n := 1; ctx.Err() == nil; n++ {
@@ -46,7 +47,9 @@ func (e *Engine) run(ctx context.Context) {
 		case <-e.wake:
 			s.reconcile(ctx)
 		case <-ticker.C:
-			if fresh := s.in != nil && time.Since(s.startedAt) < freshFor*e.cfg.Heartbeat; n%checksPerHeartbeat == 0 || fresh {
+			// One further check confirms lag that was first seen at the end of the period.
+			fresh := s.in != nil && time.Since(s.startedAt) < freshFor*e.cfg.Heartbeat+interval
+			if n%checksPerHeartbeat == 0 || fresh {
 				s.reconcile(ctx)
 				s.checkLag(ctx)
 			}
