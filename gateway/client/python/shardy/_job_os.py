@@ -260,6 +260,8 @@ class _Status:
         if reader == "shutil" and name.endswith("_ns"):  # It passes the value on to View.set_times.
             source = self._view.unknown_time(self._path, self._entry)
             return source if source and name == "st_mtime_ns" else None
+        if reader == "zipfile" and name == "st_mtime" and self._entry.time_of:
+            self._view.note("directory time", self._entry.time_of)
         if reader == "tarfile" and name == "st_mtime":
             self._view.note("archive time", "")
         if reader == "tarfile" and name == "st_uid":

@@ -28,19 +28,13 @@ class Writer(NamedTuple):
     text: str
 
 
-class _Times(NamedTuple):
-    """A directory's status before and after a call has set its times."""
-
-    before: os.stat_result
-    after: os.stat_result
-
-
 class Journal:
     """Holds what some changes have replaced, so that a correction can take them back."""
 
     def __init__(self) -> None:
         self.entries: list[tuple[str, Writer, str | bool]] = []  # A path had this saved file, a directory or nothing.
-        self.times: dict[str, _Times] = {}
+        # For each directory whose times were set: its earlier status, unless it is new, and its new time of modification.
+        self._times: dict[str, tuple[os.stat_result | None, int]] = {}
         self._saved: tempfile.TemporaryDirectory[str] | None = None
 
     def record(self, path: str, writer: Writer) -> None:
@@ -54,6 +48,17 @@ class Journal:
         except OSError:  # The directories may be on different file systems.
             shutil.copy2(path, copy)
         self.entries.append((path, writer, copy))
+
+    def record_times(self, path: str, before: os.stat_result | None) -> None:
+        first, _ = self._times.get(path, (before, 0))
+        self._times[path] = first, os.stat(path).st_mtime_ns
+
+    def earlier_times(self) -> Iterator[tuple[str, tuple[int, int]]]:
+        """Yield the times to restore for the directories that have not changed again."""
+        for path, (before, mtime_ns) in self._times.items():
+            now = _status(path)
+            if before and now and now.st_mtime_ns == mtime_ns:
+                yield path, (before.st_atime_ns, before.st_mtime_ns)
 
     def close(self) -> None:
         if self._saved:
@@ -74,6 +79,8 @@ class Outputs:
         with self._lock, contextlib.ExitStack() as cleanup:
             targets = {self._target(writer, path, c): c for path, c in changes.items() if c.content is not False or may_exist(path)}
             removed = [path for path, change in targets.items() if change.content is False]
+            directories = [path for path, change in targets.items() if change.content is True and root_of(path, self.declared.writable)]
+            before = {path: _status(path) for path in directories}
             partial = {}
             try:
                 for path, change in sorted(targets.items()):  # A directory precedes its files.
@@ -93,9 +100,10 @@ class Outputs:
                     else:
                         _remove(path)
                     self._written[path] = writer, time.monotonic()
-                for path, change in targets.items():
-                    if change.content is True and root_of(path, self.declared.writable):
-                        _date_directory(path, change, journal)
+                for path in directories:
+                    _set_times(path, targets[path])
+                    if journal:
+                        journal.record_times(path, before[path])
             except OSError as error:
                 raise TransferError(f"{shown(path)} cannot be changed: {error.strerror}") from None
 
@@ -142,16 +150,16 @@ class Outputs:
     def undo(self, journal: Journal) -> None:
         """Take changes back, except where a later call has changed the file again."""
         with self._lock, contextlib.ExitStack() as cleanup:
-            for path, times in journal.times.items():
-                with _restoring(path), contextlib.suppress(FileNotFoundError):
-                    if os.stat(path).st_mtime_ns == times.after.st_mtime_ns:
-                        os.utime(path, ns=(times.before.st_atime_ns, times.before.st_mtime_ns))
+            dated = list(journal.earlier_times())  # Restoring a file changes the time of its directory.
             for path, writer, before in reversed(journal.entries):
                 if self._written.get(path, (writer, 0))[0] != writer:
                     continue
                 self._written.pop(path, None)
                 with _restoring(path):
                     _restore(path, before, cleanup)
+            for path, times in dated:
+                with _restoring(path):
+                    os.utime(path, ns=times)
         journal.close()
 
     def note_failure(self, call: Future[Any]) -> None:
@@ -175,11 +183,11 @@ def _set_times(path: str, change: Change) -> None:
         os.utime(path, ns=(time.time_ns() if change.atime_ns is None else change.atime_ns, change.mtime_ns))
 
 
-def _date_directory(path: str, change: Change, journal: Journal | None) -> None:
-    before = journal.times[path].before if journal and path in journal.times else os.stat(path)
-    _set_times(path, change)
-    if journal:
-        journal.times[path] = _Times(before, os.stat(path))
+def _status(path: str) -> os.stat_result | None:
+    try:
+        return os.stat(path)
+    except OSError:
+        return None
 
 
 @contextlib.contextmanager

@@ -78,7 +78,7 @@ class LiarTest(InDirectory):
             os.utime(path, (1, 1))
         channel = ScriptedChannel()
         with self.assertRaises(shardy.CorrectedError), self.assertLogs("shardy"), channel.executor(0, outputs=["out"]) as pool:
-            send(channel, [], dict.fromkeys(directories, Change(True, mtime_ns=2 * 10**9)))
+            send(channel, [], {"out/kept/file": b"wrong", **dict.fromkeys(directories, Change(True, mtime_ns=2 * 10**9))})
             pool.submit(abs, 1).result(TIMEOUT)
             self.assertEqual(os.path.getmtime("out/kept"), 2)
             os.utime("out/changed", (3, 3))

@@ -237,6 +237,8 @@ class FilesTest(InDirectory):
             "os.chmod('out', 0o711)": "call os.chmod on the client",
             "import tarfile; os.utime('out/new', (1, 1)); tarfile.open('out/tar', 'w').add('out/new')": "out/new the owner 0",
             "import tarfile; tarfile.open('out/tar', 'w').add('out/new')": "the year 1970",
+            "import shutil, zipfile; os.mkdir('out/z'); shutil.copystat('out', 'out/z'); "
+            "zipfile.ZipInfo.from_file('out/z'); os.rmdir('out/z')": "copy the time of the directory",
             "os.utime('.', (1, 1))": "call os.utime on the client",
             "import shutil; os.mkdir('out/d'); shutil.copystat('out', 'out/d')": "copy the time of the directory",
         }
