@@ -146,7 +146,9 @@ def _changed(node: ast.AST) -> Iterator[ast.expr]:
             yield node.value
         case ast.Attribute() if node.attr in _MUTATORS:
             yield node.value
-        case ast.AugAssign(target=ast.Name()):
+        case ast.Call(func=ast.Attribute(value=ast.Name() | ast.Attribute(), attr=name), args=[first, *_]) if name in _INITIALIZERS:
+            yield first  # The initializer's self is an existing object.
+        case ast.AugAssign():
             yield node.target
 
 

@@ -62,6 +62,8 @@ class PlaceholderTest(unittest.TestCase):
             "def g(): f.n = psutil.cpu_count()\nX = g()",
             DATACLASS + "    k: None = field(default_factory=gc.enable)\nX = C(psutil.cpu_count())",
             DATACLASS + "    def __post_init__(self): gc.enable()\nX = C(psutil.cpu_count())",
+            DATACLASS + "    seen = []\n    def __post_init__(self): self.seen += [1]\nX = C(psutil.cpu_count())",
+            "class C:\n    def __post_init__(self): self.n = 1\nX = psutil.cpu_count() and C.__post_init__(f)",
             SETUP + "setup()",
             SETUP + "DONE = setup()",
         ):
