@@ -131,6 +131,10 @@ class ResultReader(Reader):
             value = [escape_lines(note[:1024]) for note in value]
         elif isinstance(target, OSError) and name == "errno" and type(value) is str:
             value = vars(errno).get(value, errno.EIO)
+            args = vars(BaseException)["args"]  # A subclass may have a property of this name.
+            match args.__get__(target):
+                case (int(), str(text)):
+                    args.__set__(target, (value, text))
         elif isinstance(target, SyntaxError | ImportError) and name in ("msg", "name") and type(value) is str:
             value = escape(value)
         elif (cls, name) not in self._attributes and not _is_declared(cls, name, value):

@@ -219,6 +219,8 @@ class _Batch:
             self._watch.note("text", "")
         self._large_steps.clear()
         files = self._files.parts(self._reports) if self._files else []
+        printed = [data for pieces in self._texts.values() for _, _, data in pieces]
+        self._watch.check_error_numbers(data for data in (*self._values, *printed, *files) if isinstance(data, bytes))
         outcomes = encode((self._values, self._errors))
         return with_lengths(outcomes, encode((self._watch.notes([outcomes, *files]), self._texts)), *files)
 

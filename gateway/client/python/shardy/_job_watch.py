@@ -6,10 +6,11 @@ A note has a kind and a detail, such as the name of a variable. An empty detail 
 import builtins
 import contextlib
 import os
+import re
 import sys
 import time
 import types
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from ._job_missing import FAILURES, LOOKUP_ERRORS, missing_capability, missing_names, statements, unset
@@ -111,6 +112,14 @@ class Watch:
         """Remove a note whose only cause has had no effect."""
         if self._notes.get(kind, {}).get(detail) == 1:
             del self._notes[kind][detail]
+
+    def check_error_numbers(self, texts: Iterable[bytes]) -> None:
+        """Note the message of one of the job's own OSErrors. In a log from elsewhere, the number has another text."""
+        for data in texts:
+            for match in re.finditer(rb"\[Errno (\d{1,2})\] ", data) if b"[Errno " in data else ():
+                if data.startswith(os.strerror(int(match[1])).encode(), match.end()):
+                    self.note("error number", "")
+                    return
 
     def notes(self, results: list[bytes]) -> dict[str, list[str]]:
         """Return the notes for some encoded values and files."""

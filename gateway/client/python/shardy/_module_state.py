@@ -33,6 +33,7 @@ _COMPUTED_ACCESS = ("getattr", "vars", "__dict__", "attrgetter", "getmembers", "
 _COMPUTED_IMPORT = ("__import__", "import_module", "modules")
 _CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 _PROCESS_MODULES = ("os", "sys", "logging", "tempfile", "multiprocessing", "random", "shardy")
+_EDITED = "its file has changed, and they import the new text: restart the program, or reload its module and those that import from it"
 _ABSENT = object()
 
 
@@ -245,6 +246,8 @@ class ModuleState:
         if module is None or not is_own(module.__name__):
             return
         self.add_code(function)
+        if self.has_reached(module) and self._capture.modules.is_edited(module.__name__, function.__code__):
+            self._capture.omit(f"{module.__name__}.{function.__qualname__}", _EDITED)
         if not {"globals", "eval", "exec"}.isdisjoint(names_in(function.__code__).loaded):
             for name in list(vars(module)):
                 self._guess(self._use, module, [name])

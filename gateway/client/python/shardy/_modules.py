@@ -7,6 +7,7 @@ import linecache
 import os
 import re
 import sys
+import types
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -18,7 +19,7 @@ from ._job_missing import ImportPlan
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
 from ._singletons import constants
-from ._source import Import, imports_of, notebook_cells, parse
+from ._source import Import, imports_of, is_defined_in, notebook_cells, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
@@ -108,6 +109,14 @@ class Modules:
         except EncodeError as error:
             return str(error)
         return ""
+
+    def is_edited(self, name: str, code: types.CodeType) -> bool:
+        """Report whether the file that a job imports for one of the user's modules no longer has this function."""
+        spec = _loaded_spec(name)
+        # Other loaders, such as that of pytest, rewrite the code.
+        if not spec or type(spec.loader) is not importlib.machinery.SourceFileLoader or spec.origin != code.co_filename:
+            return False
+        return not is_defined_in(code, self._read(name, code.co_filename)[1])
 
     def plans_for(self, name: str) -> dict[str, ImportPlan]:
         """Return the plans for the user's modules that importing one runs, or none if they need no placeholders or checks."""

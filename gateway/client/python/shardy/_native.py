@@ -11,6 +11,7 @@ NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 
 ON_CLIENT = "do that step on the client, before or after the call"
 _REBUILD = "have the operator replace the runtime with one from `cmd/python-runtime/build.sh`"
+_NETWORKS = "pass the numbers and strings that the call needs as arguments, or export a model to ONNX and apply it with `shardy infer`"
 
 # These packages are known to need their native code, which saves reading them.
 ADVICE = {
@@ -24,8 +25,8 @@ ADVICE = {
     "pillow_heif": "convert the image to PNG or JPEG on the client",
     "scipy": "use NumPy or the modules math and statistics in the function, or call SciPy on the client",
     "sklearn": "train the scikit-learn model on the client, export it to ONNX, and apply it with `shardy infer`",
-    "tensorflow": "export the model to ONNX, and apply it with `shardy infer`",
-    "torch": "export the model to ONNX, and apply it with `shardy infer`",
+    "tensorflow": _NETWORKS,
+    "torch": _NETWORKS,
 }
 
 

@@ -109,6 +109,8 @@ _MESSAGES = {
     "use eigh in place of eig, and method='cholesky' in a generator's multivariate_normal",
     "withheld": "got a TypeError, possibly because {} was withheld as a credential: "
     "if workers may read it, use it by name in the function",
+    "error number": "may use the number of an OSError, which differs in a job: return the exception itself or its strerror, "
+    "and compare numbers with those of the module errno",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
 
@@ -182,6 +184,8 @@ class Notices:
         if not (time.timezone or time.daylight):
             found["local time"] = found["archive zone"] = []
         found["C long"] = [""] if "C long" in traits else []
+        if "error number" in traits:
+            found["error number"] = [""]
         ignored = {*_DISPENSABLE, *notes.get("module", ())}
         if "html.parser" in traits and "other parser" not in traits:
             ignored.update(("html5lib bs4", "lxml bs4"))

@@ -2,6 +2,7 @@
 
 import builtins
 import contextlib
+import errno
 import functools
 import re
 from collections.abc import Collection, Sequence
@@ -111,6 +112,8 @@ def remote_error(description: Any, call: str, job: str, setup: Setup, shipped: C
         if key not in RemoteError.__annotations__ or (base and is_users(base)):
             with contextlib.suppress(DecodeError, TypeError):
                 reader.set_attribute(error, key, decode(data, reader))
+    if isinstance(error, OSError) and type(number := vars(OSError)["errno"].__get__(error)) is int and number in errno.errorcode:
+        message = re.sub(r"^\[Errno \d+\]", f"[Errno {number}]", message)  # The job has other numbers.
     is_exact = base is not None and (name == base.__qualname__ or base is reader.find(classes[0]))
     error._remote_message = escape_lines(message) if is_exact else f"{escape(name)}: {escape_lines(message)}"
     error.__cause__ = RemoteTraceback(f"{call} failed in job {job}:\n{text.rstrip()}")

@@ -265,6 +265,29 @@ def _compiles_to(node: Definition, class_name: str, code: types.CodeType) -> boo
     return any(_summary(candidate) == _summary(code) for candidate in own)
 
 
+@functools.lru_cache(maxsize=4096)
+def is_defined_in(code: types.CodeType, module: bytes) -> bool:
+    """Report whether a module's source has a function with the same name and operations, on whatever line."""
+    namesakes = _compiled_by_name(module).get(code.co_name, [])
+    if code in namesakes:
+        return True
+    return any(_summary(other) == _summary(code) and _branches(other) == _branches(code) for other in namesakes)
+
+
+@functools.lru_cache(maxsize=256)
+def _compiled_by_name(module: bytes) -> dict[str, list[types.CodeType]]:
+    index: dict[str, list[types.CodeType]] = {}
+    with warnings.catch_warnings(), contextlib.suppress(SyntaxError):
+        warnings.simplefilter("ignore")
+        for code in _nested_codes(compile(module, "<module>", "exec", dont_inherit=True)):
+            index.setdefault(code.co_name, []).append(code)
+    return index
+
+
+def _branches(code: types.CodeType) -> list[str]:
+    return [i.opname for nested in _nested_codes(code) for i in dis.get_instructions(nested) if "JUMP" in i.opname]
+
+
 def _summary(code: types.CodeType) -> list[object]:
     """Return the operations that do not depend on the surroundings of a definition."""
     summary: list[object] = []
