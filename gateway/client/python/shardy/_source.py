@@ -269,9 +269,11 @@ def _compiles_to(node: Definition, class_name: str, code: types.CodeType) -> boo
 def is_defined_in(code: types.CodeType, module: bytes) -> bool:
     """Report whether a module's source has a function with the same name and operations, on whatever line."""
     namesakes = _compiled_by_name(module).get(code.co_name, [])
-    if code in namesakes:
-        return True
-    return any(_summary(other) == _summary(code) and _branches(other) == _branches(code) for other in namesakes)
+    return code in namesakes or _operations(code) in map(_operations, namesakes)
+
+
+def _operations(code: types.CodeType) -> tuple[list[bytes], list[object]]:
+    return [nested.co_code for nested in _nested_codes(code)], _summary(code)
 
 
 @functools.lru_cache(maxsize=256)
@@ -282,10 +284,6 @@ def _compiled_by_name(module: bytes) -> dict[str, list[types.CodeType]]:
         for code in _nested_codes(compile(module, "<module>", "exec", dont_inherit=True)):
             index.setdefault(code.co_name, []).append(code)
     return index
-
-
-def _branches(code: types.CodeType) -> list[str]:
-    return [i.opname for nested in _nested_codes(code) for i in dis.get_instructions(nested) if "JUMP" in i.opname]
 
 
 def _summary(code: types.CodeType) -> list[object]:

@@ -26,7 +26,7 @@ _OWN_PATTERNS = {
     "image formats": re.compile(rb"registered_extensions|Image\.(EXTENSION|MIME|OPEN|SAVE)\b"),
     "local time": re.compile(rb"\.fromtimestamp\([^,\n]*\n|\.(astimezone|timestamp)\(\)|\b(localtime|mktime|ctime)\("),
     "strict": re.compile(rb"""(simplefilter\(|filterwarnings\(|action=)["']error["'](\)|.*RuntimeWarning)"""),
-    "error number": re.compile(rb"\.errno *([=!]= *|(not )?in *[(\[{])\d|\breturn\b(?!.*errorcode).*\.errno *[,)\]}\r\n]"),
+    "error number": re.compile(rb"\.errno *([=!]= *|(not )?in *[(\[{])\d\d?\b|\breturn\b(?!.*errorcode).*\.errno *[,)\]}\r\n]"),
     "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\w ]*[lLnNP][\w ]*["']"""),
 }
 
