@@ -3,9 +3,11 @@
 import __future__
 
 import ast
+import bisect
 import contextlib
 import dis
 import functools
+import inspect
 import linecache
 import re
 import sys
@@ -21,6 +23,10 @@ Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 # In getattr(module, "NAME") and getattr(module, "NAME", 0), one of these operations follows the string.
 _AFTER_LITERAL_NAME = ("CALL", "PRECALL", "LOAD_CONST", "LOAD_SMALL_INT")
+# Whether the compiler emits these depends on the layout of the lines, on the names that the module imports, or on
+# the patch version of the Python that wrote the .pyc file. The other operations determine the meaning without them.
+_INCIDENTAL_OPERATIONS = ("EXTENDED_ARG", "GET_ITER", "NOP", "NOT_TAKEN", "PUSH_NULL")
+_SIGNATURE_FLAGS = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 @dataclass(frozen=True)
@@ -233,6 +239,8 @@ def _find(code: types.CodeType, text: str) -> tuple[Definition, str]:
     if len(matching) > 1 and hasattr(code, "co_positions"):
         spans = [(line, column) for line, _, column, end in code.co_positions() if line and column is not None and end]
         matching = [c for c in matching if all(_contains(c[0], span) for span in spans)][-1:] or matching
+    if not matching and len(found) == 1 and code in _compiled_by_name(text).get(_qualified_name(code), []):
+        matching = found  # The rest of the file can change how the compiler optimises a function.
     if not matching:
         raise EncodeError(f"{code.co_filename} has changed since the function {code.co_name} was defined: run or import it again")
     if len({ast.dump(node) for node, _ in matching}) > 1:
@@ -268,37 +276,51 @@ def _compiles_to(node: Definition, class_name: str, code: types.CodeType) -> boo
 @functools.lru_cache(maxsize=4096)
 def is_defined_in(code: types.CodeType, module: bytes) -> bool:
     """Report whether a module's source has a function with the same name and operations, on whatever line."""
-    namesakes = _compiled_by_name(module).get(code.co_name, [])
-    return code in namesakes or _operations(code) in map(_operations, namesakes)
-
-
-def _operations(code: types.CodeType) -> tuple[list[bytes], list[object]]:
-    return [nested.co_code for nested in _nested_codes(code)], _summary(code)
+    namesakes = _compiled_by_name(module).get(_qualified_name(code), [])
+    return code in namesakes or _summary(code) in map(_summary, namesakes)
 
 
 @functools.lru_cache(maxsize=256)
-def _compiled_by_name(module: bytes) -> dict[str, list[types.CodeType]]:
+def _compiled_by_name(module: str | bytes) -> dict[str, list[types.CodeType]]:
     index: dict[str, list[types.CodeType]] = {}
     with warnings.catch_warnings(), contextlib.suppress(SyntaxError):
         warnings.simplefilter("ignore")
         for code in _nested_codes(compile(module, "<module>", "exec", dont_inherit=True)):
-            index.setdefault(code.co_name, []).append(code)
+            index.setdefault(_qualified_name(code), []).append(code)
     return index
 
 
+def _qualified_name(code: types.CodeType) -> str:
+    return getattr(code, "co_qualname", code.co_name)  # Python 3.10 does not record it.
+
+
 def _summary(code: types.CodeType) -> list[object]:
-    """Return the operations that do not depend on the surroundings of a definition."""
-    summary: list[object] = []
-    for nested in _nested_codes(code):
-        summary.append(nested.co_varnames)
-        for i in dis.get_instructions(nested):
-            if i.opcode in dis.hasconst and not isinstance(i.argval, types.CodeType) and "<locals>" not in repr(i.argval):
-                summary.append(i.argval if isinstance(i.argval, frozenset) else repr(i.argval))
-            elif i.opcode in dis.hasname or i.opcode in dis.haslocal or i.opname == "LOAD_SMALL_INT":
-                summary.append(i.argval)
-            elif i.opname.startswith(("BINARY_", "UNARY_", "INPLACE_", "COMPARE_", "IS_OP", "CONTAINS_OP")):
-                summary.append((i.opname, i.argval))
+    """Return the signature, operations and exception handlers of a function, without its place in the file."""
+    bytecode = dis.Bytecode(code)
+    operations = [i for i in bytecode if i.opname not in _INCIDENTAL_OPERATIONS]
+    position = functools.partial(bisect.bisect_left, [i.offset for i in operations])
+    summary: list[object] = [code.co_varnames, code.co_flags & _SIGNATURE_FLAGS]
+    summary += code.co_argcount, code.co_posonlyargcount, code.co_kwonlyargcount
+    for operation in operations:
+        argument = operation.argval
+        if operation.opcode in dis.hasconst:
+            argument = _summary_of_constant(code.co_consts[operation.arg or 0])
+        elif operation.opcode in dis.hasjrel or operation.opcode in dis.hasjabs:
+            argument = position(argument)
+        summary.append((operation.opname.replace("LOAD_METHOD", "LOAD_ATTR").replace("_BORROW", ""), argument))
+    for entry in getattr(bytecode, "exception_entries", ()):  # Python 3.10 has operations instead.
+        summary += ((at, position(entry.target)) for at in range(position(entry.start), position(entry.end)))
     return summary
+
+
+def _summary_of_constant(value: object) -> object:
+    if isinstance(value, types.CodeType):
+        return _summary(value)
+    if isinstance(value, frozenset):
+        return sorted(map(repr, value))
+    if isinstance(value, str):
+        value = value.rpartition(".<locals>.")[2]  # A qualified name begins with the surrounding definitions.
+    return repr(value)
 
 
 @functools.lru_cache(maxsize=32)
