@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ._source import parse
+from ._definitions import parse
 
 _MUTATORS = frozenset("add append clear discard extend insert pop remove setdefault update".split())
 _SETTER = re.compile("set|config|register|enable|disable|use")

@@ -16,9 +16,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ._codec import EncodeError
+from ._definitions import parse
 from ._modules import is_importable, is_own
 from ._secrets import Secrets, is_words
-from ._source import parse, source_of
+from ._source import source_of
 
 MAX_VISITS = 16  # of one function, which may be recursive
 

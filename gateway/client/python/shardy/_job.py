@@ -220,7 +220,12 @@ class _Batch:
         self._large_steps.clear()
         files = self._files.parts(self._reports) if self._files else []
         printed = [data for pieces in self._texts.values() for _, _, data in pieces]
-        self._watch.check_error_numbers(data for data in (*self._values, *printed, *files) if isinstance(data, bytes))
+        messages = [  # The client corrects the number with which an OSError's own message begins.
+            message.removeprefix("[Errno" if "errno" in attributes else "").encode(errors="replace")
+            for _, _, message, _, _, attributes in self._errors.values()
+        ]
+        texts = (*self._values, *printed, *messages, *files)
+        self._watch.check_error_numbers(data for data in texts if isinstance(data, bytes))
         outcomes = encode((self._values, self._errors))
         return with_lengths(outcomes, encode((self._watch.notes([outcomes, *files]), self._texts)), *files)
 

@@ -114,9 +114,9 @@ class Watch:
             del self._notes[kind][detail]
 
     def check_error_numbers(self, texts: Iterable[bytes]) -> None:
-        """Note the message of one of the job's own OSErrors. In a log from elsewhere, the number has another text."""
+        """Note the str or repr of one of the job's OSErrors. In a log from elsewhere, the number has another text."""
         for data in texts:
-            for match in re.finditer(rb"\[Errno (\d{1,2})\] ", data) if b"[Errno " in data else ():
+            for match in re.finditer(rb"Err(?:no |or\()(\d\d?)(?:\] |, ')", data) if b"Err" in data else ():
                 if data.startswith(os.strerror(int(match[1])).encode(), match.end()):
                     self.note("error number", "")
                     return

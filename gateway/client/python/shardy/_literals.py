@@ -16,9 +16,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from ._consumption import COPIES, ENUMERATIONS, INSPECTIONS
+from ._definitions import parse
 from ._job_withheld import FACTORY
 from ._secrets import formatted_in, is_vocabulary, is_words, looks_secret, name_in_pair, setting_in, text_of
-from ._source import parse
 from ._withholding import printable
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)

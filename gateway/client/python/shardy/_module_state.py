@@ -246,7 +246,7 @@ class ModuleState:
         if module is None or not is_own(module.__name__):
             return
         self.add_code(function)
-        if self.has_reached(module) and self._capture.modules.is_edited(module.__name__, function.__code__):
+        if self.has_reached(module) and self._capture.modules.is_edited(module.__name__, function):
             self._capture.omit(f"{module.__name__}.{function.__qualname__}", _EDITED)
         if not {"globals", "eval", "exec"}.isdisjoint(names_in(function.__code__).loaded):
             for name in list(vars(module)):

@@ -14,12 +14,13 @@ from typing import NamedTuple
 
 from ._changes import changes_in, changes_in_file
 from ._codec import EncodeError
+from ._definitions import is_defined_in, parse
 from ._installed import Installed
 from ._job_missing import ImportPlan
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
 from ._singletons import constants
-from ._source import Import, imports_of, is_defined_in, notebook_cells, parse
+from ._source import Import, imports_of, notebook_cells
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
@@ -110,13 +111,14 @@ class Modules:
             return str(error)
         return ""
 
-    def is_edited(self, name: str, code: types.CodeType) -> bool:
+    def is_edited(self, name: str, function: types.FunctionType) -> bool:
         """Report whether the file that a job imports for one of the user's modules no longer has this function."""
         spec = _loaded_spec(name)
+        path = function.__code__.co_filename
         # Other loaders, such as that of pytest, rewrite the code.
-        if not spec or type(spec.loader) is not importlib.machinery.SourceFileLoader or spec.origin != code.co_filename:
+        if not spec or type(spec.loader) is not importlib.machinery.SourceFileLoader or spec.origin != path:
             return False
-        return not is_defined_in(code, self._read(name, code.co_filename)[1])
+        return not is_defined_in(function, self._read(name, path)[1])
 
     def plans_for(self, name: str) -> dict[str, ImportPlan]:
         """Return the plans for the user's modules that importing one runs, or none if they need no placeholders or checks."""

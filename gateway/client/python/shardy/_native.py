@@ -5,7 +5,7 @@ import importlib.util
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-from ._source import parse
+from ._definitions import parse
 
 NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 

@@ -110,7 +110,7 @@ _MESSAGES = {
     "withheld": "got a TypeError, possibly because {} was withheld as a credential: "
     "if workers may read it, use it by name in the function",
     "error number": "may use the number of an OSError, which differs in a job: return the exception itself or its strerror, "
-    "and compare numbers with those of the module errno",
+    "compare it as in e.errno == errno.ENOENT, and raise it as OSError(errno.EIO, os.strerror(errno.EIO))",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
 

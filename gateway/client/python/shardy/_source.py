@@ -3,11 +3,9 @@
 import __future__
 
 import ast
-import bisect
 import contextlib
 import dis
 import functools
-import inspect
 import linecache
 import re
 import sys
@@ -17,16 +15,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ._codec import EncodeError
-
-Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+from ._definitions import Definition, definitions_in, equal_definitions, nested_codes, parse, summary_of
 
 _GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 # In getattr(module, "NAME") and getattr(module, "NAME", 0), one of these operations follows the string.
 _AFTER_LITERAL_NAME = ("CALL", "PRECALL", "LOAD_CONST", "LOAD_SMALL_INT")
-# Whether the compiler emits these depends on the layout of the lines, on the names that the module imports, or on
-# the patch version of the Python that wrote the .pyc file. The other operations determine the meaning without them.
-_INCIDENTAL_OPERATIONS = ("EXTENDED_ARG", "GET_ITER", "NOP", "NOT_TAKEN", "PUSH_NULL")
-_SIGNATURE_FLAGS = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 @dataclass(frozen=True)
@@ -93,7 +86,7 @@ def _source_of(code: types.CodeType, filename: str) -> Source:
         filename=filename,
         line_offset=node.lineno - 1 - len(headers),
         global_names=names_in(code).loaded,
-        attribute_names=frozenset(name for c in _nested_codes(code) for name in c.co_names),
+        attribute_names=frozenset(name for c in nested_codes(code) for name in c.co_names),
         imports=tuple(imports_of([] if isinstance(node, ast.Lambda) else node.body)),
     )
 
@@ -123,16 +116,9 @@ def _timed_statements() -> Iterator[str]:
                         yield text.lstrip()
 
 
-def _nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, types.CodeType):
-            yield from _nested_codes(constant)
-
-
 @functools.lru_cache(maxsize=4096)
 def names_in(code: types.CodeType) -> Names:
-    codes = list(_nested_codes(code))
+    codes = list(nested_codes(code))
     operations = [i for nested in codes for i in dis.get_instructions(nested) if i.opname != "EXTENDED_ARG"]
     loaded = {i.argval for i in operations if i.opname in _GLOBAL_LOADS}
     imports = {_imported_name(operations, at) for at, i in enumerate(operations) if i.opname == "IMPORT_NAME"}
@@ -173,7 +159,7 @@ def _keys(code: types.CodeType, operations: list[dis.Instruction]) -> Iterator[s
     for operation in operations:
         if "LOAD_FAST" in operation.opname or operation.opname.endswith("DEREF"):
             yield from received.intersection(_variables(operation))
-    for constant in (constant for nested in _nested_codes(code) for constant in nested.co_consts):
+    for constant in (constant for nested in nested_codes(code) for constant in nested.co_consts):
         for text in constant if type(constant) in (tuple, frozenset) else (constant,):
             if type(text) is str:
                 yield text
@@ -232,15 +218,16 @@ def _uses_own_name_as_global(code: types.CodeType, class_name: str) -> bool:
 
 def _find(code: types.CodeType, text: str) -> tuple[Definition, str]:
     """Return the definition that code was compiled from, and the name of the class around it."""
-    found = _definitions(text).get((code.co_name, code.co_firstlineno), [])
+    found = definitions_in(text).get((code.co_name, code.co_firstlineno), [])
     if not found:
         raise EncodeError(f"the source of the function {code.co_name} is not in {code.co_filename}: define it in a file or a notebook cell")
     matching = [candidate for candidate in found if _compiles_to(*candidate, code)]
     if len(matching) > 1 and hasattr(code, "co_positions"):
         spans = [(line, column) for line, _, column, end in code.co_positions() if line and column is not None and end]
         matching = [c for c in matching if all(_contains(c[0], span) for span in spans)][-1:] or matching
-    if not matching and len(found) == 1 and code in _compiled_by_name(text).get(_qualified_name(code), []):
-        matching = found  # The rest of the file can change how the compiler optimises a function.
+    if not matching and len(found) == 1:  # The rest of the file can change how the compiler optimises a function.
+        lines = [node.lineno for node in equal_definitions(code, text, False)]
+        matching = found if found[0][0].lineno in lines else []
     if not matching:
         raise EncodeError(f"{code.co_filename} has changed since the function {code.co_name} was defined: run or import it again")
     if len({ast.dump(node) for node, _ in matching}) > 1:
@@ -267,83 +254,10 @@ def _compiles_to(node: Definition, class_name: str, code: types.CodeType) -> boo
             compiled = compile(module, code.co_filename, "exec", flags=code.co_flags & __future__.annotations.compiler_flag, dont_inherit=True)
         except SyntaxError:
             return False
-    own = [c for c in _nested_codes(compiled) if (c.co_name, c.co_firstlineno) == (code.co_name, code.co_firstlineno)]
+    own = [c for c in nested_codes(compiled) if (c.co_name, c.co_firstlineno) == (code.co_name, code.co_firstlineno)]
     if isinstance(node, ast.Lambda) and not (node.args.defaults or any(node.args.kw_defaults)):
         own = own[:1]  # The others are lambdas in its body.
-    return any(_summary(candidate) == _summary(code) for candidate in own)
-
-
-@functools.lru_cache(maxsize=4096)
-def is_defined_in(code: types.CodeType, module: bytes) -> bool:
-    """Report whether a module's source has a function with the same name and operations, on whatever line."""
-    namesakes = _compiled_by_name(module).get(_qualified_name(code), [])
-    return code in namesakes or _summary(code) in map(_summary, namesakes)
-
-
-@functools.lru_cache(maxsize=256)
-def _compiled_by_name(module: str | bytes) -> dict[str, list[types.CodeType]]:
-    index: dict[str, list[types.CodeType]] = {}
-    with warnings.catch_warnings(), contextlib.suppress(SyntaxError):
-        warnings.simplefilter("ignore")
-        for code in _nested_codes(compile(module, "<module>", "exec", dont_inherit=True)):
-            index.setdefault(_qualified_name(code), []).append(code)
-    return index
-
-
-def _qualified_name(code: types.CodeType) -> str:
-    return getattr(code, "co_qualname", code.co_name)  # Python 3.10 does not record it.
-
-
-def _summary(code: types.CodeType) -> list[object]:
-    """Return the signature, operations and exception handlers of a function, without its place in the file."""
-    bytecode = dis.Bytecode(code)
-    operations = [i for i in bytecode if i.opname not in _INCIDENTAL_OPERATIONS]
-    position = functools.partial(bisect.bisect_left, [i.offset for i in operations])
-    summary: list[object] = [code.co_varnames, code.co_flags & _SIGNATURE_FLAGS]
-    summary += code.co_argcount, code.co_posonlyargcount, code.co_kwonlyargcount
-    for operation in operations:
-        argument = operation.argval
-        if operation.opcode in dis.hasconst:
-            argument = _summary_of_constant(code.co_consts[operation.arg or 0])
-        elif operation.opcode in dis.hasjrel or operation.opcode in dis.hasjabs:
-            argument = position(argument)
-        summary.append((operation.opname.replace("LOAD_METHOD", "LOAD_ATTR").replace("_BORROW", ""), argument))
-    for entry in getattr(bytecode, "exception_entries", ()):  # Python 3.10 has operations instead.
-        summary += ((at, position(entry.target)) for at in range(position(entry.start), position(entry.end)))
-    return summary
-
-
-def _summary_of_constant(value: object) -> object:
-    if isinstance(value, types.CodeType):
-        return _summary(value)
-    if isinstance(value, frozenset):
-        return sorted(map(repr, value))
-    if isinstance(value, str):
-        value = value.rpartition(".<locals>.")[2]  # A qualified name begins with the surrounding definitions.
-    return repr(value)
-
-
-@functools.lru_cache(maxsize=32)
-def _definitions(text: str) -> dict[tuple[str, int], list[tuple[Definition, str]]]:
-    """Index the definitions in a file by their name and the first line of their code."""
-    index: dict[tuple[str, int], list[tuple[Definition, str]]] = {}
-    try:
-        pending: list[tuple[ast.AST, str]] = [(parse(text), "")]
-    except (SyntaxError, ValueError):
-        return index
-    for node, class_name in pending:
-        if isinstance(node, ast.Lambda):
-            index.setdefault(("<lambda>", node.lineno), []).append((node, class_name))
-        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            index.setdefault((node.name, min(n.lineno for n in (node, *node.decorator_list))), []).append((node, class_name))
-        pending += [(child, node.name if isinstance(node, ast.ClassDef) else class_name) for child in ast.iter_child_nodes(node)]
-    return index
-
-
-def parse(text: str | bytes) -> ast.Module:
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # The interpreter has already shown them.
-        return ast.parse(text)
+    return any(summary_of(candidate) == summary_of(code) for candidate in own)
 
 
 def imports_of(statements: list[ast.stmt], required: bool = True, optional: bool = False) -> Iterator[Import]:

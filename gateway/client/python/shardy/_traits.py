@@ -18,6 +18,15 @@ _WORDS = {
     "logging": (b"logging",),
     "pandas": (b"pandas",),
 }
+# Only the attributes of the module errno are the job's own numbers. A variable has the value that it has on the client.
+_ERROR_NUMBER = rb"""
+    (?<!strerror\()(?<!errorcode\[)(?<!errorcode\.get\()
+    ( (\b\w+|[)\]])\.errno\b | getattr\(\w+,\ *["']errno["'][^()\n]*\) )
+    (?! \ *=[^=] | \ +is\b  # It is assigned, or compared with None.
+      | \ *([=!]=|(not\ )?in) [\s(\[{]* (errno\.|errorcode\b|\d{4})  # Databases have numbers of their own.
+    )
+    | \b(OS|IO)Error\(\s* (\d+, | errno\.E\w+,(?!\s*(os\.)?strerror))  # The number may not be recognised as the system's.
+"""
 # Packages have these in code that few programs run, so only the user's code is searched for them.
 _OWN_PATTERNS = {
     "hash": re.compile(rb"\bhash\b"),
@@ -26,7 +35,7 @@ _OWN_PATTERNS = {
     "image formats": re.compile(rb"registered_extensions|Image\.(EXTENSION|MIME|OPEN|SAVE)\b"),
     "local time": re.compile(rb"\.fromtimestamp\([^,\n]*\n|\.(astimezone|timestamp)\(\)|\b(localtime|mktime|ctime)\("),
     "strict": re.compile(rb"""(simplefilter\(|filterwarnings\(|action=)["']error["'](\)|.*RuntimeWarning)"""),
-    "error number": re.compile(rb"\.errno *([=!]= *|(not )?in *[(\[{])\d\d?\b|\breturn\b(?!.*errorcode).*\.errno *[,)\]}\r\n]"),
+    "error number": re.compile(_ERROR_NUMBER, re.VERBOSE),
     "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\w ]*[lLnNP][\w ]*["']"""),
 }
 

@@ -1,11 +1,12 @@
 """Tests what the client concludes from a program's text."""
 
+import os
 import sys
 import unittest
 from typing import Any
 
 from shardy import TransferError
-from shardy._source import is_defined_in
+from shardy._definitions import is_defined_in
 from shardy._traits import own_traits
 
 from . import deployment, native
@@ -20,10 +21,13 @@ EDITS = (
     (ORIGINAL, b"f(", b"g("),
     (ORIGINAL, b"f(x)", b"f(*x)"),
     (ORIGINAL, b"[x, x, x, x, x]", b"x, x, x, x, x"),
+    (ORIGINAL, b"f(x)", b"f(*, x)"),
     (ORIGINAL, b"return", b"raise"),
     (b"f = lambda x: x and 2", b"and", b"or"),
     (b"f = lambda x: dict(a=x)", b"a=", b"b="),
     (b"f = lambda x: f'{x!r}'", b"!r", b"!s"),
+    (b"f = lambda x: min(x, key=lambda y: -y)", b"-y", b"y"),
+    (b"def f(x):\n class A: n = 1", b"1", b"2"),
     (b"f = lambda x: max(*x)", b"*", b""),
     (b"def g(a, b):\n return lambda x: a - b\nf = g(1, 2)", b"a - b", b"b - a"),
     (b"def f(x):\n x.a\n try:\n  x.b\n except: pass", b"x.a\n try:", b"try:\n  x.a"),
@@ -43,9 +47,9 @@ class SourceTest(unittest.TestCase):
     def test_only_a_change_of_the_operations_is_an_edit(self) -> None:
         for text, old, new in EDITS:
             with self.subTest(old=old, new=new):
-                code = define(text, text).__code__
-                self.assertTrue(is_defined_in(code, b"# A comment moves the function.\n" + text))
-                self.assertFalse(is_defined_in(code, text.replace(old, new)))
+                function = define(text, text)
+                self.assertTrue(is_defined_in(function, b"# A comment moves the function.\n" + text))
+                self.assertFalse(is_defined_in(function, text.replace(old, new)))
 
     def test_edited_function_of_a_script_is_refused(self) -> None:
         for text, old, new in EDITS:
@@ -54,18 +58,60 @@ class SourceTest(unittest.TestCase):
                 with self.assertRaisesRegex(TransferError, "has changed since|function f is not in"):
                     native.prepare(define(text, text.replace(old, new))).setup()
 
-    def test_imports_of_a_script_do_not_make_its_function_look_edited(self) -> None:
+    def test_rest_of_a_script_does_not_make_its_function_look_edited(self) -> None:
         # Python 3.13 copies a short last statement into both branches, but a call on an imported name is too long.
         text = b"import gc\ndef f(x):\n if x: x = 1\n else: x = 2\n return gc.get_debug()"
-        self.assertEqual(native.run_batch(define(text, text), [1])[0], [0])
+        self.assertEqual(native.run_batch(define(text, text.replace(b" = ", b"=")), [1])[0], [0])
+        # From Python 3.12 on, any mention of super at the top level changes how its calls are compiled.
+        text = b"parent = super\ndef f(x): return super(bool, x).__repr__()"
+        self.assertEqual(native.run_batch(define(text, text), [True])[0], ["1"])
 
-    @unittest.skipIf(sys.version_info < (3, 11), "code objects have no qualified names")
-    def test_equal_method_of_another_class_does_not_hide_an_edit(self) -> None:
-        text = b"class A:\n def f(x): return 1\nclass B:\n def f(x): return 1\nf = A.f"
-        self.assertFalse(is_defined_in(define(text, text).__code__, text.replace(b"1", b"2", 1)))
+    def test_module_with_an_equal_body_can_still_be_edited(self) -> None:
+        for text, old, new in (
+            (b"class A:\n def f(x): return 1\nclass B:\n def f(x): return 1\nf = A.f", b"1", b"2"),
+            (b"f = lambda x: 1\ng = lambda x: 1", b"1", b"2"),
+            (b"def f(x): return 1\n", b"\n", b"\ndef f(x): return 2"),
+            (b"def f(x, y=-1, z=len): pass", b"1", b"2"),
+            (b"def f(x, *, y, z=('a',)): pass", b"'a'", b"'b'"),
+        ):
+            self.assertTrue(is_defined_in(define(text, text), text), text)
+            self.assertFalse(is_defined_in(define(text, text), text.replace(old, new, 1)), text)
+
+    def test_module_with_the_same_meaning_is_not_edited(self) -> None:
+        for text, old, new in (
+            (b"def f(x):\n pass\n return x", b" pass\n", b""),
+            (b"class __autoreload_class__:\n def f(x): pass\nf = __autoreload_class__.f", b"__autoreload_class__", b"A"),
+            (b"def f(seen=[]): seen.append(1)\nf()", b"", b""),
+            (b"def f(): return 1\nif not f:\n def f(): return 2", b"", b""),
+            (b"def g(): return 1\nf = g\ndef g(): return 2", b"", b""),
+        ):
+            self.assertTrue(is_defined_in(define(text, text), text.replace(old, new)), text)
+
+    @unittest.skipIf(sys.version_info < (3, 14), "annotations are not functions")
+    def test_function_for_annotations_is_not_edited(self) -> None:
+        text = b"class A: n: int\nf = A.__annotate__"
+        self.assertTrue(is_defined_in(define(text, text), text))
+
+    def test_text_of_a_system_error_is_noted(self) -> None:
+        def describe(form: str) -> str:
+            try:
+                return os.readlink("nowhere")
+            except OSError as error:
+                return form.format(error)
+
+        for form, is_noted in (("{}", True), ("{!r}", True), ("{.strerror}", False)):
+            self.assertEqual("error number" in native.run_batch(describe, [form])[1], is_noted, form)
 
     def test_only_numbers_of_the_system_count_as_error_numbers(self) -> None:
-        for text in (b"e.errno != 17", b"e.errno in (2, 20)", b"return name, e.errno"):
+        for text in (
+            *(b"e.errno != 17", b"e.errno in (2, 20)", b"return name, e.errno", b"e.errno == 110", b"code = e.errno"),
+            *(b"e.errno in IGNORED", b"OSError(2, 'gone')", b"OSError(errno.ENOSPC, 'full')", b"f().errno == 2"),
+            b"getattr(e, 'errno', None) == 2",
+        ):
             self.assertIn("error number", own_traits(text), text)
-        for text in (b"e.errno == 1062", b"return e.errno == errno.EEXIST", b"return errno.errorcode[e.errno]"):
+        for text in (
+            *(b"e.errno == 1062", b"return e.errno == errno.EEXIST", b"return errno.errorcode[e.errno]"),
+            *(b"return os.strerror(e.errno)", b"e.errno not in (\n errno.EIO,)", b"self.errno = 1", b"e.errno is None"),
+            *(b"OSError(errno.EIO, os.strerror(errno.EIO))", b"getattr(e, 'errno', None) == errno.EIO"),
+        ):
             self.assertNotIn("error number", own_traits(text), text)
