@@ -70,7 +70,8 @@ func addHint(address string, only bool, procedure string, err error) error {
 		return Exitf(ExitUnavailable,
 			"cannot reach an orchestrator at %s (run \"shardy dev\" to start one with workers): %w", address, e)
 	case e.Code() == connect.CodeUnimplemented && (service == op.LedgerServiceName || service == op.MeshServiceName):
-		return Exitf(ExitRefused, "the orchestrator at %s has no ledger (see serve --mesh): %w", address, err)
+		return Exitf(ExitRefused, "the orchestrator at %s has no ledger "+
+			"(see serve --mesh; in a cluster, check that the one member with that flag is running): %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.DeletionServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s cannot delete content; upgrade it: %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.TenantServiceName:
