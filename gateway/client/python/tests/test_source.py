@@ -1,5 +1,6 @@
 """Tests what the client concludes from a program's text."""
 
+import inspect
 import os
 import sys
 import unittest
@@ -87,10 +88,11 @@ class SourceTest(unittest.TestCase):
         ):
             self.assertTrue(is_defined_in(define(text, text), text.replace(old, new)), text)
 
-    @unittest.skipIf(sys.version_info < (3, 14), "annotations are not functions")
-    def test_function_for_annotations_is_not_edited(self) -> None:
-        text = b"class A: n: int\nf = A.__annotate__"
-        self.assertTrue(is_defined_in(define(text, text), text))
+    def test_no_function_of_an_annotated_class_is_edited(self) -> None:
+        text = b"class f:\n n: int\n def method(self): pass"
+        functions = filter(inspect.isfunction, vars(define(text, text)).values())
+        count = 2 if sys.version_info >= (3, 14) else 1  # The second one computes the annotations.
+        self.assertEqual([is_defined_in(function, text) for function in functions], [True] * count)
 
     def test_text_of_a_system_error_is_noted(self) -> None:
         def describe(form: str) -> str:
