@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ._codec import EncodeError
-from ._definitions import parse
+from ._definitions import defaults_of, parse
 from ._modules import is_importable, is_own
 from ._secrets import Secrets, is_words
 from ._source import source_of
@@ -225,10 +225,9 @@ def _variables(function: Any, args: Sequence[Values], keywords: Mapping[str, Val
     code = function.__code__
     positional = code.co_varnames[: code.co_argcount]
     cells = zip(code.co_freevars, function.__closure__ or (), strict=True)
-    defaults = dict(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
     variables: dict[str, Values] = {name: [] for name in (*code.co_varnames, *code.co_cellvars)}
     variables.update((name, gc.get_referents(cell)) for name, cell in cells)
-    variables.update((name, [value]) for name, value in (defaults | (function.__kwdefaults__ or {})).items())
+    variables.update((name, [value]) for name, value in defaults_of(function).items())
     variables.update(zip(positional, args, strict=False))
     _, rest, further = inspect.getargs(code)
     if rest:

@@ -23,13 +23,19 @@ def is_defined_in(function: types.FunctionType, module: bytes) -> bool:
     code = function.__code__
     if code.co_name == "__annotate__":  # Python 3.14 makes this function from annotations, so it has no definition.
         return True
-    parameters = reversed(code.co_varnames[: code.co_argcount])
-    defaults = dict(zip(parameters, reversed(function.__defaults__ or ()), strict=False)) | (function.__kwdefaults__ or {})
+    defaults = defaults_of(function)
     is_global = function.__globals__.get(code.co_name) is function
     return any(
         all(repr(defaults.get(name, value)) == repr(value) for name, value in _literal_defaults(node))
         for node in equal_definitions(code, module, is_global)
     )
+
+
+def defaults_of(function: types.FunctionType) -> dict[str, object]:
+    """Return the defaults of a function by the names of their parameters."""
+    code = function.__code__
+    parameters = reversed(code.co_varnames[: code.co_argcount])
+    return dict(zip(parameters, reversed(function.__defaults__ or ()), strict=False)) | (function.__kwdefaults__ or {})
 
 
 def _literal_defaults(node: Definition) -> Iterator[tuple[str, object]]:
@@ -53,7 +59,8 @@ def equal_definitions(code: types.CodeType, module: str | bytes, is_global: bool
         last = max((node.lineno for c, node in pairs if (node.lineno, node.col_offset) == (c.co_firstlineno, 0)), default=0)
         pairs = [(c, node) for c, node in pairs if node.lineno >= last]
     pairs = [(c, node) for c, node in pairs if c.co_firstlineno == code.co_firstlineno] or pairs
-    return [node for c, node in pairs if c == code or summary_of(c) == summary_of(code)]
+    summary = functools.cache(summary_of)  # Each lambda is paired with all those on its line.
+    return [node for c, node in pairs if c == code or summary(c) == summary(code)]
 
 
 @functools.lru_cache(maxsize=256)
