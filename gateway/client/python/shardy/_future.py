@@ -2,9 +2,11 @@
 
 import concurrent.futures
 import os
+import threading
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from . import _signals
 from ._calls import Setup
 from ._file_plan import Wishes
 from ._notices import Notices
@@ -12,6 +14,20 @@ from ._notices import Notices
 T = TypeVar("T")
 
 ITEM_BITS = 32  # An ordinal is the number of the submit or map, followed by the item's index in so many bits.
+
+
+class _Waiters(list[Any]):
+    """Makes concurrent.futures.wait and as_completed interruptible.
+
+    They append a waiter while they hold the locks of all its futures, so its event is still unused.
+    """
+
+    __slots__ = ()
+
+    def append(self, waiter: Any) -> None:
+        if type(waiter.event) is threading.Event:
+            waiter.event = _signals.Event()
+        super().append(waiter)
 
 
 class Future(concurrent.futures.Future[T]):
@@ -25,6 +41,7 @@ class Future(concurrent.futures.Future[T]):
 
     def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
         super().__init__()
+        self._waiters = _Waiters()
         self.item = item  # the positional arguments of the call
         self.keywords = keywords
         self._argument = argument
@@ -39,9 +56,9 @@ class Future(concurrent.futures.Future[T]):
         return super().result()
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
-        self._require_reachable()
+        self._wait(timeout)
         with self._condition:
-            error = super().exception(timeout)
+            error = self._exception
             self._seen = True
         if self._notices:
             self._notices.show(self._ordinal)
@@ -53,7 +70,9 @@ class Future(concurrent.futures.Future[T]):
     def _wait(self, timeout: float | None) -> None:
         """Wait for the outcome without reading it."""
         self._require_reachable()
-        super().exception(timeout)
+        with self._condition:
+            _signals.wait_for(self._condition, self.done, timeout)
+        super().exception(0)  # This raises CancelledError or TimeoutError.
 
     def _require_reachable(self) -> None:
         """Refuse to wait in the child of a fork, which lacks the thread that would deliver the outcome."""

@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Callable, Generator, Iterator
 from types import TracebackType
 
-from . import _submit
+from . import _signals, _submit
 from ._channel import Channel, Kind, log
 from ._errors import APIError, Error, Failure, NotFoundError, PipelineError, VerificationWarning
 from ._explain import pipeline_wait
@@ -134,7 +134,7 @@ class Pipeline:
             raise RuntimeError(f"process {self._pid} uploads the input of {self.id}: call finish_upload there")
         with self._reading(None):
             if self._upload:
-                self._upload.join()
+                _signals.join(self._upload)
 
     def _as_completed(self, held: Reorderer, stop: Stop) -> Generator[Result, None, Progress]:
         # The history of a pipeline that has ended is read in full, so that no result is yielded that a later one replaces.

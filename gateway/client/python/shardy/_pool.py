@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sized
 from types import TracebackType
 from typing import Any, Generic, TypeVar
 
+from . import _signals
 from ._executor import Executor, _remaining
 from ._future import Future
 from ._report import Report
@@ -147,7 +148,7 @@ class Pool:
                 raise ValueError("Pool is still running: call close or terminate before join")
             self._joining = True
             self._changed.notify_all()
-            self._changed.wait_for(lambda: not self._busy or self._terminated)
+            _signals.wait_for(self._changed, lambda: not self._busy or self._terminated)
         self._shutdown(cancel=False)
 
     def _require_running(self) -> None:
@@ -196,7 +197,7 @@ class Pool:
 
     def _wait(self, condition: Callable[[], object], timeout: float | None) -> bool:
         with self._changed:
-            self._changed.wait_for(lambda: condition() or self._terminated, timeout)
+            _signals.wait_for(self._changed, lambda: condition() or self._terminated, timeout)
             return bool(condition())
 
     def _require(self, condition: Callable[[], object], timeout: float | None) -> None:

@@ -18,6 +18,7 @@ import weakref
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from . import _signals
 from ._batching import STALL, Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
@@ -333,7 +334,7 @@ class Scheduler:
         """
         with self.changed:
             if not self._in_callback():
-                self.changed.wait_for(lambda: self.waiting_calls < MAX_WAITING_CALLS and self.waiting_bytes < MAX_WAITING_BYTES)
+                _signals.wait_for(self.changed, lambda: self.waiting_calls < MAX_WAITING_CALLS and self.waiting_bytes < MAX_WAITING_BYTES)
             if self._closed:
                 raise RuntimeError("cannot schedule new futures after shutdown")
             lane = self._lane(code)
@@ -363,7 +364,7 @@ class Scheduler:
             runs = {run for run in self._runs if series in run.provisional}
             for run in runs:
                 run.input.end()  # Another series could keep it open for ever.
-            if not self.changed.wait_for(lambda: runs.isdisjoint(self._runs), timeout):
+            if not _signals.wait_for(self.changed, lambda: runs.isdisjoint(self._runs), timeout):
                 raise concurrent.futures.TimeoutError("the referee is still checking the results")
 
     def correction(self) -> CorrectedError:
@@ -399,7 +400,7 @@ class Scheduler:
         if self._in_callback():
             raise RuntimeError("a future's callback cannot wait for its executor: pass wait=False")
         with self.changed:
-            ended = self.changed.wait_for(lambda: not self._dispatching, STOP_SECONDS if cancelled else None)
+            ended = _signals.wait_for(self.changed, lambda: not self._dispatching, STOP_SECONDS if cancelled else None)
         if not ended:
             log.warning('cancelled calls may still be running; find their pipelines with "shardy pipeline list"')
 

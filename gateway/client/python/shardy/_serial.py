@@ -7,6 +7,8 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from . import _signals
+
 
 class Serial:
     """Runs actions in order, in a thread that exists only while there are some. An action must not raise an exception.
@@ -38,7 +40,7 @@ class Serial:
     def join(self) -> None:
         """Wait for all actions, unless one of them is the caller."""
         with self._changed:
-            self._changed.wait_for(lambda: not self._thread or self.is_current())
+            _signals.wait_for(self._changed, lambda: not self._thread or self.is_current())
 
     def _run(self) -> None:
         while True:

@@ -1,6 +1,7 @@
 """Starts orchestrators for the tests. SHARDY names the binary, and PYTHON_RUNTIME the interpreter's directory."""
 
 import atexit
+import contextlib
 import functools
 import importlib.util
 import json
@@ -11,7 +12,7 @@ import sys
 import tempfile
 import time
 import unittest
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -113,17 +114,19 @@ class Deployment:
 
         return wait_for(find, f"the pipeline {json.dumps(name)} to be {state}")
 
-    def python(self, *args: str, cwd: Path) -> "subprocess.Popen[str]":
-        """Start a Python process that finds the package and this deployment."""
+    @contextlib.contextmanager
+    def python(self, *args: str, cwd: Path) -> Iterator["subprocess.Popen[str]"]:
+        """Start a Python process that finds the package and this deployment, and kill it at the end of the block."""
         env = {**os.environ, "SHARDY_ADDRESS": self.address, "PYTHONPATH": str(ROOT)}
-        return subprocess.Popen([sys.executable, *args], cwd=cwd, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        with subprocess.Popen([sys.executable, *args], cwd=cwd, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
 
     def run_python(self, *args: str, cwd: Path) -> str:
-        process = self.python(*args, cwd=cwd)
-        try:
+        with self.python(*args, cwd=cwd) as process:
             output, errors = process.communicate(timeout=TIMEOUT)
-        finally:
-            process.kill()
         # A slow machine causes notices of waits, and the files that are sent have their own. Any other line is a fault.
         notices = "waiting for ", "sending these "
         if process.returncode or any(not line.startswith(notices) for line in errors.splitlines()):

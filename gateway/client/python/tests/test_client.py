@@ -160,7 +160,7 @@ class ProgramTest(unittest.TestCase):
             assert process.stdout
             self.assertEqual(process.stdout.readline(), "waiting\n")
             process.send_signal(signal.SIGINT)
-            self.assertIn("KeyboardInterrupt", process.communicate()[1])
+            self.assertIn("KeyboardInterrupt", process.communicate(timeout=deployment.TIMEOUT)[1])
         self.site.wait_for_pipeline("interrupted", "cancelled")
 
     def test_errors_are_typed(self) -> None:

@@ -273,7 +273,7 @@ class ExecutorTest(unittest.TestCase):
         with self.site.python("main.py", cwd=directory) as process:
             self.site.wait_for_pipeline("interrupted", "running")
             process.send_signal(signal.SIGINT)
-            self.assertIn("KeyboardInterrupt", process.communicate()[1])
+            self.assertIn("KeyboardInterrupt", process.communicate(timeout=deployment.TIMEOUT)[1])
         self.site.wait_for_pipeline("interrupted", "cancelled")
 
     def test_script_without_a_main_guard(self) -> None:

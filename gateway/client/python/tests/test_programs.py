@@ -53,10 +53,7 @@ def run(site: deployment.Deployment, text: str) -> tuple[int, str, str]:
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(source, "utf-8")
     with site.python("main.py", cwd=directory) as process:
-        try:
-            output, errors = process.communicate(timeout=deployment.TIMEOUT)
-        finally:
-            process.kill()
+        output, errors = process.communicate(timeout=deployment.TIMEOUT)
     return process.returncode, output, errors
 
 

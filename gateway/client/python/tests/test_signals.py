@@ -1,0 +1,68 @@
+"""Tests Ctrl-C when a thread other than the main one receives it."""
+
+import signal
+import subprocess
+import unittest
+
+from . import deployment
+from .program import echo
+
+# The main thread blocks the signal, so the system has to choose the other one.
+PRELUDE = """
+import concurrent.futures, itertools, shardy, signal, sys, threading
+signal.signal(signal.SIGINT, signal.default_int_handler)
+threading.Thread(target=threading.Event().wait, daemon=True).start()
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+options = shardy.Options(name=sys.argv[1], fuel=1e13)
+
+def endless(start):
+    return max(itertools.count(start))
+"""
+
+WAITS = {
+    "result": "shardy.Executor(options=options).submit(endless, 0).result()",
+    "timeout": "shardy.Executor(options=options).submit(endless, 0).result(3600)",
+    "map": "list(shardy.Executor(options=options).map(endless, [0]))",
+    "wait": "concurrent.futures.wait([shardy.Executor(options=options).submit(endless, 0)])",
+    "as_completed": "next(concurrent.futures.as_completed([shardy.Executor(options=options).submit(endless, 0)]))",
+    "shutdown": "with shardy.Executor(options=options) as pool: pool.submit(endless, 0)",
+    "Pool.map": "shardy.Pool(options=options).map(endless, [0])",
+    "Pool.join": "pool = shardy.Pool(options=options); pool.map_async(endless, [0]); pool.close(); pool.join()",
+}
+
+UPLOAD = """
+def produce():
+    yield from (b"%d" % n for n in range(20))
+    threading.Event().wait()
+
+with shardy.Client().submit(shardy.Program(sys.argv[2]), produce(), shardy.Options(name=sys.argv[1])) as pipeline:
+    print("submitted", flush=True)
+    pipeline.finish_upload()
+"""
+
+
+@unittest.skipUnless(hasattr(signal, "pthread_sigmask"), "this system has no signal masks")
+class InterruptTest(unittest.TestCase):
+    def interrupt(self, site: deployment.Deployment, process: "subprocess.Popen[str]", name: str) -> None:
+        site.wait_for_pipeline(name, "running")
+        process.send_signal(signal.SIGINT)
+        self.assertIn("KeyboardInterrupt", process.communicate(timeout=deployment.TIMEOUT)[1])
+        site.wait_for_pipeline(name, "cancelled")
+
+    def test_calls_are_cancelled(self) -> None:
+        site = deployment.with_runtime()
+        directory = deployment.directory()
+        for kind, statement in WAITS.items():
+            name = f"interrupted {kind}"
+            (directory / "main.py").write_text(PRELUDE + statement)
+            with self.subTest(kind), site.python("main.py", name, cwd=directory) as process:
+                self.interrupt(site, process, name)
+
+    def test_upload_is_cancelled(self) -> None:
+        site = deployment.with_liar()
+        program = site.client().admit(echo())
+        name = "interrupted upload"
+        with site.python("-c", PRELUDE + UPLOAD, name, program.name, cwd=site.directory) as process:
+            assert process.stdout
+            self.assertEqual(process.stdout.readline(), "submitted\n")
+            self.interrupt(site, process, name)
