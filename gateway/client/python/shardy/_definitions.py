@@ -9,6 +9,7 @@ import inspect
 import types
 import warnings
 from collections.abc import Iterator
+from typing import Any
 
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
@@ -16,19 +17,51 @@ Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 # the patch version of the Python that wrote the .pyc file. The other operations determine the meaning without them.
 _INCIDENTAL_OPERATIONS = ("EXTENDED_ARG", "GET_ITER", "NOP", "NOT_TAKEN", "PUSH_NULL")
 _SIGNATURE_FLAGS = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+_WRAPPERS = (types.FunctionType, classmethod, staticmethod, type(functools.cache(abs)))
+# Lists, sets and dictionaries are not among these, because calls may have changed such a default.
+_CONSTANT_NODES = (ast.Constant, ast.Tuple, ast.Load, ast.BinOp, ast.operator, ast.UnaryOp, ast.unaryop)
 
 
 def is_defined_in(function: types.FunctionType, module: bytes) -> bool:
-    """Report whether a module's source defines the function with the same operations and literal defaults."""
+    """Report whether a module's source defines the function with the same operations and constant defaults."""
     code = function.__code__
     if code.co_name == "__annotate__":  # Python 3.14 makes this function from annotations, so it has no definition.
         return True
     defaults = defaults_of(function)
-    is_global = function.__globals__.get(code.co_name) is function
     return any(
-        all(repr(defaults.get(name, value)) == repr(value) for name, value in _literal_defaults(node))
-        for node in equal_definitions(code, module, is_global)
+        all(name not in defaults or repr(defaults[name]) == text for name, text in _constant_defaults(node))
+        for node in equal_definitions(code, module, _earliest_line(function, module))
     )
+
+
+def _earliest_line(function: types.FunctionType, module: bytes) -> int:
+    """Return the line of the last unconditional definition of the function's name, which replaces the earlier ones.
+
+    It is 0 if that name refers to something else, such as a property, because several definitions may then be in use.
+    """
+    names = function.__qualname__.split(".")
+    if names[-1] != function.__code__.co_name:  # functools.wraps has given it the name of another function.
+        return 0
+    value: Any = function.__globals__.get(names[0])
+    for name in names[1:]:
+        value = vars(value).get(name) if issubclass(type(value), type) else None
+    if type(value) in _WRAPPERS and value is not function:
+        value = getattr(value, "__wrapped__", None)
+    return _last_lines(module).get(function.__qualname__, 0) if value is function else 0
+
+
+@functools.lru_cache(maxsize=256)
+def _last_lines(module: bytes) -> dict[str, int]:
+    """Return the last line on which each function or method is defined unconditionally, by its qualified name."""
+    lines: dict[str, int] = {}
+    with contextlib.suppress(SyntaxError):
+        pending = [("", node) for node in parse(module).body]
+        for prefix, node in pending:
+            if isinstance(node, ast.ClassDef):
+                pending += [(f"{prefix}{node.name}.", child) for child in node.body]
+            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                lines[prefix + node.name] = node.lineno
+    return lines
 
 
 def defaults_of(function: types.FunctionType) -> dict[str, object]:
@@ -38,29 +71,34 @@ def defaults_of(function: types.FunctionType) -> dict[str, object]:
     return dict(zip(parameters, reversed(function.__defaults__ or ()), strict=False)) | (function.__kwdefaults__ or {})
 
 
-def _literal_defaults(node: Definition) -> Iterator[tuple[str, object]]:
+def _constant_defaults(node: Definition) -> Iterator[tuple[str, str]]:
+    """Yield the parameter and the repr of each default that has only literals and operators, such as 10**6."""
     positional = zip(reversed(node.args.posonlyargs + node.args.args), reversed(node.args.defaults), strict=False)
     for parameter, default in (*positional, *zip(node.args.kwonlyargs, node.args.kw_defaults, strict=True)):
-        with contextlib.suppress(ValueError, TypeError):
-            if default:
-                value = ast.literal_eval(default)
-                hash(value)  # Calls may have changed a mutable default.
-                yield parameter.arg, value
+        if default and all(isinstance(part, _CONSTANT_NODES) for part in ast.walk(default)):
+            with contextlib.suppress(ArithmeticError, TypeError, ValueError):
+                yield parameter.arg, repr(eval(compile(ast.Expression(default), "<default>", "eval"), {}))
 
 
 @functools.lru_cache(maxsize=4096)
-def equal_definitions(code: types.CodeType, module: str | bytes, is_global: bool) -> list[Definition]:
-    """Return the definitions that compile to the same operations as code within their file, on whatever line."""
+def equal_definitions(code: types.CodeType, module: str | bytes, earliest_line: int = 0) -> list[Definition]:
+    """Return the definitions that compile to the same operations as code within their file, from earliest_line on."""
     namesakes = _compiled_by_name(module).get(code.co_name, [])
     # Python 3.10 has no qualified names, and IPython's autoreload compiles a method in a class of another name.
     namesakes = [c for c in namesakes if getattr(c, "co_qualname", "") == getattr(code, "co_qualname", "")] or namesakes
     pairs = [(c, node) for c in namesakes for node, _ in definitions_in(module).get((c.co_name, c.co_firstlineno), [])]
-    if is_global:  # An unconditional definition without a decorator replaces the earlier ones.
-        last = max((node.lineno for c, node in pairs if (node.lineno, node.col_offset) == (c.co_firstlineno, 0)), default=0)
-        pairs = [(c, node) for c, node in pairs if node.lineno >= last]
+    pairs = [(c, node) for c, node in pairs if node.lineno >= earliest_line]
     pairs = [(c, node) for c, node in pairs if c.co_firstlineno == code.co_firstlineno] or pairs
-    summary = functools.cache(summary_of)  # Each lambda is paired with all those on its line.
+    column = functools.cache(_first_column)  # Each lambda is paired with all those on its line.
+    pairs = [(c, node) for c, node in pairs if c.co_firstlineno == code.co_firstlineno and column(c) == column(code)] or pairs
+    summary = functools.cache(summary_of)
     return [node for c, node in pairs if c == code or summary(c) == summary(code)]
+
+
+def _first_column(code: types.CodeType) -> int:
+    """Return the column that tells a lambda from the others on its line. Python 3.10 does not record columns."""
+    positions = code.co_positions() if hasattr(code, "co_positions") else ()
+    return min((column for _, _, column, _ in positions if column), default=0)
 
 
 @functools.lru_cache(maxsize=256)

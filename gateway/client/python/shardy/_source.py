@@ -226,7 +226,7 @@ def _find(code: types.CodeType, text: str) -> tuple[Definition, str]:
         spans = [(line, column) for line, _, column, end in code.co_positions() if line and column is not None and end]
         matching = [c for c in matching if all(_contains(c[0], span) for span in spans)][-1:] or matching
     if not matching and len(found) == 1:  # The rest of the file can change how the compiler optimises a function.
-        lines = [node.lineno for node in equal_definitions(code, text, False)]
+        lines = [node.lineno for node in equal_definitions(code, text)]
         matching = found if found[0][0].lineno in lines else []
     if not matching:
         raise EncodeError(f"{code.co_filename} has changed since the function {code.co_name} was defined: run or import it again")

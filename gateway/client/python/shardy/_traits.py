@@ -22,8 +22,11 @@ _WORDS = {
 _ERROR_NUMBER = rb"""
     (?<!strerror\()(?<!errorcode\[)(?<!errorcode\.get\()
     ( (\b\w+|[)\]])\.errno\b | getattr\(\w+,\ *["']errno["'][^()\n]*\) )
-    (?! \ *=[^=] | \ +is\b  # It is assigned, or compared with None.
-      | \ *([=!]=|(not\ )?in) [\s(\[{]* (errno\.|errorcode\b|\d{4})  # Databases have numbers of their own.
+    (?! \ *=(?!\ *[=}!:]) | \ +is\b  # It is assigned, unlike in f"{e.errno=}", or compared with None.
+      | \ *([=!]=|(not\ )?in) \s*
+        ( errno\. | errorcode\b | \d{4}  # Databases have numbers of their own.
+        | [(\[{] ( \s | , | \#.*\n | \b(errno|errorcode)\.\w+\b | \b\d{4,}\b )* [)\]}]
+        )
     )
     | \b(OS|IO)Error\(\s* (\d+, | errno\.E\w+,(?!\s*(os\.)?strerror))  # The number may not be recognised as the system's.
 """

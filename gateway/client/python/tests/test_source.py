@@ -72,16 +72,29 @@ class SourceTest(unittest.TestCase):
             (b"class A:\n def f(x): return 1\nclass B:\n def f(x): return 1\nf = A.f", b"1", b"2"),
             (b"f = lambda x: 1\ng = lambda x: 1", b"1", b"2"),
             (b"def f(x): return 1\n", b"\n", b"\ndef f(x): return 2"),
+            (b"class A:\n def f(x): return 1;\nf = A.f", b";", b"\n def f(x): return 2"),
+            (b"from functools import cache\n@cache\ndef g(): 1;\nf = g.__wrapped__", b";", b"\n@cache\ndef g(): 1 / 0"),
+            (b"def f(n=1000): pass", b"1000", b"10**6"),
+            (b"def f(n=10**3): pass", b"3", b"12"),
             (b"def f(x, y=-1, z=len): pass", b"1", b"2"),
             (b"def f(x, *, y, z=('a',)): pass", b"'a'", b"'b'"),
         ):
             self.assertTrue(is_defined_in(define(text, text), text), text)
             self.assertFalse(is_defined_in(define(text, text), text.replace(old, new, 1)), text)
 
+    def test_equal_lambda_on_the_same_line_does_not_hide_an_edit(self) -> None:
+        text = b"f, g = lambda x: x + 1, lambda x: x + 1"
+        self.assertTrue(is_defined_in(define(text, text), text + b"0"))
+        if sys.version_info >= (3, 11):  # Earlier versions do not record columns.
+            self.assertFalse(is_defined_in(define(text, text), text.replace(b"1", b"22", 1)))
+
     def test_module_with_the_same_meaning_is_not_edited(self) -> None:
         for text, old, new in (
             (b"def f(x):\n pass\n return x", b" pass\n", b""),
             (b"class __autoreload_class__:\n def f(x): pass\nf = __autoreload_class__.f", b"__autoreload_class__", b"A"),
+            (b"class A:\n @property\n def p(x): return 1\n @p.setter\n def p(x, y): pass\nf = A.p.fget", b"", b""),
+            (b"def f(n=1000, limit=10**5000): pass", b"1000", b"10**3"),
+            (b"from functools import wraps\ndef d(g): return wraps(g)(lambda: g())\n@d\ndef f(): pass", b"", b""),
             (b"def f(seen=[]): seen.append(1)\nf()", b"", b""),
             (b"def f(): return 1\nif not f:\n def f(): return 2", b"", b""),
             (b"def g(): return 1\nf = g\ndef g(): return 2", b"", b""),
@@ -108,12 +121,14 @@ class SourceTest(unittest.TestCase):
         for text in (
             *(b"e.errno != 17", b"e.errno in (2, 20)", b"return name, e.errno", b"e.errno == 110", b"code = e.errno"),
             *(b"e.errno in IGNORED", b"OSError(2, 'gone')", b"OSError(errno.ENOSPC, 'full')", b"f().errno == 2"),
-            b"getattr(e, 'errno', None) == 2",
+            *(b"getattr(e, 'errno', None) == 2", b"f'{e.errno=}'", b"f'{e.errno = :3}'"),
+            *(b"e.errno in (errno.EACCES, 2)", b"e.errno in (10061, 111)"),
         ):
             self.assertIn("error number", own_traits(text), text)
         for text in (
             *(b"e.errno == 1062", b"return e.errno == errno.EEXIST", b"return errno.errorcode[e.errno]"),
             *(b"return os.strerror(e.errno)", b"e.errno not in (\n errno.EIO,)", b"self.errno = 1", b"e.errno is None"),
             *(b"OSError(errno.EIO, os.strerror(errno.EIO))", b"getattr(e, 'errno', None) == errno.EIO"),
+            *(b"e.errno in {errno.EIO,  # 5\n errno.EPERM}", b"e.errno in [1062, errorcode.ER_DUP_KEY]"),
         ):
             self.assertNotIn("error number", own_traits(text), text)
