@@ -13,6 +13,9 @@ const (
 	// A pipeline without a bound waits for the referee for a twentieth of its run time, or for minWait.
 	minWait     = 2 * time.Second
 	waitDivisor = 20
+	// firstCheckWait is how long a stage without any check waits for the referee to begin one. A program often
+	// has several short pipelines that end together, and the referee checks them one after another.
+	firstCheckWait = 10 * time.Second
 	// restartWait is how long a stage without any check waits for the repetition of a run that was interrupted.
 	restartWait = time.Minute
 	// maxRecomputations is how often workers compute a chunk again before it is left to the referee.

@@ -23,7 +23,7 @@ func drawnPlanner(bound uint32) (*Planner, View) {
 }
 
 func TestOnlyABoundMakesARunWaitLong(t *testing.T) {
-	for ran, wait := range map[time.Duration]time.Duration{time.Second: 2 * time.Second, time.Hour: 3 * time.Minute} {
+	for ran, wait := range map[time.Duration]time.Duration{time.Second: 10 * time.Second, time.Hour: 3 * time.Minute} {
 		for _, bound := range []uint32{0, 1000} {
 			p, v := drawnPlanner(bound)
 			v.Complete = true
@@ -112,11 +112,24 @@ func TestEveryEarlyCheckCounts(t *testing.T) {
 	}
 }
 
+func TestShortRunWithACheckWaitsTwoSeconds(t *testing.T) {
+	s := newSampledStage(20)
+	check, _ := s.Next(0)
+	s.Hold(check, Early{})
+	s.settleAll(20)
+	if early, late := s.finish(2*time.Second-1), s.finish(2*time.Second); early != nil || late.GetSampled() != 1 {
+		t.Errorf("got %v before two seconds have passed, and then %v", early, late)
+	}
+}
+
 func TestInstantAnswersWaitForACheckThatHasBegun(t *testing.T) {
 	s := newSampledStage(20)
 	check, _ := s.Next(0)
 	s.settleAll(20)
-	if r := s.finish(minWait); r == nil || r.Sampled != 0 {
+	if r := s.finish(firstCheckWait - 1); r != nil {
+		t.Errorf("while the referee checks other pipelines: got %v", r)
+	}
+	if r := s.finish(firstCheckWait); r == nil || r.Sampled != 0 {
 		t.Errorf("with a busy referee: got %v", r)
 	}
 	s.RunBegins()
