@@ -29,7 +29,7 @@ def is_defined_in(function: types.FunctionType, module: bytes) -> bool:
         return True
     defaults = defaults_of(function)
     return any(
-        all(name not in defaults or repr(defaults[name]) == text for name, text in _constant_defaults(node))
+        all(name not in defaults or repr(defaults[name]) == text for name, text in _constant_defaults(node).items())
         for node in equal_definitions(code, module, _earliest_line(function, module))
     )
 
@@ -45,7 +45,9 @@ def _earliest_line(function: types.FunctionType, module: bytes) -> int:
     value: Any = function.__globals__.get(names[0])
     for name in names[1:]:
         value = vars(value).get(name) if issubclass(type(value), type) else None
-    if type(value) in _WRAPPERS and value is not function:
+    seen = {function}
+    while type(value) in _WRAPPERS and value not in seen:
+        seen.add(value)
         value = getattr(value, "__wrapped__", None)
     return _last_lines(module).get(function.__qualname__, 0) if value is function else 0
 
@@ -55,7 +57,7 @@ def _last_lines(module: bytes) -> dict[str, int]:
     """Return the last line on which each function or method is defined unconditionally, by its qualified name."""
     lines: dict[str, int] = {}
     with contextlib.suppress(SyntaxError):
-        pending = [("", node) for node in parse(module).body]
+        pending = [("", node) for node in _tree(module).body]
         for prefix, node in pending:
             if isinstance(node, ast.ClassDef):
                 pending += [(f"{prefix}{node.name}.", child) for child in node.body]
@@ -71,13 +73,16 @@ def defaults_of(function: types.FunctionType) -> dict[str, object]:
     return dict(zip(parameters, reversed(function.__defaults__ or ()), strict=False)) | (function.__kwdefaults__ or {})
 
 
-def _constant_defaults(node: Definition) -> Iterator[tuple[str, str]]:
-    """Yield the parameter and the repr of each default that has only literals and operators, such as 10**6."""
+@functools.lru_cache(maxsize=4096)
+def _constant_defaults(node: Definition) -> dict[str, str]:
+    """Return the repr of each default that has only literals and operators, such as 10**6, by its parameter."""
+    texts = {}
     positional = zip(reversed(node.args.posonlyargs + node.args.args), reversed(node.args.defaults), strict=False)
     for parameter, default in (*positional, *zip(node.args.kwonlyargs, node.args.kw_defaults, strict=True)):
         if default and all(isinstance(part, _CONSTANT_NODES) for part in ast.walk(default)):
             with contextlib.suppress(ArithmeticError, TypeError, ValueError):
-                yield parameter.arg, repr(eval(compile(ast.Expression(default), "<default>", "eval"), {}))
+                texts[parameter.arg] = repr(eval(compile(ast.Expression(default), "<default>", "eval"), {}))
+    return texts
 
 
 @functools.lru_cache(maxsize=4096)
@@ -147,7 +152,7 @@ def definitions_in(text: str | bytes) -> dict[tuple[str, int], list[tuple[Defini
     """Index the definitions in a file by their name and the first line of their code."""
     index: dict[tuple[str, int], list[tuple[Definition, str]]] = {}
     try:
-        pending: list[tuple[ast.AST, str]] = [(parse(text), "")]
+        pending: list[tuple[ast.AST, str]] = [(_tree(text), "")]
     except (SyntaxError, ValueError):
         return index
     for node, class_name in pending:
@@ -163,6 +168,9 @@ def parse(text: str | bytes) -> ast.Module:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # The interpreter has already shown them.
         return ast.parse(text)
+
+
+_tree = functools.lru_cache(maxsize=256)(parse)
 
 
 def nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:

@@ -7,6 +7,7 @@ import importlib.util
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -113,6 +114,14 @@ class Deployment:
             return next((str(pipeline["id"]) for pipeline in listed if pipeline.get("name") == name), "")
 
         return wait_for(find, f"the pipeline {json.dumps(name)} to be {state}")
+
+    def interrupt(self, process: "subprocess.Popen[str]", name: str) -> str:
+        """Send Ctrl-C once the named pipeline runs, wait until it is cancelled, and return the process's standard error."""
+        self.wait_for_pipeline(name, "running")
+        process.send_signal(signal.SIGINT)
+        _, errors = process.communicate(timeout=TIMEOUT)
+        self.wait_for_pipeline(name, "cancelled")
+        return errors
 
     @contextlib.contextmanager
     def python(self, *args: str, cwd: Path) -> Iterator["subprocess.Popen[str]"]:

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 import socket
 import subprocess
 import threading
@@ -159,9 +158,7 @@ class ProgramTest(unittest.TestCase):
         with self.site.python("-c", script, cwd=self.site.directory) as process:
             assert process.stdout
             self.assertEqual(process.stdout.readline(), "waiting\n")
-            process.send_signal(signal.SIGINT)
-            self.assertIn("KeyboardInterrupt", process.communicate(timeout=deployment.TIMEOUT)[1])
-        self.site.wait_for_pipeline("interrupted", "cancelled")
+            self.assertIn("KeyboardInterrupt", self.site.interrupt(process, "interrupted"))
 
     def test_errors_are_typed(self) -> None:
         with self.assertRaises(shardy.NotFoundError):

@@ -10,7 +10,6 @@ import logging
 import os
 import random
 import re
-import signal
 import sys
 import textwrap
 import threading
@@ -271,10 +270,7 @@ class ExecutorTest(unittest.TestCase):
             """
         )
         with self.site.python("main.py", cwd=directory) as process:
-            self.site.wait_for_pipeline("interrupted", "running")
-            process.send_signal(signal.SIGINT)
-            self.assertIn("KeyboardInterrupt", process.communicate(timeout=deployment.TIMEOUT)[1])
-        self.site.wait_for_pipeline("interrupted", "cancelled")
+            self.assertIn("KeyboardInterrupt", self.site.interrupt(process, "interrupted"))
 
     def test_script_without_a_main_guard(self) -> None:
         directory = self.files(

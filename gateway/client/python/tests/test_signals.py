@@ -1,7 +1,6 @@
 """Tests Ctrl-C when a thread other than the main one receives it."""
 
 import signal
-import subprocess
 import unittest
 
 from . import deployment
@@ -43,12 +42,6 @@ with shardy.Client().submit(shardy.Program(sys.argv[2]), produce(), shardy.Optio
 
 @unittest.skipUnless(hasattr(signal, "pthread_sigmask"), "this system has no signal masks")
 class InterruptTest(unittest.TestCase):
-    def interrupt(self, site: deployment.Deployment, process: "subprocess.Popen[str]", name: str) -> None:
-        site.wait_for_pipeline(name, "running")
-        process.send_signal(signal.SIGINT)
-        self.assertIn("KeyboardInterrupt", process.communicate(timeout=deployment.TIMEOUT)[1])
-        site.wait_for_pipeline(name, "cancelled")
-
     def test_calls_are_cancelled(self) -> None:
         site = deployment.with_runtime()
         directory = deployment.directory()
@@ -56,7 +49,7 @@ class InterruptTest(unittest.TestCase):
             name = f"interrupted {kind}"
             (directory / "main.py").write_text(PRELUDE + statement)
             with self.subTest(kind), site.python("main.py", name, cwd=directory) as process:
-                self.interrupt(site, process, name)
+                self.assertIn("KeyboardInterrupt", site.interrupt(process, name))
 
     def test_upload_is_cancelled(self) -> None:
         site = deployment.with_liar()
@@ -65,4 +58,4 @@ class InterruptTest(unittest.TestCase):
         with site.python("-c", PRELUDE + UPLOAD, name, program.name, cwd=site.directory) as process:
             assert process.stdout
             self.assertEqual(process.stdout.readline(), "submitted\n")
-            self.interrupt(site, process, name)
+            self.assertIn("KeyboardInterrupt", site.interrupt(process, name))
