@@ -16,6 +16,8 @@ const (
 	// firstCheckWait is how long a stage without any check waits for the referee to begin one. A program often
 	// has several short pipelines that end together, and the referee checks them one after another.
 	firstCheckWait = 10 * time.Second
+	// secondCheckBy is the age up to which a run waits for a second check, if it has no bound without one.
+	secondCheckBy = 10 * time.Second
 	// restartWait is how long a stage without any check waits for the repetition of a run that was interrupted.
 	restartWait = time.Minute
 	// maxRecomputations is how often workers compute a chunk again before it is left to the referee.
@@ -93,7 +95,16 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 	if p.view.LaterStages > 0 {
 		limit /= 2
 	}
-	return now-p.waitBegan >= limit && !p.awaitsFirstCheck(now)
+	return now-p.waitBegan >= limit && !p.awaitsFirstCheck(now) && !p.awaitsSecondCheck(now)
+}
+
+// awaitsSecondCheck reports whether a short run has one check, and so few chunks that a bound needs two. The first
+// can use up the time limit even if the chunk is tiny, because the referee loads the module or waits for a CPU.
+func (p *Planner) awaitsSecondCheck(now time.Duration) bool {
+	if now >= secondCheckBy || p.order == nil || p.order.done != 1 || p.view.Run.current().void {
+		return false
+	}
+	return Bound(p.view.Chunks, 1, p.order.draw) > WeakestBound
 }
 
 // awaitsFirstCheck reports whether the sample is still empty although the referee is working on it. The time limit

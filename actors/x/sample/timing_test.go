@@ -112,13 +112,40 @@ func TestEveryEarlyCheckCounts(t *testing.T) {
 	}
 }
 
-func TestShortRunWithACheckWaitsTwoSeconds(t *testing.T) {
+func TestShortRunWaitsLongerWithoutABound(t *testing.T) {
+	for _, c := range []struct {
+		chunks, checks uint32
+		wait           time.Duration
+		bounded        bool
+	}{
+		{chunks: 2, checks: 1, wait: 10 * time.Second},
+		{chunks: 22, checks: 1, wait: 10 * time.Second},
+		{chunks: 23, checks: 1, wait: 2 * time.Second, bounded: true},
+		{chunks: 3, checks: 2, wait: 2 * time.Second, bounded: true},
+	} {
+		s := newSampledStage(c.chunks)
+		for range c.checks {
+			check, _ := s.Next(0)
+			s.Hold(check, Early{})
+		}
+		s.settleAll(c.chunks)
+		early, late := s.finish(c.wait-1), s.finish(c.wait)
+		if early != nil || late.GetSampled() != c.checks || (late.GetMaxWrongPerMillion() <= WeakestBound) != c.bounded {
+			t.Errorf("%+v: got %v before the time has passed, and then %v", c, early, late)
+		}
+	}
+}
+
+func TestFailedFirstCheckHasTimeToBeginAgain(t *testing.T) {
 	s := newSampledStage(20)
 	check, _ := s.Next(0)
-	s.Hold(check, Early{})
 	s.settleAll(20)
-	if early, late := s.finish(2*time.Second-1), s.finish(2*time.Second); early != nil || late.GetSampled() != 1 {
-		t.Errorf("got %v before two seconds have passed, and then %v", early, late)
+	s.RunBegins()
+	s.RunEnds(false, time.Hour)
+	s.Fail(check, "the sandbox was killed")
+	limit := time.Hour + 10*time.Second
+	if early, late := s.finish(limit-1), s.finish(limit); early != nil || late == nil {
+		t.Errorf("got %v before ten seconds have passed, and then %v", early, late)
 	}
 }
 
