@@ -6,6 +6,7 @@ import contextlib
 import dis
 import functools
 import inspect
+import itertools
 import types
 import warnings
 from collections.abc import Iterator
@@ -28,10 +29,11 @@ def is_defined_in(function: types.FunctionType, module: bytes) -> bool:
     if code.co_name == "__annotate__":  # Python 3.14 makes this function from annotations, so it has no definition.
         return True
     defaults = defaults_of(function)
-    return any(
-        all(name not in defaults or repr(defaults[name]) == text for name, text in _constant_defaults(node).items())
-        for node in equal_definitions(code, module, _earliest_line(function, module))
-    )
+    nodes = equal_definitions(code, module, _earliest_line(function, module))
+    try:
+        return any(all(name not in defaults or repr(defaults[name]) == text for name, text in _constant_defaults(n).items()) for n in nodes)
+    except (MemoryError, ValueError):  # One of the two defaults is too large to compute or to print, so they differ.
+        return False
 
 
 def _earliest_line(function: types.FunctionType, module: bytes) -> int:
@@ -39,17 +41,26 @@ def _earliest_line(function: types.FunctionType, module: bytes) -> int:
 
     It is 0 if that name refers to something else, such as a property, because several definitions may then be in use.
     """
+    own_name = function.__code__.co_name
     names = function.__qualname__.split(".")
-    if names[-1] != function.__code__.co_name:  # functools.wraps has given it the name of another function.
-        return 0
+    if names[-1] != own_name:  # functools.wraps has given it the name of another function.
+        names = [own_name]
     value: Any = function.__globals__.get(names[0])
-    for name in names[1:]:
-        value = vars(value).get(name) if issubclass(type(value), type) else None
-    seen = {function}
+    for outer, name in itertools.pairwise(names):
+        value = vars(value).get(mangled(name, outer)) if issubclass(type(value), type) else None
+    seen = set()
     while type(value) in _WRAPPERS and value not in seen:
+        if isinstance(value, types.FunctionType) and value.__code__.co_name == own_name:
+            break  # A later definition may wrap an earlier one, which is then still in use.
         seen.add(value)
         value = getattr(value, "__wrapped__", None)
-    return _last_lines(module).get(function.__qualname__, 0) if value is function else 0
+    return _last_lines(module).get(".".join(names), 0) if value is function else 0
+
+
+def mangled(name: str, class_name: str) -> str:
+    """Return the name that the compiler uses for an identifier in the body of a class."""
+    prefix = class_name.lstrip("_")
+    return f"_{prefix}{name}" if prefix and name.startswith("__") and not name.endswith("__") else name
 
 
 @functools.lru_cache(maxsize=256)

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ._codec import EncodeError
-from ._definitions import Definition, definitions_in, equal_definitions, nested_codes, parse, summary_of
+from ._definitions import Definition, definitions_in, equal_definitions, mangled, nested_codes, parse, summary_of
 
 _GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 # In getattr(module, "NAME") and getattr(module, "NAME", 0), one of these operations follows the string.
@@ -210,9 +210,7 @@ def _uses_own_name_as_global(code: types.CodeType, class_name: str) -> bool:
 
     When its definition is compiled inside a wrapper, that name is the wrapper's variable unless it is declared global.
     """
-    name = code.co_name
-    if class_name.strip("_") and name.startswith("__") and not name.endswith("__"):
-        name = f"_{class_name.lstrip('_')}{name}"
+    name = mangled(code.co_name, class_name)
     return name not in code.co_freevars and name in names_in(code).loaded
 
 
