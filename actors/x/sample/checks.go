@@ -88,7 +88,7 @@ func (p *Planner) RunBegins() { p.running++ }
 // RunEnds reports the end of that run. interrupted says that it must be repeated.
 func (p *Planner) RunEnds(interrupted bool, now time.Duration) {
 	p.running--
-	p.nextRunBy = now + firstCheckWait
+	p.nextRunBy = now + p.timeToBegin()
 	if interrupted {
 		p.nextRunBy = now + restartWait
 	}

@@ -13,10 +13,10 @@ const (
 	// A pipeline without a bound waits for the referee for a twentieth of its run time, or for minWait.
 	minWait     = 2 * time.Second
 	waitDivisor = 20
-	// firstCheckWait is how long a stage without any check waits for the referee to begin one. A program often
+	// firstCheckWait is how long a pipeline waits in all for the referee to begin first checks. A program often
 	// has several short pipelines that end together, and the referee checks them one after another.
 	firstCheckWait = 10 * time.Second
-	// secondCheckBy is the age up to which a run waits for a second check, if it has no bound without one.
+	// secondCheckBy is the planner's age up to which it waits for a second check, if there is no bound without one.
 	secondCheckBy = 10 * time.Second
 	// restartWait is how long a stage without any check waits for the repetition of a run that was interrupted.
 	restartWait = time.Minute
@@ -82,43 +82,45 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 	if !p.waiting || p.view.Bound > 0 {
 		return false
 	}
-	if s := p.view.Run.current(); !s.void && p.order != nil && p.order.done < s.wanted {
+	s := p.view.Run.current()
+	if !s.void && p.order != nil && (p.order.done < s.wanted || p.awaitsFirstCheck(now) || p.awaitsSecondCheck(now)) {
 		return false
 	}
 	limit := max(minWait, p.runTime(now)/waitDivisor)
-	switch r := &p.view.Run; {
-	case len(r.distrusted) == 0:
+	switch {
+	case len(p.view.Run.distrusted) == 0:
 		limit -= p.waited
-	case !r.current().void: // After a catch, each draw has a time of its own, and a valid one gets more.
+	case !s.void: // After a catch, each draw has a time of its own, and a valid one gets more.
 		limit *= 2
 	}
 	if p.view.LaterStages > 0 {
 		limit /= 2
 	}
-	return now-p.waitBegan >= limit && !p.awaitsFirstCheck(now) && !p.awaitsSecondCheck(now)
-}
-
-// awaitsSecondCheck reports whether a short run has one check, and so few chunks that a bound needs two. The first
-// can use up the time limit even if the chunk is tiny, because the referee loads the module or waits for a CPU.
-func (p *Planner) awaitsSecondCheck(now time.Duration) bool {
-	if now >= secondCheckBy || p.order == nil || p.order.done != 1 || p.view.Run.current().void {
-		return false
-	}
-	return Bound(p.view.Chunks, 1, p.order.draw) > WeakestBound
+	return now-p.waitBegan >= limit
 }
 
 // awaitsFirstCheck reports whether the sample is still empty although the referee is working on it. The time limit
 // follows from the run time, which liars can make as short as they like, so it does not apply then.
 func (p *Planner) awaitsFirstCheck(now time.Duration) bool {
-	s := p.view.Run.current()
-	if p.order == nil || s.void || p.running <= 0 && now >= p.nextRunBy {
-		return false
-	}
-	at := ref{Stage: p.stage(), Chunk: p.order.lowest.chunk}
-	c := p.chunk(at)
-	isFirst := func(f finishedCheck) bool { return f.stage == at.Stage && f.result.Chunk == at.Chunk }
-	return s.covers(c) && !c.Checked && p.failures[at] < maxFailures && !slices.ContainsFunc(p.finished, isFirst)
+	return (p.running > 0 || now < p.nextRunBy) && p.lacksCheck(p.order.lowest.chunk)
 }
+
+// awaitsSecondCheck reports whether a short run has no bound without its second check. The first can use up the time
+// limit even if the chunk is tiny, because the referee loads the module or waits for a CPU.
+func (p *Planner) awaitsSecondCheck(now time.Duration) bool {
+	return now < secondCheckBy && p.lacksCheck(p.order.second.chunk) && Bound(p.view.Chunks, 1, p.order.draw) > WeakestBound
+}
+
+// lacksCheck reports whether a chunk of the current stage has no check yet, but can get one.
+func (p *Planner) lacksCheck(chunk uint32) bool {
+	at := ref{Stage: p.stage(), Chunk: chunk}
+	c := p.chunk(at)
+	isChunk := func(f finishedCheck) bool { return f.stage == at.Stage && f.result.Chunk == chunk }
+	return p.view.Run.current().covers(c) && !c.Checked && p.failures[at] < maxFailures && !slices.ContainsFunc(p.finished, isChunk)
+}
+
+// timeToBegin returns how long the referee may take to begin the first check of a draw.
+func (p *Planner) timeToBegin() time.Duration { return max(minWait, firstCheckWait-p.waited) }
 
 // idle reports whether no check is running or wanted.
 func (p *Planner) idle(now time.Duration) bool {

@@ -12,6 +12,7 @@ type order struct {
 	draw    uint32
 	done    uint32   // the checks that have ended since the draw
 	lowest  ranked   // of all chunks
+	second  ranked   // the next after lowest
 	waiting rankHeap // some of these may have been checked since
 	queued  []bool   // by chunk, whether it is in waiting
 	ranks   []uint64 // of all covered chunks, sorted; nil until they are needed, and after one was added or removed
@@ -23,7 +24,8 @@ type ranked struct {
 }
 
 func newOrder(key Key, draw uint32) *order {
-	return &order{key: key, draw: draw, lowest: ranked{rank: math.MaxUint64}}
+	none := ranked{rank: math.MaxUint64}
+	return &order{key: key, draw: draw, lowest: none, second: none}
 }
 
 // extend adds the chunks by which the stage has grown.
@@ -40,7 +42,10 @@ func (o *order) add(n uint32) {
 	}
 	r := ranked{rank: o.key.Rank(n), chunk: n}
 	if r.rank < o.lowest.rank {
+		o.second = o.lowest
 		o.lowest = r
+	} else if r != o.lowest && r.rank < o.second.rank {
+		o.second = r
 	}
 	o.queued[n] = true
 	o.waiting = append(o.waiting, r)

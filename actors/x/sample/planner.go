@@ -119,7 +119,7 @@ func (p *Planner) Observe(v View, now time.Duration) {
 	case !p.waiting:
 		p.waiting = true
 		p.waitBegan = now
-		p.nextRunBy = max(p.nextRunBy, now+firstCheckWait) // Earlier stages and draws may have used up the time limit.
+		p.nextRunBy = max(p.nextRunBy, now+p.timeToBegin()) // Earlier stages and draws may have used up the time limit.
 	}
 }
 

@@ -56,6 +56,7 @@ func TestSampleIsSmallerOnABusyMachine(t *testing.T) {
 type sampledStage struct {
 	*Planner
 	view View
+	now  time.Duration // when the planner observes facts
 }
 
 func newSampledStage(chunks uint32) *sampledStage {
@@ -67,7 +68,7 @@ func newSampledStage(chunks uint32) *sampledStage {
 
 func (s *sampledStage) apply(fact events.Fact) {
 	s.view.Run.Apply(0, chunkstate.Position{}.Changes(fact, nil))
-	s.Observe(s.view, 0)
+	s.Observe(s.view, s.now)
 }
 
 // settleAll gives the first chunks an output, and lets the others fail.
@@ -113,26 +114,41 @@ func TestEveryEarlyCheckCounts(t *testing.T) {
 }
 
 func TestShortRunWaitsLongerWithoutABound(t *testing.T) {
-	for _, c := range []struct {
-		chunks, checks uint32
-		wait           time.Duration
-		bounded        bool
+	for name, c := range map[string]struct {
+		chunks    uint32
+		ended     []bool // for each check that has begun
+		ran, ends time.Duration
+		bounded   bool
 	}{
-		{chunks: 2, checks: 1, wait: 10 * time.Second},
-		{chunks: 22, checks: 1, wait: 10 * time.Second},
-		{chunks: 23, checks: 1, wait: 2 * time.Second, bounded: true},
-		{chunks: 3, checks: 2, wait: 2 * time.Second, bounded: true},
+		"one check of 2":        {chunks: 2, ended: []bool{true}, ends: 10 * time.Second},
+		"one check of 22":       {chunks: 22, ended: []bool{true}, ran: 5 * time.Second, ends: 10 * time.Second},
+		"one check of 23":       {chunks: 23, ended: []bool{true}, ends: 2 * time.Second, bounded: true},
+		"two checks":            {chunks: 3, ended: []bool{true, true}, ends: 2 * time.Second, bounded: true},
+		"second is overtaken":   {chunks: 5, ended: []bool{true, false, true}, ends: 10 * time.Second},
+		"run of twenty seconds": {chunks: 2, ended: []bool{true}, ran: 20 * time.Second, ends: 22 * time.Second},
 	} {
 		s := newSampledStage(c.chunks)
-		for range c.checks {
-			check, _ := s.Next(0)
-			s.Hold(check, Early{})
+		for _, ended := range c.ended {
+			if check, _ := s.Next(0); ended {
+				s.Hold(check, Early{})
+			}
 		}
+		s.now = c.ran
 		s.settleAll(c.chunks)
-		early, late := s.finish(c.wait-1), s.finish(c.wait)
-		if early != nil || late.GetSampled() != c.checks || (late.GetMaxWrongPerMillion() <= WeakestBound) != c.bounded {
-			t.Errorf("%+v: got %v before the time has passed, and then %v", c, early, late)
+		early, late := s.finish(c.ends-1), s.finish(c.ends)
+		if early != nil || late == nil || (late.MaxWrongPerMillion <= WeakestBound) != c.bounded {
+			t.Errorf("%s: got %v before %v, and then %v", name, early, c.ends, late)
 		}
+	}
+}
+
+func TestDrawsShareTheWaitForAFirstCheck(t *testing.T) {
+	s := newSampledStage(50)
+	s.settleAll(50)
+	s.view.Run.Draw(&eventv1.SampleDrawn{Draw: 2, Commitment: KeyOf(nil, "", 2).Commitment()})
+	s.Observe(s.view, 10*time.Second)
+	if early, late := s.finish(12*time.Second-1), s.finish(12*time.Second); early != nil || late == nil {
+		t.Errorf("got %v before two more seconds have passed, and then %v", early, late)
 	}
 }
 
