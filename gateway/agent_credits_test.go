@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -102,19 +103,26 @@ func TestIdleAgentReturnsToInitialCredits(t *testing.T) {
 func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		credits []uint32 // one each second
+		credits []uint32      // one each second
+		outage  time.Duration // of the log, with its grace period
 		kept    int
 	}{
-		"far lower":        {[]uint32{5}, 5},
-		"below the cores":  {[]uint32{1}, 4},
-		"somewhat lower":   {[]uint32{20}, 40},
-		"briefly lower":    {[]uint32{3, 40}, 40},
-		"paused":           {[]uint32{0}, 40},
-		"lower and paused": {[]uint32{3, 0}, 40},
+		"far lower":        {credits: []uint32{5}, kept: 5},
+		"below the cores":  {credits: []uint32{1}, kept: 4},
+		"somewhat lower":   {credits: []uint32{20}, kept: 40},
+		"briefly lower":    {credits: []uint32{3, 40}, kept: 40},
+		"paused":           {credits: []uint32{0}, kept: 40},
+		"lower and paused": {credits: []uint32{3, 0}, kept: 40},
+		"during an outage": {credits: []uint32{5, 5, 5, 5, 40}, outage: 3 * time.Second, kept: 40},
+		"after an outage":  {credits: []uint32{5, 5, 5}, outage: 3 * time.Second, kept: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				r := newPipeRig(t, withoutTrials)
+				graceEnd := time.Now().Add(c.outage)
+				r := newPipeRig(t, func(cfg *gateway.Config, d *gateway.Deps) {
+					withoutTrials(cfg, d)
+					d.Paused = func() (woke, forgiven time.Time) { return woke, graceEnd }
+				})
 				r.host.executionTimeout = time.Minute
 				w, _ := r.join(t, nil)
 				var tokens []uint64
