@@ -11,8 +11,10 @@ import (
 
 // A worker's link falls silent until its tasks have timed out. It then brings their results to another
 // member, and the audit accepts the log.
+//
+// The time limit must pass before the worker leaves the silent member, so it is only three seconds. The worker must
+// also finish its task within that limit, so the test does not share the CPUs with this package's other clusters.
 func TestLateResultArrivesAtAnotherMember(t *testing.T) {
-	t.Parallel()
 	c := startCluster(t, 2, false)
 	link, err := relay.Start(c.nodes[0].addr)
 	c.Must(err)
