@@ -83,9 +83,6 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 		return false
 	}
 	s := p.view.Run.current()
-	if !s.void && p.order != nil && (p.order.done < s.wanted || p.awaitsFirstCheck(now) || p.awaitsSecondCheck(now)) {
-		return false
-	}
 	limit := max(minWait, p.runTime(now)/waitDivisor)
 	switch {
 	case len(p.view.Run.distrusted) == 0:
@@ -96,7 +93,10 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 	if p.view.LaterStages > 0 {
 		limit /= 2
 	}
-	return now-p.waitBegan >= limit
+	if now-p.waitBegan < limit {
+		return false
+	}
+	return s.void || p.order == nil || (p.order.done >= s.wanted && !p.awaitsFirstCheck(now) && !p.awaitsSecondCheck(now))
 }
 
 // awaitsFirstCheck reports whether the sample is still empty although the referee is working on it. The time limit

@@ -118,14 +118,15 @@ func TestShortRunWaitsLongerWithoutABound(t *testing.T) {
 		chunks    uint32
 		ended     []bool // for each check that has begun
 		ran, ends time.Duration
+		sampled   uint32
 		bounded   bool
 	}{
-		"one check of 2":        {chunks: 2, ended: []bool{true}, ends: 10 * time.Second},
-		"one check of 22":       {chunks: 22, ended: []bool{true}, ran: 5 * time.Second, ends: 10 * time.Second},
-		"one check of 23":       {chunks: 23, ended: []bool{true}, ends: 2 * time.Second, bounded: true},
-		"two checks":            {chunks: 3, ended: []bool{true, true}, ends: 2 * time.Second, bounded: true},
-		"second is overtaken":   {chunks: 5, ended: []bool{true, false, true}, ends: 10 * time.Second},
-		"run of twenty seconds": {chunks: 2, ended: []bool{true}, ran: 20 * time.Second, ends: 22 * time.Second},
+		"one check of 2":        {chunks: 2, ended: []bool{true}, ends: 10 * time.Second, sampled: 1},
+		"one check of 22":       {chunks: 22, ended: []bool{true}, ran: 5 * time.Second, ends: 10 * time.Second, sampled: 1},
+		"one check of 23":       {chunks: 23, ended: []bool{true}, ends: 2 * time.Second, sampled: 1, bounded: true},
+		"two checks":            {chunks: 3, ended: []bool{true, true}, ends: 2 * time.Second, sampled: 2, bounded: true},
+		"second is overtaken":   {chunks: 5, ended: []bool{true, false, true}, ends: 10 * time.Second, sampled: 1},
+		"run of twenty seconds": {chunks: 2, ended: []bool{true}, ran: 20 * time.Second, ends: 22 * time.Second, sampled: 1},
 	} {
 		s := newSampledStage(c.chunks)
 		for _, ended := range c.ended {
@@ -136,7 +137,7 @@ func TestShortRunWaitsLongerWithoutABound(t *testing.T) {
 		s.now = c.ran
 		s.settleAll(c.chunks)
 		early, late := s.finish(c.ends-1), s.finish(c.ends)
-		if early != nil || late == nil || (late.MaxWrongPerMillion <= WeakestBound) != c.bounded {
+		if early != nil || late.GetSampled() != c.sampled || (late.MaxWrongPerMillion <= WeakestBound) != c.bounded {
 			t.Errorf("%s: got %v before %v, and then %v", name, early, c.ends, late)
 		}
 	}
