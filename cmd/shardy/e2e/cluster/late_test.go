@@ -4,24 +4,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// A worker's link falls silent until its tasks have timed out. It then brings their results to another
+// A worker's network falls silent until its tasks have timed out. It then brings their results to another
 // member, and the audit accepts the log.
-//
-// The time limit must pass before the worker leaves the silent member, so it is only three seconds. The worker must
-// also finish its task within that limit, so the test does not share the CPUs with this package's other clusters.
 func TestLateResultArrivesAtAnotherMember(t *testing.T) {
-	c := startCluster(t, 2, false)
-	link, err := relay.Start(c.nodes[0].addr)
-	c.Must(err)
-	defer link.Close()
+	t.Parallel()
+	c := newCluster(t, false)
+	link, otherLink := c.addNodeBehindRelay(), c.addNodeBehindRelay()
+	c.start()
+	otherLink.Freeze() // Otherwise the worker would move to that member before the time limit.
 	c.AwaitAdmitted(c.StartWorker("laptop", link.Addr()))
 	tasks := site.LongTasks(6)
-	c.Submit(c.AdmitModule("primes", site.Task{High: 100}.Chunk()), "late", tasks, site.ShortTimeouts())
+	limit := &operatorv1.PolicyOverrides{MaxExecutionTimeoutMs: policy.Default().Standard.MinExecutionTimeoutMs}
+	c.Submit(c.AdmitModule("primes", site.Task{High: 100}.Chunk()), "late", tasks, limit)
 
 	first := func(*site.Event) bool { return true }
 	at := c.AwaitEvent("the worker computes", 0, []string{"ResultReturned"}, first)
@@ -30,6 +31,7 @@ func TestLateResultArrivesAtAnotherMember(t *testing.T) {
 	at = c.AwaitEvent("a task times out", at, []string{"ExecutionTimedOut"}, first)
 	link.Bar(time.Hour)
 	link.CutAll()
+	otherLink.Thaw()
 	c.AwaitEvent("a late result is accepted", at, []string{"AssignmentDispatched"}, func(e *site.Event) bool {
 		return e.Fact.(*eventv1.AssignmentDispatched).Resumes > 0
 	})
@@ -37,4 +39,15 @@ func TestLateResultArrivesAtAnotherMember(t *testing.T) {
 	c.startWorkers(1)
 	c.AwaitVerified(tasks)
 	c.CheckOutputs(c.stopAndCheck(), tasks)
+}
+
+// addNodeBehindRelay configures a member that workers reach only through the returned relay.
+func (c *testCluster) addNodeBehindRelay() *relay.Relay {
+	c.Helper()
+	x := c.addNode()
+	link, err := relay.Start(x.addr)
+	c.Must(err)
+	c.Cleanup(func() { _ = link.Close() })
+	x.flags = append(x.flags, "--cluster-url", "http://"+link.Addr())
+	return link
 }
