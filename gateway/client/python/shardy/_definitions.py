@@ -29,10 +29,10 @@ def is_defined_in(function: types.FunctionType, module: bytes) -> bool:
     if code.co_name == "__annotate__":  # Python 3.14 makes this function from annotations, so it has no definition.
         return True
     defaults = defaults_of(function)
-    nodes = equal_definitions(code, module, _earliest_line(function, module))
     try:
-        return any(all(name not in defaults or repr(defaults[name]) == text for name, text in _constant_defaults(n).items()) for n in nodes)
-    except (MemoryError, ValueError):  # One of the two defaults is too large to compute or to print, so they differ.
+        nodes = equal_definitions(code, module, _earliest_line(function, module))
+        return any(all(p not in defaults or _text_of(defaults[p]) == text for p, text in _constant_defaults(n).items()) for n in nodes)
+    except (MemoryError, ValueError):  # A constant that is too large to compute or to print counts as edited.
         return False
 
 
@@ -41,20 +41,31 @@ def _earliest_line(function: types.FunctionType, module: bytes) -> int:
 
     It is 0 if that name refers to something else, such as a property, because several definitions may then be in use.
     """
-    own_name = function.__code__.co_name
-    names = function.__qualname__.split(".")
-    if names[-1] != own_name:  # functools.wraps has given it the name of another function.
-        names = [own_name]
+    own_name = _name_in_source(function)
+    names = own_name.split(".")
     value: Any = function.__globals__.get(names[0])
     for outer, name in itertools.pairwise(names):
         value = vars(value).get(mangled(name, outer)) if issubclass(type(value), type) else None
     seen = set()
     while type(value) in _WRAPPERS and value not in seen:
-        if isinstance(value, types.FunctionType) and value.__code__.co_name == own_name:
+        if isinstance(value, types.FunctionType) and _name_in_source(value) == own_name:
             break  # A later definition may wrap an earlier one, which is then still in use.
         seen.add(value)
         value = getattr(value, "__wrapped__", None)
-    return _last_lines(module).get(".".join(names), 0) if value is function else 0
+    return _last_lines(module).get(own_name, 0) if value is function else 0
+
+
+def _name_in_source(function: types.FunctionType) -> str:
+    """Return the qualified name of the function's definition, even if functools.wraps has given it another."""
+    code = function.__code__
+    renamed = function.__qualname__.rpartition(".")[2] != code.co_name
+    if not renamed and not hasattr(function, "__wrapped__"):
+        return function.__qualname__
+    if hasattr(code, "co_qualname"):  # Python 3.10 lacks it.
+        return str(code.co_qualname)
+    if code.co_flags & inspect.CO_NESTED:
+        return f"<locals>.{code.co_name}"
+    return code.co_name if renamed else function.__qualname__
 
 
 def mangled(name: str, class_name: str) -> str:
@@ -86,14 +97,21 @@ def defaults_of(function: types.FunctionType) -> dict[str, object]:
 
 @functools.lru_cache(maxsize=4096)
 def _constant_defaults(node: Definition) -> dict[str, str]:
-    """Return the repr of each default that has only literals and operators, such as 10**6, by its parameter."""
+    """Return the text of each default that has only literals and operators, such as 10**6, by its parameter."""
     texts = {}
     positional = zip(reversed(node.args.posonlyargs + node.args.args), reversed(node.args.defaults), strict=False)
     for parameter, default in (*positional, *zip(node.args.kwonlyargs, node.args.kw_defaults, strict=True)):
         if default and all(isinstance(part, _CONSTANT_NODES) for part in ast.walk(default)):
             with contextlib.suppress(ArithmeticError, TypeError, ValueError):
-                texts[parameter.arg] = repr(eval(compile(ast.Expression(default), "<default>", "eval"), {}))
+                texts[parameter.arg] = _text_of(eval(compile(ast.Expression(default), "<default>", "eval"), {}))
     return texts
+
+
+def _text_of(value: object) -> str:
+    """Return a text that identifies a constant. repr refuses an integer with thousands of digits."""
+    if type(value) is tuple:
+        return f"({','.join(map(_text_of, value))})"
+    return hex(value) if type(value) is int else repr(value)
 
 
 @functools.lru_cache(maxsize=4096)

@@ -78,6 +78,9 @@ class SourceTest(unittest.TestCase):
             (b"from functools import wraps\n@wraps(abs)\ndef f(x): return 1;", b";", b"\ndef f(x): return 2"),
             (b"class A:\n def __f(x): return 1;\nf = A._A__f", b";", b"\n def __f(x): return 2"),
             (b"def f(n=10**5000): pass", b"5000", b"3"),
+            (b"def f(n=10**3): pass", b"3", b"5000"),
+            (b"def f(n=(1, 10**5000)): pass", b"5000", b"5001"),
+            (b"def f(): return 0x" + b"1" * 5000, b"1", b"2"),
             (b"def f(n='a' * 10**1): pass", b"**1", b"**18"),
             (b"def f(n=1000): pass", b"1000", b"10**6"),
             (b"def f(n=10**3): pass", b"3", b"12"),
@@ -92,6 +95,18 @@ class SourceTest(unittest.TestCase):
         self.assertTrue(is_defined_in(define(text, text), text + b"0"))
         if sys.version_info >= (3, 11):  # Earlier versions do not record columns.
             self.assertFalse(is_defined_in(define(text, text), text.replace(b"1", b"22", 1)))
+
+    def test_wrapper_is_told_from_a_function_of_its_name(self) -> None:
+        start = b"from functools import wraps\ndef d(g):\n @wraps(g)\n def f(): return g()\n return f\n"
+        for text in start + b"def f(): return 1\nf = d(abs)", start + b"@d\ndef f(): return 1":
+            self.assertTrue(is_defined_in(define(text, text), text), text)
+        self.assertFalse(is_defined_in(inspect.unwrap(define(text, text)), text + b"\n@d\ndef f(): return 2"))
+
+    @unittest.skipIf(sys.version_info < (3, 11), "code has no qualified name")
+    def test_redefinition_of_a_wrapping_method_is_an_edit(self) -> None:
+        text = b"from functools import wraps\nclass A:\n @wraps(abs)\n def m(x): return 1;\nf = A.m"
+        self.assertTrue(is_defined_in(define(text, text), text))
+        self.assertFalse(is_defined_in(define(text, text), text.replace(b";", b"\n def m(x): return 2")))
 
     def test_module_with_the_same_meaning_is_not_edited(self) -> None:
         for text, old, new in (
