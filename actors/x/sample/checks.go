@@ -83,7 +83,10 @@ func (p *Planner) begin(at ref) Check {
 }
 
 // RunBegins reports that the referee has begun to compute a chunk. RunEnds MUST follow.
-func (p *Planner) RunBegins() { p.running++ }
+func (p *Planner) RunBegins(now time.Duration) {
+	p.running++
+	p.firstRun = min(p.firstRun, now)
+}
 
 // RunEnds reports the end of that run. interrupted says that it must be repeated.
 func (p *Planner) RunEnds(interrupted bool, now time.Duration) {

@@ -120,7 +120,7 @@ func (p *Planner) lacksCheck(chunk uint32) bool {
 }
 
 // timeToBegin returns how long the referee may take to begin the first check of a draw.
-func (p *Planner) timeToBegin() time.Duration { return max(minWait, firstCheckWait-p.waited) }
+func (p *Planner) timeToBegin() time.Duration { return max(minWait, firstCheckWait-p.waitedToBegin) }
 
 // idle reports whether no check is running or wanted.
 func (p *Planner) idle(now time.Duration) bool {

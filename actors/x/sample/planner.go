@@ -1,6 +1,7 @@
 package sample
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -56,13 +57,15 @@ type Planner struct {
 	failed   string // why the pipeline must fail
 
 	running          int           // the runs that the referee has begun and not ended
+	firstRun         time.Duration // when it began its first run during this draw; the largest duration until then
 	nextRunBy        time.Duration // until then, the referee is expected to begin another
 	cpuUsed, cpuWait time.Duration // the sums of Answer.Used and Answer.Delayed
 
-	waiting    bool          // the stage waits only for the referee
-	waitBegan  time.Duration // valid if waiting is set
-	waited     time.Duration // the earlier waits
-	progressed time.Duration // when a worker's result last arrived, or a recomputation began
+	waiting       bool          // the stage waits only for the referee
+	waitBegan     time.Duration // valid if waiting is set
+	waited        time.Duration // the earlier waits
+	waitedToBegin time.Duration // the parts of those before the first run of their draw
+	progressed    time.Duration // when a worker's result last arrived, or a recomputation began
 }
 
 type finishedCheck struct {
@@ -129,6 +132,7 @@ func (p *Planner) followDraw() {
 	key := KeyOf(p.cfg.Secret, p.cfg.Pipeline, s.draw.GetDraw())
 	if p.view.Run.IsKey(key[:]) {
 		p.order = newOrder(key, s.draw.Draw)
+		p.firstRun = math.MaxInt64
 		p.drawnAt = s.Verified()
 		p.drawnAtEnd = p.view.Complete
 	}
@@ -137,6 +141,7 @@ func (p *Planner) followDraw() {
 func (p *Planner) endWait(now time.Duration) {
 	if p.waiting {
 		p.waited += now - p.waitBegan
+		p.waitedToBegin += max(0, min(now, p.firstRun)-p.waitBegan)
 		p.waiting = false
 	}
 }

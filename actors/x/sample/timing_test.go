@@ -153,11 +153,23 @@ func TestDrawsShareTheWaitForAFirstCheck(t *testing.T) {
 	}
 }
 
+func TestRunningCheckDoesNotUseUpTheTimeToBegin(t *testing.T) {
+	s := newSampledStage(50)
+	s.settleAll(50)
+	s.RunBegins(3 * time.Second)
+	s.RunEnds(false, 20*time.Second)
+	s.view.Run.Draw(&eventv1.SampleDrawn{Draw: 2, Commitment: KeyOf(nil, "", 2).Commitment()})
+	s.Observe(s.view, 30*time.Second)
+	if early, late := s.finish(37*time.Second-1), s.finish(37*time.Second); early != nil || late == nil {
+		t.Errorf("got %v before the other seven seconds have passed, and then %v", early, late)
+	}
+}
+
 func TestFailedFirstCheckHasTimeToBeginAgain(t *testing.T) {
 	s := newSampledStage(20)
 	check, _ := s.Next(0)
 	s.settleAll(20)
-	s.RunBegins()
+	s.RunBegins(0)
 	s.RunEnds(false, time.Hour)
 	s.Fail(check, "the sandbox was killed")
 	limit := time.Hour + 10*time.Second
@@ -176,7 +188,7 @@ func TestInstantAnswersWaitForACheckThatHasBegun(t *testing.T) {
 	if r := s.finish(firstCheckWait); r == nil || r.Sampled != 0 {
 		t.Errorf("with a busy referee: got %v", r)
 	}
-	s.RunBegins()
+	s.RunBegins(firstCheckWait)
 	if r := s.finish(time.Hour); r != nil {
 		t.Errorf("during the check: got %v", r)
 	}

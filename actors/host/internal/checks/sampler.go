@@ -91,7 +91,7 @@ func (s *sampler) run(ctx context.Context) {
 		case view := <-s.views:
 			s.observe(view)
 		case <-s.begun:
-			s.planner.RunBegins()
+			s.planner.RunBegins(s.now())
 		case c := <-s.computed:
 			s.afterRun(c)
 		case c := <-s.recorded:
