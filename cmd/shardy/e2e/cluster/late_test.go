@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -21,7 +20,7 @@ func TestLateResultArrivesAtAnotherMember(t *testing.T) {
 	otherLink.Freeze() // Otherwise the worker would move to that member before the time limit.
 	c.AwaitAdmitted(c.StartWorker("laptop", link.Addr()))
 	tasks := site.LongTasks(6)
-	limit := &operatorv1.PolicyOverrides{MaxExecutionTimeoutMs: policy.Default().Standard.MinExecutionTimeoutMs}
+	limit := &operatorv1.PolicyOverrides{MaxExecutionTimeoutMs: uint32(site.Scale(10 * time.Second).Milliseconds())}
 	c.Submit(c.AdmitModule("primes", site.Task{High: 100}.Chunk()), "late", tasks, limit)
 
 	first := func(*site.Event) bool { return true }
