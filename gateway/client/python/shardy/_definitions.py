@@ -48,7 +48,7 @@ def _earliest_line(function: types.FunctionType, module: bytes) -> int:
         value = vars(value).get(mangled(name, outer)) if issubclass(type(value), type) else None
     seen = set()
     while type(value) in _WRAPPERS and value not in seen:
-        if isinstance(value, types.FunctionType) and _name_in_source(value) == own_name:
+        if isinstance(value, types.FunctionType) and value.__code__.co_name == names[-1] and "<locals>" not in _name_in_source(value):
             break  # A later definition may wrap an earlier one, which is then still in use.
         seen.add(value)
         value = getattr(value, "__wrapped__", None)
