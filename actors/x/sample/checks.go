@@ -84,12 +84,13 @@ func (p *Planner) begin(at ref) Check {
 
 // RunBegins reports that the referee has begun to compute a chunk. RunEnds MUST follow.
 func (p *Planner) RunBegins(now time.Duration) {
+	p.countWaitToBegin(now)
 	p.running++
-	p.firstRun = min(p.firstRun, now)
 }
 
 // RunEnds reports the end of that run. interrupted says that it must be repeated.
 func (p *Planner) RunEnds(interrupted bool, now time.Duration) {
+	p.countWaitToBegin(now)
 	p.running--
 	p.nextRunBy = now + p.timeToBegin()
 	if interrupted {

@@ -1,7 +1,6 @@
 package sample
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -57,14 +56,14 @@ type Planner struct {
 	failed   string // why the pipeline must fail
 
 	running          int           // the runs that the referee has begun and not ended
-	firstRun         time.Duration // when it began its first run during this draw; the largest duration until then
 	nextRunBy        time.Duration // until then, the referee is expected to begin another
 	cpuUsed, cpuWait time.Duration // the sums of Answer.Used and Answer.Delayed
 
 	waiting       bool          // the stage waits only for the referee
 	waitBegan     time.Duration // valid if waiting is set
 	waited        time.Duration // the earlier waits
-	waitedToBegin time.Duration // the parts of those before the first run of their draw
+	waitedToBegin time.Duration // the parts of all waits in which the referee computed nothing for the pipeline
+	countedUntil  time.Duration // the time up to which waitedToBegin is current
 	progressed    time.Duration // when a worker's result last arrived, or a recomputation began
 }
 
@@ -132,16 +131,23 @@ func (p *Planner) followDraw() {
 	key := KeyOf(p.cfg.Secret, p.cfg.Pipeline, s.draw.GetDraw())
 	if p.view.Run.IsKey(key[:]) {
 		p.order = newOrder(key, s.draw.Draw)
-		p.firstRun = math.MaxInt64
 		p.drawnAt = s.Verified()
 		p.drawnAtEnd = p.view.Complete
 	}
 }
 
+// countWaitToBegin updates waitedToBegin. It is called before running changes, and before a wait ends.
+func (p *Planner) countWaitToBegin(now time.Duration) {
+	if p.waiting && p.running == 0 {
+		p.waitedToBegin += now - max(p.waitBegan, p.countedUntil)
+	}
+	p.countedUntil = now
+}
+
 func (p *Planner) endWait(now time.Duration) {
+	p.countWaitToBegin(now)
 	if p.waiting {
 		p.waited += now - p.waitBegan
-		p.waitedToBegin += max(0, min(now, p.firstRun)-p.waitBegan)
 		p.waiting = false
 	}
 }

@@ -157,11 +157,12 @@ func TestRunningCheckDoesNotUseUpTheTimeToBegin(t *testing.T) {
 	s := newSampledStage(50)
 	s.settleAll(50)
 	s.RunBegins(3 * time.Second)
-	s.RunEnds(false, 20*time.Second)
+	s.Reset(4 * time.Second)
+	s.RunEnds(false, 29*time.Second)
 	s.view.Run.Draw(&eventv1.SampleDrawn{Draw: 2, Commitment: KeyOf(nil, "", 2).Commitment()})
 	s.Observe(s.view, 30*time.Second)
-	if early, late := s.finish(37*time.Second-1), s.finish(37*time.Second); early != nil || late == nil {
-		t.Errorf("got %v before the other seven seconds have passed, and then %v", early, late)
+	if early, late := s.finish(36*time.Second-1), s.finish(36*time.Second); early != nil || late == nil {
+		t.Errorf("got %v before the other six seconds have passed, and then %v", early, late)
 	}
 }
 
