@@ -114,10 +114,10 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 		}
 	}
 	// When the pipeline's chunks follow the small jobs, a slow worker gives back its queue even without an outage.
-	h.Stripped[eventv1.StripReason_STRIP_REASON_TAKEN_BACK] -= h.StripDetails["the worker has lowered its credits"]
+	h.Stripped[eventv1.StripReason_STRIP_REASON_TAKEN_BACK] -= h.TakenBack["the worker has lowered its credits"]
 	for reason, n := range h.Stripped {
 		if n != 0 && reason != eventv1.StripReason_STRIP_REASON_DRAINED {
-			t.Errorf("%d slots were stripped: %s; all details: %v", n, reason, h.StripDetails)
+			t.Errorf("%d slots were stripped: %s; taken back: %v", n, reason, h.TakenBack)
 		}
 	}
 	t.Logf("event counts: %v", h.Counts)
