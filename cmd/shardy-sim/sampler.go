@@ -82,7 +82,8 @@ func (s *sampler) startChecks() {
 			s.host.schedule(0, func() { s.record(check) })
 			continue
 		}
-		s.referee.sample(s.recentUse(), s.planner.RunBegins, func(waitUs int64) { s.afterRun(check, waitUs) })
+		begins := func() { s.planner.RunBegins(s.now()) }
+		s.referee.sample(s.recentUse(), begins, func(waitUs int64) { s.afterRun(check, waitUs) })
 	}
 }
 
