@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"math/rand/v2"
 	"path/filepath"
 	"testing"
 	"time"
@@ -50,6 +51,18 @@ func (l *logServer) outage(downtime time.Duration) {
 	l.start()
 }
 
+// repeatOutages kills the log server several times, and then pauses it.
+func (l *logServer) repeatOutages(rng *rand.Rand) {
+	l.Helper()
+	for _, downtime := range []time.Duration{0, 300 * time.Millisecond, 4 * time.Second, 0, 1500 * time.Millisecond} {
+		time.Sleep(time.Duration(300+rng.IntN(700)) * time.Millisecond) // Kill at a random moment.
+		l.outage(downtime)
+	}
+	l.Signal(process.Suspend) // A paused server keeps its connections open but does not respond.
+	time.Sleep(2 * time.Second)
+	l.Signal(process.Resume)
+}
+
 // stopAndCheck stops the orchestrator and the log server, audits the log and returns its history.
 func (l *logServer) stopAndCheck() *site.History {
 	l.Helper()
@@ -82,13 +95,7 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, batch) }()
-	for _, downtime := range []time.Duration{0, 300 * time.Millisecond, 4 * time.Second, 0, 1500 * time.Millisecond} {
-		time.Sleep(time.Duration(300+rng.IntN(700)) * time.Millisecond) // Kill at a random moment.
-		l.outage(downtime)
-	}
-	l.Signal(process.Suspend) // A paused server keeps its connections open but does not respond.
-	time.Sleep(2 * time.Second)
-	l.Signal(process.Resume)
+	l.repeatOutages(rng)
 	s.Must(<-sent)
 	s.AwaitVerified(tasks)
 	s.AwaitPipeline(pipeline)
@@ -121,6 +128,29 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 		}
 	}
 	t.Logf("event counts: %v", h.Counts)
+}
+
+// TestLogOutagesTakeNoTasksBack has only small jobs, so that nothing but an outage could cost a worker its queue.
+func TestLogOutagesTakeNoTasksBack(t *testing.T) {
+	soaktest.Only(t)
+	s, l := openWithLogServer(t)
+	rng := site.Rand(t)
+	s.StartWorkers(3)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(rng, 1000)
+	sent := make(chan error, 1)
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
+	defer cancel()
+	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, 25) }()
+	l.repeatOutages(rng)
+	s.Must(<-sent)
+	s.AwaitVerified(tasks)
+	h := l.stopAndCheck()
+	s.CheckOutputs(h, tasks)
+	delete(h.Stripped, eventv1.StripReason_STRIP_REASON_DRAINED)
+	if len(h.Stripped) > 0 {
+		t.Errorf("slots were stripped: %v; taken back: %v", h.Stripped, h.TakenBack)
+	}
 }
 
 // TestOrchestratorAndLogServerKilled kills the orchestrator alone, and then together with its log
