@@ -153,6 +153,11 @@ func outages(t *testing.T, hang time.Duration) {
 	if got := eventTypes(t, log, events.Filter{Types: []string{"AssignmentStripped", "AckTimedOut", "ExecutionTimedOut"}}); len(got) != 0 {
 		t.Errorf("workers were blamed for the log's outages: %v", got)
 	}
+	forEachFact(t, log, func(r events.Record, result *eventv1.ResultReturned) {
+		if result.RunMs > 1500 {
+			t.Errorf("%s: a task of 1500 ms ran for %d ms", r.Stream, result.RunMs)
+		}
+	})
 	s, err := f.host.Stats(t.Context())
 	if err != nil || s.Outages == 0 || s.LogAway || s.Panics != 0 {
 		t.Errorf("%+v, %v", s, err)
