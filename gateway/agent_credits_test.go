@@ -10,7 +10,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -103,26 +102,19 @@ func TestIdleAgentReturnsToInitialCredits(t *testing.T) {
 func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		credits []uint32      // one each second
-		outage  time.Duration // of the log, with its grace period
+		credits []uint32 // one each second
 		kept    int
 	}{
-		"far lower":        {credits: []uint32{5}, kept: 5},
-		"below the cores":  {credits: []uint32{1}, kept: 4},
-		"somewhat lower":   {credits: []uint32{20}, kept: 40},
-		"briefly lower":    {credits: []uint32{3, 40}, kept: 40},
-		"paused":           {credits: []uint32{0}, kept: 40},
-		"lower and paused": {credits: []uint32{3, 0}, kept: 40},
-		"during an outage": {credits: []uint32{5, 5, 5, 5, 40}, outage: 3 * time.Second, kept: 40},
-		"after an outage":  {credits: []uint32{5, 5, 5}, outage: 3 * time.Second, kept: 5},
+		"far lower":        {[]uint32{5}, 5},
+		"below the cores":  {[]uint32{1}, 4},
+		"somewhat lower":   {[]uint32{20}, 40},
+		"briefly lower":    {[]uint32{3, 40}, 40},
+		"paused":           {[]uint32{0}, 40},
+		"lower and paused": {[]uint32{3, 0}, 40},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				graceEnd := time.Now().Add(c.outage)
-				r := newPipeRig(t, func(cfg *gateway.Config, d *gateway.Deps) {
-					withoutTrials(cfg, d)
-					d.Paused = func() (woke, forgiven time.Time) { return woke, graceEnd }
-				})
+				r := newPipeRig(t, withoutTrials)
 				r.host.executionTimeout = time.Minute
 				w, _ := r.join(t, nil)
 				var tokens []uint64
@@ -144,6 +136,39 @@ func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
 						t.Errorf("job%d lost an attempt", i)
 					}
 					w.await("cancellation", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
+				}
+			})
+		})
+	}
+}
+
+// A worker takes the late acknowledgement of a large result for a slow link, and lowers its credits. It has finished its
+// queue by then, so there is nothing to take back.
+func TestOutageOfTheLogTakesNoTasksBack(t *testing.T) {
+	t.Parallel()
+	for _, outage := range []time.Duration{300 * time.Millisecond, 1900 * time.Millisecond, 8 * time.Second} {
+		t.Run(outage.String(), func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r, input := newPipeRig(t, withoutTrials), make([]byte, 2048)
+				r.host.executionTimeout = time.Minute
+				a := new(link).startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(2 * time.Millisecond) })
+				r.feed(t, a, "before", 100, input)
+				queued := r.host.credits(a.PublicKey())
+				if queued < 20 {
+					t.Fatalf("%d credits, want a long queue", queued)
+				}
+				for i := range queued {
+					r.host.submit(fmt.Sprint("queued", i), r.spec(t, input))
+					r.host.dispatch(t, fmt.Sprint("queued", i), 0, a.PublicKey())
+				}
+				r.host.unavailable.Store(true)
+				time.Sleep(outage)
+				r.host.unavailable.Store(false)
+				r.host.eventually(t, "lower credits", func() bool { return int(r.host.ready[string(a.PublicKey())].Credits) < queued/2 })
+				time.Sleep(10 * time.Second)
+				returned, stripped := countFacts[*eventv1.ResultReturned](r.host), countFacts[*eventv1.AssignmentStripped](r.host)
+				if returned != 100+queued || stripped != 0 {
+					t.Errorf("%d of %d tasks returned, and %d were stripped", returned, 100+queued, stripped)
 				}
 			})
 		})

@@ -53,7 +53,7 @@ func newSession(g *Gateway, ip netip.Addr, browser bool) *session {
 	s.work = workState{workerConn: c, receipts: &s.receipts}
 	s.sends = sendQueue{workerConn: c, work: &s.work, watch: &s.watch}
 	s.watch = transferWatch{workerConn: c, work: &s.work, sends: &s.sends}
-	s.takeBack = takeBack{commands: &g.commands, work: &s.work, lastPause: g.lastPause}
+	s.takeBack = takeBack{commands: &g.commands, work: &s.work}
 	s.qualifier = qualifier{workerConn: c, work: &s.work, outcome: s, bench: benchmarker{workerConn: c}}
 	s.standing = standingWatch{workerConn: c, work: &s.work, reinstate: s.reinstate}
 	s.replies = replyQueue{workerConn: c}

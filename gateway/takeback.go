@@ -23,9 +23,8 @@ func (w *workStatus) farAboveCredits(n int) bool { return w.credits > 0 && n > 2
 
 // takeBack takes acknowledged tasks from a worker that has lowered its credits far below their number.
 type takeBack struct {
-	commands  *commandSender
-	work      *workState
-	lastPause func() (resumedAt, graceEnd time.Time)
+	commands *commandSender
+	work     *workState
 
 	// work.mu guards the fields below.
 	timer *time.Timer // calls takeBackExcess; nil until first needed
@@ -50,18 +49,12 @@ func (tb *takeBack) watchQueueLocked(earlierCredits uint32) {
 
 // takeBackExcess gives the newest acknowledged tasks back to their slots, which recall them, if the
 // worker still holds far more than it wants. They would otherwise delay more urgent jobs or time out.
-// An outage of the log looks like a slow link to the worker, so the wait begins again after one.
 func (tb *takeBack) takeBackExcess() {
-	_, graceEnd := tb.lastPause()
 	tb.work.mu.Lock()
 	var excess []actors.Task
 	if due := tb.due; !tb.work.ended && !due.IsZero() && !time.Now().Before(due) {
-		if wait := time.Until(graceEnd.Add(takeBackDelay)); wait > 0 {
-			tb.timer.Reset(wait)
-		} else {
-			tb.due = time.Time{}
-			excess = tb.excessTasksLocked()
-		}
+		tb.due = time.Time{}
+		excess = tb.excessTasksLocked()
 	}
 	tb.work.mu.Unlock()
 	for _, t := range excess {
