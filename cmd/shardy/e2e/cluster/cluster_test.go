@@ -20,17 +20,15 @@ type load struct {
 	tasks    []*site.Task
 	program  examples.Program
 	pipeline string
-	sent     chan error
+	sent     <-chan error
 }
 
 func (c *testCluster) startLoad(t *testing.T, batches int) *load {
 	t.Helper()
-	l := &load{cluster: c, tasks: site.SmallTasks(site.Rand(t), batches*10), program: examples.NewCNN(true), sent: make(chan error, 1)}
+	l := &load{cluster: c, tasks: site.SmallTasks(site.Rand(t), batches*10), program: examples.NewCNN(true)}
 	primes := c.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	l.pipeline = c.SubmitProgram(l.program)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
-	t.Cleanup(cancel)
-	go func() { l.sent <- c.SubmitWithRetry(ctx, primes, l.tasks, 10) }()
+	l.sent = c.StartSubmitting(primes, l.tasks, 10, 90*time.Second)
 	return l
 }
 

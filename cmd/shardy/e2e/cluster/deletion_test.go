@@ -30,8 +30,7 @@ func deleteInCluster(t *testing.T, plain bool) {
 	c.RunMarked(run)
 
 	others, primes := site.SmallTasks(rng, 50), c.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
-	sent := make(chan error, 1)
-	go func() { sent <- c.SubmitWithRetry(t.Context(), primes, others, 10) }()
+	sent := c.StartSubmitting(primes, others, 10, 90*time.Second)
 	c.DeleteMarked(run, dirs...)
 	c.Must(<-sent)
 	c.AwaitVerified(others)

@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
@@ -26,10 +25,7 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	const batch = 10
 	kills, batches := soaktest.Size(2, 2, 7), soaktest.Size(15, 15, 30)
 	tasks := site.SmallTasks(rng, batches*batch)
-	sent := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
-	defer cancel()
-	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, batch) }()
+	sent := s.StartSubmitting(primes, tasks, batch, 90*time.Second)
 	for i := range kills {
 		// The delay starts when the orchestrator begins to serve. Some kills interrupt recovery,
 		// but most interrupt normal work.

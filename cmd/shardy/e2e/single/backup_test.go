@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
@@ -41,9 +42,9 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	s.AwaitVerified(deleted)
 	early := s.WriteFile("early.checkpoint", []byte(awaitPage(s, "/checkpoint", "shardy/")))
 
-	tasks, program, sent := site.SmallTasks(site.Rand(t), 100), examples.NewCNN(true), make(chan error, 1)
+	tasks, program := site.SmallTasks(site.Rand(t), 100), examples.NewCNN(true)
 	pipeline := s.SubmitProgram(program)
-	go func() { sent <- s.SubmitWithRetry(t.Context(), primes, tasks[:80], 10) }()
+	sent := s.StartSubmitting(primes, tasks[:80], 10, 90*time.Second)
 	for loaded := true; loaded; loaded = len(sent) == 0 {
 		s.MustRun("backup", to)
 	}

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
@@ -21,8 +22,7 @@ func TestDeletionLeavesNoBytes(t *testing.T) {
 	s.RunMarked(run)
 
 	others, primes := site.SmallTasks(rng, 50), s.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
-	sent := make(chan error, 1)
-	go func() { sent <- s.SubmitWithRetry(t.Context(), primes, others, 10) }()
+	sent := s.StartSubmitting(primes, others, 10, 90*time.Second)
 	s.DeleteMarked(run, s.Dir)
 	s.Must(<-sent)
 	s.AwaitVerified(others)

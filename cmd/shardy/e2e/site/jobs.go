@@ -48,6 +48,17 @@ func (s *Site) SubmitWithRetry(ctx context.Context, module []byte, tasks []*Task
 	return nil
 }
 
+// StartSubmitting runs SubmitWithRetry in the background, for at most Timeout(limit). The channel buffers its result.
+func (s *Site) StartSubmitting(module []byte, tasks []*Task, batch int, limit time.Duration) <-chan error {
+	sent := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(s.Context(), Timeout(limit))
+		defer cancel()
+		sent <- s.SubmitWithRetry(ctx, module, tasks, batch)
+	}()
+	return sent
+}
+
 // RecordIDs stores the job IDs from res in tasks. It returns an error if a job was rejected or if a
 // task already has a different ID.
 func RecordIDs(tasks []*Task, res *operatorv1.SubmitJobsResponse) error {
