@@ -13,7 +13,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/soaktest"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -117,13 +116,7 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 			t.Errorf("%s connected %d times, want once: its session did not survive the log outages", w.Name, n)
 		}
 	}
-	// When the pipeline's chunks follow the small jobs, a slow worker gives back its queue even without an outage.
-	h.Stripped[eventv1.StripReason_STRIP_REASON_TAKEN_BACK] -= h.TakenBack["the worker has lowered its credits"]
-	for reason, n := range h.Stripped {
-		if n != 0 && reason != eventv1.StripReason_STRIP_REASON_DRAINED {
-			t.Errorf("%d slots were stripped: %s; taken back: %v", n, reason, h.TakenBack)
-		}
-	}
+	s.CheckWorkersKeptTasks(h)
 	t.Logf("event counts: %v", h.Counts)
 }
 
@@ -141,10 +134,7 @@ func TestLogOutagesTakeNoTasksBack(t *testing.T) {
 	s.AwaitVerified(tasks)
 	h := l.stopAndCheck()
 	s.CheckOutputs(h, tasks)
-	delete(h.Stripped, eventv1.StripReason_STRIP_REASON_DRAINED)
-	if len(h.Stripped) > 0 {
-		t.Errorf("slots were stripped: %v; taken back: %v", h.Stripped, h.TakenBack)
-	}
+	s.CheckWorkersKeptTasks(h)
 }
 
 // TestOrchestratorAndLogServerKilled kills the orchestrator alone, and then together with its log

@@ -65,9 +65,9 @@ type History struct {
 	Replicas     map[string]map[uint32]string
 	Counts       map[string]int // number of records by event type
 	Stripped     map[eventv1.StripReason]int
-	TakenBack    map[string]int // number of slots taken back, by detail
 	Connected    map[string]int // number of connections by worker key
 	Dispatched   map[string]int // number of dispatched slots by worker key
+	attempts     attemptHistory
 }
 
 // ReadHistory reads the log of a stopped orchestrator.
@@ -80,7 +80,7 @@ func (s *Site) ReadHistory() *History {
 		Verified: map[string][]*eventv1.TaskVerified{}, DeadLettered: map[string][]*eventv1.JobDeadLettered{},
 		submitted: map[string]*eventv1.JobSubmitted{}, Pipelines: map[string]int{}, Replicas: map[string]map[uint32]string{},
 		Counts: map[string]int{}, Stripped: map[eventv1.StripReason]int{}, Connected: map[string]int{}, Dispatched: map[string]int{},
-		TakenBack: map[string]int{},
+		attempts: attemptHistory{open: map[string]*attempt{}},
 	}
 	for r, err := range log.ReadAll(s.Context(), 0, events.Filter{}) {
 		s.Must(err)
@@ -110,11 +110,12 @@ func (h *History) add(r events.Record, f events.Fact) {
 		h.Replicas[id][f.Slot] = fmt.Sprintf("%x", f.Worker)
 	case *eventv1.AssignmentDispatched:
 		h.Dispatched[fmt.Sprintf("%x", f.Worker)]++
+		h.attempts.begin(id, r.Pos, f.Worker)
 	case *eventv1.AssignmentStripped:
 		h.Stripped[f.Reason]++
-		if f.Reason == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {
-			h.TakenBack[f.Detail]++
-		}
+		h.attempts.end(id, r.Pos, f)
+	case *eventv1.ResultReturned:
+		h.attempts.end(id, r.Pos, nil)
 	case *eventv1.WorkerConnected:
 		if entityType == "worker" {
 			h.Connected[id]++
