@@ -48,11 +48,18 @@ def _earliest_line(function: types.FunctionType, module: bytes) -> int:
         value = vars(value).get(mangled(name, outer)) if issubclass(type(value), type) else None
     seen = set()
     while type(value) in _WRAPPERS and value not in seen:
-        if isinstance(value, types.FunctionType) and value.__code__.co_name == names[-1] and "<locals>" not in _name_in_source(value):
+        if isinstance(value, types.FunctionType) and _is_defined_as(value, own_name):
             break  # A later definition may wrap an earlier one, which is then still in use.
         seen.add(value)
         value = getattr(value, "__wrapped__", None)
     return _last_lines(module).get(own_name, 0) if value is function else 0
+
+
+def _is_defined_as(function: types.FunctionType, name: str) -> bool:
+    """Report whether the function's definition has the qualified name. Python 3.10 records only its last part."""
+    if hasattr(function.__code__, "co_qualname"):
+        return _name_in_source(function) == name
+    return function.__code__.co_name == name.rpartition(".")[2] and "<locals>" not in _name_in_source(function)
 
 
 def _name_in_source(function: types.FunctionType) -> str:

@@ -107,6 +107,9 @@ class SourceTest(unittest.TestCase):
         text = b"from functools import wraps\nclass A:\n @wraps(abs)\n def m(x): return 1;\nf = A.m"
         self.assertTrue(is_defined_in(define(text, text), text))
         self.assertFalse(is_defined_in(define(text, text), text.replace(b";", b"\n def m(x): return 2")))
+        text = b"from functools import wraps\ndef g(): return 1\nf = g\nclass A:\n @wraps(f)\n def g(): return f()\ng = A.g"
+        self.assertTrue(is_defined_in(define(text, text), text))
+        self.assertFalse(is_defined_in(define(text, text), text + b"\ndef g(): return 2"))
 
     def test_module_with_the_same_meaning_is_not_edited(self) -> None:
         for text, old, new in (
@@ -117,6 +120,7 @@ class SourceTest(unittest.TestCase):
             (b"from functools import wraps\ndef d(g): return wraps(g)(lambda: g())\n@d\ndef f(): pass", b"", b""),
             (b"def g(): return 1\nf = g\ng = lambda: 2\ng.__wrapped__ = g", b"", b""),
             (b"from functools import wraps\ndef g(): return 1\nf = g\n@wraps(f)\ndef g(): return f() + 1", b"", b""),
+            (b"from functools import wraps\ndef g(): return 1\nf = g\n@wraps(f)\ndef g(): f()\ng.__qualname__ = 'A.g'", b"", b""),
             (b"def f(seen=[]): seen.append(1)\nf()", b"", b""),
             (b"def f(): return 1\nif not f:\n def f(): return 2", b"", b""),
             (b"def g(): return 1\nf = g\ndef g(): return 2", b"", b""),
