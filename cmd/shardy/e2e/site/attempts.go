@@ -35,7 +35,7 @@ func (h *attemptHistory) end(slot string, at events.Position, strip *eventv1.Ass
 }
 
 // CheckWorkersKeptTasks checks that a worker lost a task only when it drained, or as the worker protocol specifies for long
-// tasks after short ones: it lowered its credits while it held the task and worked on a pipeline's chunk.
+// tasks after short ones: it lowered its credits while it held both the task and a pipeline's chunk.
 func (s *Site) CheckWorkersKeptTasks(h *History) {
 	s.Helper()
 	var chunks []*attempt
