@@ -175,6 +175,29 @@ func TestOutageOfTheLogTakesNoTasksBack(t *testing.T) {
 	}
 }
 
+func TestHandshakeDuringAnOutageCollectsNoLongQueue(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, withoutTrials)
+		r.host.unavailable.Store(true)
+		time.AfterFunc(4*time.Second, func() { r.host.unavailable.Store(false) })
+		a := (&link{delay: 10 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(200 * time.Millisecond) })
+		r.feed(t, a, "job", 40, []byte("input")) // It fails if a task is taken back.
+	})
+}
+
+func TestCreditsCoverAVeryLongRoundTrip(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, withoutTrials)
+		a := (&link{delay: 400 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(50 * time.Millisecond) })
+		r.feed(t, a, "job", 100, []byte("input"))
+		if n := r.host.credits(a.PublicKey()); n != 1+33 {
+			t.Errorf("%d credits, want 34", n)
+		}
+	})
+}
+
 func TestQueueTimeNeedsAnEarlierResult(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {

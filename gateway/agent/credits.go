@@ -8,6 +8,9 @@ const (
 	// dispatchAllowance covers the orchestrator's delay between a result and the next task, beyond
 	// the shortest turnaround. It includes a sync of the log, and lets both sides batch messages.
 	dispatchAllowance = 50 * time.Millisecond
+	// maxFirstTurnaround limits the turnaround until a result has been acknowledged. The only sample before
+	// that is the handshake, which may have waited for an outage of the log.
+	maxFirstTurnaround = 500 * time.Millisecond
 	// maxSpareBytes limits the inputs and outputs of the tasks that are held but not running.
 	maxSpareBytes = 64 * mebibyte
 	// minTimedOutput is the smallest output whose upload is timed. The delay of a smaller one says

@@ -22,6 +22,7 @@ type creditOffer struct {
 	limit      int // the orchestrator's limit; 0 until the worker is admitted
 	sent       int // the number in the last Credits message
 	turnaround time.Duration
+	confirmed  bool        // whether turnaround includes a result's sample
 	review     *time.Timer // nil unless a review is scheduled
 }
 
@@ -74,6 +75,9 @@ func (tt *taskTable) creditsAlone(s *session) int {
 		return s.initialCredits()
 	}
 	w := tt.meter.workload(tt.runners, s.offer.turnaround)
+	if !s.offer.confirmed {
+		w.turnaround = min(w.turnaround, maxFirstTurnaround)
+	}
 	// Long tasks that follow short ones must lower the credits before the first of them finishes.
 	if len(tt.queue) > 0 && w.run > 0 {
 		w.run = max(w.run, time.Since(tt.lastStart))

@@ -345,6 +345,7 @@ func (tt *taskTable) measureTurnaround(token uint64, now time.Time) {
 	if it, s := tt.byToken[token], tt.session; it != nil && s != nil && !it.sentAt.IsZero() {
 		tt.meter.settled(len(it.output), it.sentAt, now)
 		s.offer.turnaround = min(s.offer.turnaround, now.Sub(it.sentAt))
+		s.offer.confirmed = true
 	}
 }
 

@@ -62,6 +62,20 @@ func TestTaskTableResumesResultAndReportsFailure(t *testing.T) {
 	}
 }
 
+func TestSlowHandshakeCountsOnlyAfterAResult(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	tab := openScript(t, `import { WorkloadMeter } from "./credits"; globalThis.meter = new WorkloadMeter();`)
+	for _, step := range []struct {
+		call string
+		want int
+	}{{"connected(4000)", 500}, {"settled(0, 0, 800)", 800}, {"connected(4000)", 500}, {"connected(30)", 30}} {
+		if got := browsertest.Say[int](tab, "(meter."+step.call+", meter.workload(1).turnaround)"); got != step.want {
+			t.Errorf("after %s, the turnaround is %d ms, want %d", step.call, got, step.want)
+		}
+	}
+}
+
 // queueScript gives a task table a pool of one thread, which finishes only the tasks whose fuel
 // limit is 1. The clock moves only when the script sets it.
 const queueScript = `

@@ -3,6 +3,7 @@
 
 export const initialPrefetch = 2;
 const dispatchAllowance = 50;
+const maxFirstTurnaround = 500;
 const maxSpareBytes = 64 << 20;
 const minTimedOutput = 1 << 10;
 const forgetAfter = 1000;
@@ -38,12 +39,18 @@ const newMeans = () => ({
 
 /** WorkloadMeter collects the measurements for a Workload. */
 export class WorkloadMeter {
-  turnaround = 0; // the shortest of the current connection
+  private turnaround = 0; // the shortest of the current connection
+  private confirmed = false; // whether turnaround includes a result's sample
   private means = newMeans();
   private lastSettled = 0;
 
   get measured(): boolean {
     return this.means.run.value > 0;
+  }
+
+  connected(handshake: number): void {
+    this.turnaround = handshake;
+    this.confirmed = false;
   }
 
   received(size: number, took: number): void {
@@ -59,6 +66,7 @@ export class WorkloadMeter {
   settled(outputSize: number, sent: number, now: number): void {
     this.means.upload.add(outputSize >= minTimedOutput ? now - Math.max(sent, this.lastSettled) : 0);
     this.turnaround = Math.min(this.turnaround, now - sent);
+    this.confirmed = true;
     this.lastSettled = now;
   }
 
@@ -69,6 +77,7 @@ export class WorkloadMeter {
 
   workload(runners: number): Workload {
     const { run, download, upload, input, output } = this.means;
-    return { runners, turnaround: this.turnaround, run: run.value, download: download.value, upload: upload.value, bytes: input.value + output.value };
+    const turnaround = this.confirmed ? this.turnaround : Math.min(this.turnaround, maxFirstTurnaround);
+    return { runners, turnaround, run: run.value, download: download.value, upload: upload.value, bytes: input.value + output.value };
   }
 }

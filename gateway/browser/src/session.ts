@@ -179,7 +179,7 @@ export class Session implements Sender {
       case "welcome":
         this.longQueues = m.longQueues;
         this.poolName = m.pool;
-        taskTable.meter.turnaround = at - this.proofSentAt;
+        taskTable.meter.connected(at - this.proofSentAt);
         return this.handleWelcome(m.resume, m.partialResult);
       case "benchmark": return void this.runBenchmark(m);
       case "admitted":
