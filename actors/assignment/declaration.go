@@ -45,6 +45,7 @@ var declaration = &declare.Entity{
 				return declare.Secrets{Output: &c.Output, Proof: &c.Proof, Diagnosis: c.Diagnosis}
 			},
 			Downgrade: downgradeReturnResult,
+			KeepsTime: true,
 		},
 		declare.Command[*eventv1.ExpireAck]{Rules: 1},
 		declare.Command[*eventv1.ExpireExecution]{Rules: 1},

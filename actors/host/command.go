@@ -58,8 +58,8 @@ func (e *entityActor) handle(req *request, unconfirmed *actors.Decision) {
 			return
 		}
 		// Leave the command of a fail-fast request alone. That request has been answered already,
-		// so the command belongs to the caller again. A result keeps its time too, which ends the worker's run time.
-		if !req.kind.failsFast() && req.cmd.GetReturnResult() == nil {
+		// so the command belongs to the caller again.
+		if !req.kind.failsFast() && !catalog.KeepsTime(req.cmd) {
 			req.cmd.AtUs = e.parent.host.wallUs() // The duration of the outage must not count against any deadline.
 		}
 	}

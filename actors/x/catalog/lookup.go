@@ -105,6 +105,12 @@ func Role(cmd *eventv1.Command) declare.Role {
 	return command.Role
 }
 
+// KeepsTime reports whether the command keeps its time when it is retried after an outage of the log.
+func KeepsTime(cmd *eventv1.Command) bool {
+	_, command := lookUp(cmd)
+	return command.KeepsTime
+}
+
 // RepeatsNoEffects reports whether a finished entity that is loaded for the command need not repeat its effects.
 func RepeatsNoEffects(cmd *eventv1.Command) bool {
 	body, command := lookUp(cmd)

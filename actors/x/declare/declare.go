@@ -79,6 +79,9 @@ type Command[M proto.Message] struct {
 
 	// Role says how the command affects the life of its entity.
 	Role Role
+	// KeepsTime is set if the command's time ends a measurement. Any other command gets a new time when it is retried
+	// after an outage of the log.
+	KeepsTime bool
 	// RepeatsNoEffects reports that a finished entity which is loaded for the command need not repeat its effects.
 	RepeatsNoEffects func(M) bool
 }
@@ -151,6 +154,7 @@ func (c Command[M]) Erase() (proto.Message, Command[proto.Message]) {
 		AddsNoContent:    erase(c.AddsNoContent),
 		Secrets:          erase(c.Secrets),
 		Role:             c.Role,
+		KeepsTime:        c.KeepsTime,
 		RepeatsNoEffects: erase(c.RepeatsNoEffects),
 	}
 	if c.Downgrade != nil {
