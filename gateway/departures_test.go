@@ -117,13 +117,15 @@ func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 				r.host.executionTimeout = 5 * time.Second
 				var w *scriptedWorker
 				if cause == "recheck" {
-					w = r.joinBelowClaim(t, 0).returnWithLapsedTasks()
+					w = r.joinBelowClaim(t, 0)
 				} else {
 					w, _ = r.join(t, nil)
-					w = w.returnWithLapsedTasks()
+				}
+				w = w.returnWithLapsedTasks()
+				begin := time.Now() // The time limit of a resumed task starts here.
+				if cause == "expiry" {
 					w.failRemeasurementAfter(2 * time.Second)
 				}
-				begin := time.Now()
 				w.expectTier(2)
 				if waited := time.Since(begin); waited < r.host.executionTimeout {
 					t.Errorf("the tasks had only %s to finish", waited)
