@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -189,7 +191,11 @@ func TestHandshakeDuringAnOutageCollectsNoLongQueue(t *testing.T) {
 func TestCreditsCoverAVeryLongRoundTrip(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
-		r := newPipeRig(t, withoutTrials)
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			withoutTrials(c, d)
+			// At this distance the worker measures below its claim. Without demand, rechecks would pause it.
+			withDemand(d, dispatch.Demand{Current: true})
+		})
 		a := (&link{delay: 400 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(50 * time.Millisecond) })
 		r.feed(t, a, "job", 100, []byte("input"))
 		if n := r.host.credits(a.PublicKey()); n != 1+33 {

@@ -25,14 +25,20 @@ func (h *demandHost) DemandFor(context.Context, dispatch.Worker) (dispatch.Deman
 
 func (h *demandHost) WorkerWithheld(_ []byte, reason string) { h.withheld.Store(&reason) }
 
+// withDemand makes a rig's host report a demand, as the real one does.
+func withDemand(d *gateway.Deps, demand dispatch.Demand) *demandHost {
+	h := &demandHost{fakeHost: d.Orchestrator.(*fakeHost)}
+	h.demand.Store(&demand)
+	d.Orchestrator = h
+	return h
+}
+
 // joinWithDemand connects a worker that measures below its claim, in a benchmark of 1.5 seconds.
 func joinWithDemand(t *testing.T, demand dispatch.Demand) (*scriptedWorker, *demandHost) {
-	h := new(demandHost)
-	h.demand.Store(&demand)
+	var h *demandHost
 	r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 		c.PingInterval = time.Hour // A scripted worker answers pings only while it reads.
-		h.fakeHost = d.Orchestrator.(*fakeHost)
-		d.Orchestrator = h
+		h = withDemand(d, demand)
 	})
 	r.dialer = new(link).dialer(t, r)
 	begin := time.Now()
