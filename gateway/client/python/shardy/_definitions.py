@@ -40,6 +40,7 @@ def _earliest_line(function: types.FunctionType, module: bytes) -> int:
     """Return the line of the last unconditional definition of the function's name, which replaces the earlier ones.
 
     It is 0 if that name refers to something else, such as a property, because several definitions may then be in use.
+    A later assignment to the name is ignored, because only running the file would show which definition it selects.
     """
     own_name = _name_in_source(function)
     names = own_name.split(".")

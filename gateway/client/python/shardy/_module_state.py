@@ -33,7 +33,10 @@ _COMPUTED_ACCESS = ("getattr", "vars", "__dict__", "attrgetter", "getmembers", "
 _COMPUTED_IMPORT = ("__import__", "import_module", "modules")
 _CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 _PROCESS_MODULES = ("os", "sys", "logging", "tempfile", "multiprocessing", "random", "shardy")
-_EDITED = "its file has changed, and they import the new text: restart the program, or reload its module and those that import from it"
+_EDITED = (
+    "its file has changed or redefines it, and they import the present text: restart the program, or reload its module"
+    " and those that import from it; if the file is unchanged, rename the later definition"
+)
 _ABSENT = object()
 
 

@@ -111,6 +111,30 @@ class SourceTest(unittest.TestCase):
         self.assertTrue(is_defined_in(define(text, text), text))
         self.assertFalse(is_defined_in(define(text, text), text + b"\ndef g(): return 2"))
 
+    def test_renaming_a_replaced_definition_ends_the_warning(self) -> None:
+        start = b"from functools import wraps\ndef g(): return 1\nf = g\ndef g(): return 2\n"
+        ends = [b"g = f", b"g = wraps(f)(lambda: f())"]
+        if sys.version_info >= (3, 11):  # Earlier versions take the method for a later definition of g.
+            ends.append(b"class A:\n @wraps(f)\n def g(): return f()\ng = A.g")
+        for text in (start + end for end in ends):
+            self.assertFalse(is_defined_in(define(text, text), text), text)
+            renamed = text.replace(b"g(): return 2", b"h(): return 2")
+            self.assertTrue(is_defined_in(define(renamed, renamed), renamed), text)
+
+    def test_redefinition_before_an_assignment_is_an_edit(self) -> None:
+        for end in (
+            b"#\ng = cache(g)",
+            b"#\nh = cache(g)\ng = h",
+            b"#\nif not f: g = f",
+            b"def make(): return cache(g)\n#\ng = make()",
+            b"def pick(): return fast or f\n#\nfast = g\ng = pick()",
+            b"#\ng = globals().get('g', f)",
+            b"versions = [g]\n#\nversions.append(g)\ng = versions[-1]",
+        ):
+            text = b"from functools import cache\ndef g(): return 1\nf = g\n" + end
+            self.assertTrue(is_defined_in(define(text, text), text), end)
+            self.assertFalse(is_defined_in(define(text, text), text.replace(b"#", b"def g(): return 2")), end)
+
     def test_module_with_the_same_meaning_is_not_edited(self) -> None:
         for text, old, new in (
             (b"def f(x):\n pass\n return x", b" pass\n", b""),
