@@ -126,9 +126,9 @@ func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 				if cause == "expiry" {
 					w.failRemeasurementAfter(2 * time.Second)
 				}
-				w.expectTier(2)
-				if waited := time.Since(begin); waited < r.host.executionTimeout {
-					t.Errorf("the tasks had only %s to finish", waited)
+				w.expectTier(2) // The benchmark is due within 2 s, and then waits for the time limit and SettleTimeout.
+				if waited := time.Since(begin); waited < r.host.executionTimeout || waited > 9*time.Second {
+					t.Errorf("the benchmark waited for %s, want between 5 and 9 s", waited)
 				}
 			})
 		})
