@@ -1,13 +1,16 @@
 package gateway_test
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -44,6 +47,53 @@ func TestDepartureUsesNoAttemptAndKeepsResultsValid(t *testing.T) {
 	r.gw.Recall(w.public(), tokens[0], "the slot has closed")
 	if _, resume := r.join(t, w.key, tokens...); !slices.Equal(resume, tokens[1:]) {
 		t.Errorf("resumed %v, want %v", resume, tokens[1:])
+	}
+}
+
+// A slot recalls a stripped task only after a write to the log, by which time the worker may have returned.
+func TestResumedTaskSurvivesTheRecallOfItsStrip(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		moves bool
+		next  string // the reason of a later recall, which must take effect
+	}{
+		"same member":    {next: "the slot has closed"},
+		"another member": {moves: true, next: "the slot has closed"},
+		"timeout":        {next: "not returned in time"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Millisecond })
+				second := r
+				if c.moves {
+					second = newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) {
+						d.Elsewhere = func(_ context.Context, worker, session []byte, held []uint64) []actors.Task {
+							return r.gw.Yield(worker, session, held)
+						}
+					})
+					r.host.other = second.gw
+				}
+				w, _ := r.join(t, nil)
+				task, _ := w.assign("job", r.spec(t, []byte("a")))
+				w.ack(task)
+				written := make(chan struct{})
+				r.host.Observe(func(to actors.Address, _ []events.Fact) { // Observers run before the effects.
+					if to == actors.SlotAddress("job", 0) {
+						<-written
+					}
+				})
+				_ = w.conn.Close()
+				r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+				w, _ = second.join(t, w.key, task.GetToken())
+				close(written)
+				synctest.Wait()
+				second.gw.Recall(w.public(), task.GetToken(), c.next)
+				m, _ := w.await("cancel", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
+				if reason := m.GetTaskCancel().GetReason(); reason != c.next {
+					t.Errorf("the task was cancelled with the reason %q", reason)
+				}
+			})
+		})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/assignment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -37,12 +38,18 @@ func (s *session) recall(token uint64, reason string, lapses bool) (here bool) {
 		s.work.mu.Unlock()
 		return false
 	}
+	t := s.work.tasks.get(token)
+	if t != nil && !t.inherited.IsZero() && assignment.RecallsForAbsence(reason) {
+		// The worker returned while its absence was being recorded. recallOverdueTasks limits the task's time.
+		s.work.mu.Unlock()
+		return true
+	}
 	early := !s.work.welcomed
 	if early {
 		s.work.tasks.recallDuringHandshake(token)
 	}
 	orphaned := s.work.orphans.discard(token, s.gw.budget)
-	if t := s.work.tasks.get(token); t != nil {
+	if t != nil {
 		s.watch.recalls.add(token, s.outputLimit(t.Task), time.Now())
 		if lapses {
 			s.gw.lapsed.add(t.Task)

@@ -32,6 +32,12 @@ func AcceptsLateResult(recallReason string) bool {
 	return slices.ContainsFunc(lapseReasons, func(r eventv1.StripReason) bool { return recallText(r) == recallReason })
 }
 
+// RecallsForAbsence reports whether the reason for a recall is that the worker was not connected.
+func RecallsForAbsence(recallReason string) bool {
+	return recallReason == recallText(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED) ||
+		recallReason == recallText(eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
+}
+
 // A LateError refuses the result of a lapsed attempt. Its worker, or one of the same owner or network,
 // may have received another slot of the job since, which the slot cannot know. If that is not so, the
 // command may be repeated with its field late set.
