@@ -35,7 +35,7 @@ _CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 _PROCESS_MODULES = ("os", "sys", "logging", "tempfile", "multiprocessing", "random", "shardy")
 _EDITED = (
     "its file has changed or redefines it, and they import the present text: restart the program, or reload its module"
-    " and those that import from it; if the file is unchanged, rename the later definition"
+    " and those that import from it; if the file defines it twice, rename the definition that is not in use"
 )
 _ABSENT = object()
 
