@@ -97,6 +97,22 @@ func TestResumedTaskSurvivesTheRecallOfItsStrip(t *testing.T) {
 	}
 }
 
+func TestTaskThatWasSentAgainIsRecalledForAnAbsence(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w, _ := r.join(t, nil)
+		r.gw.Restore(actors.Task{Job: "job", Worker: w.public(), Token: 1, Spec: r.spec(t, []byte("a")), Acked: true})
+		w.await("task", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskAssign() != nil })
+		synctest.Wait()
+		r.gw.Recall(w.public(), 1, "not resumed in time")
+		m, _ := w.await("cancel", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
+		if reason := m.GetTaskCancel().GetReason(); reason != "not resumed in time" {
+			t.Errorf("the task was cancelled with the reason %q", reason)
+		}
+	})
+}
+
 func TestTaskThatCrossesADrainIsHandedBack(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*scriptedWorker){

@@ -39,7 +39,7 @@ func (s *session) recall(token uint64, reason string, lapses bool) (here bool) {
 		return false
 	}
 	t := s.work.tasks.get(token)
-	if t != nil && !t.inherited.IsZero() && assignment.RecallsForAbsence(reason) {
+	if t != nil && t.cameWithWorker() && assignment.RecallsForAbsence(reason) {
 		// The worker returned while its absence was being recorded. recallOverdueTasks limits the task's time.
 		s.work.mu.Unlock()
 		return true

@@ -44,6 +44,11 @@ func (t *task) updated(latest actors.Task) *task {
 	return &next
 }
 
+// cameWithWorker reports whether the task is inherited and this session has not had to send it again.
+func (t *task) cameWithWorker() bool {
+	return !t.inherited.IsZero() && !t.unsent && !t.sending && t.inputEnd == 0
+}
+
 // forTransfer returns the attempt with its current acknowledgement state, for another gateway.
 func (t *task) forTransfer() actors.Task {
 	now := t.Task
