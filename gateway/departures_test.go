@@ -193,8 +193,8 @@ func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 					w.failRemeasurementAfter(2 * time.Second)
 				}
 				w.expectTier(2) // The benchmark is due within 2 s, and then waits for the time limit and SettleTimeout.
-				if waited := time.Since(begin); waited < r.host.executionTimeout || waited > 9*time.Second {
-					t.Errorf("the benchmark waited for %s, want between 5 and 9 s", waited)
+				if waited := time.Since(begin); waited < 6*time.Second || waited > 9*time.Second {
+					t.Errorf("the benchmark waited for %s, want between 6 and 9 s", waited)
 				}
 			})
 		})
