@@ -85,7 +85,7 @@ func (s *session) recallOverdueTasks(now, resumedAt time.Time) {
 		return
 	}
 	for _, token := range overdue {
-		s.recall(token, "the resumed task has exceeded its time limit", false)
+		s.recall(token, "the resumed task has exceeded its time limit")
 	}
 }
 

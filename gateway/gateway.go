@@ -249,7 +249,7 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 	// the session has changed meanwhile, a new session may have taken it, so the search is repeated.
 	for {
 		s := g.sessions.get(worker)
-		here := s != nil && s.recall(token, reason, lapses)
+		here := s != nil && s.recall(token, reason)
 		t := g.disconnected.deleteTask(worker, token)
 		if t != nil && lapses {
 			g.lapsed.add(t.Task)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/actors/x/recall"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -30,16 +31,16 @@ func (s *session) deliver(t actors.Task) {
 }
 
 // recall tells the worker to drop a task that is no longer needed. It reports false if the session
-// has ended, in which case the task may have moved to Gateway.disconnected. If lapses is set, a result
+// has ended, in which case the task may have moved to Gateway.disconnected. For some reasons, a result
 // that the worker sends before it learns of this may still count.
-func (s *session) recall(token uint64, reason string, lapses bool) (here bool) {
+func (s *session) recall(token uint64, reason string) (here bool) {
 	s.work.mu.Lock()
 	if s.work.ended {
 		s.work.mu.Unlock()
 		return false
 	}
 	t := s.work.tasks.get(token)
-	if t != nil && t.cameWithWorker() && assignment.RecallsForAbsence(reason) {
+	if t != nil && t.cameWithWorker() && recall.ForAbsence(reason) {
 		// The worker returned while its absence was being recorded. recallOverdueTasks limits the task's time.
 		s.work.mu.Unlock()
 		return true
@@ -51,7 +52,7 @@ func (s *session) recall(token uint64, reason string, lapses bool) (here bool) {
 	orphaned := s.work.orphans.discard(token, s.gw.budget)
 	if t != nil {
 		s.watch.recalls.add(token, s.outputLimit(t.Task), time.Now())
-		if lapses {
+		if assignment.AcceptsLateResult(reason) {
 			s.gw.lapsed.add(t.Task)
 		}
 	} else if orphaned && !s.watch.orphanClaimed(token, s.gw.cfg.MaxFrameTier3) {

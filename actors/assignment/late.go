@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/recall"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -29,13 +30,7 @@ var lapseReasons = []eventv1.StripReason{
 // AcceptsLateResult reports whether a slot that has recalled an attempt with this reason still accepts
 // its result. If so, the slot recalls the attempt once more when it closes.
 func AcceptsLateResult(recallReason string) bool {
-	return slices.ContainsFunc(lapseReasons, func(r eventv1.StripReason) bool { return recallText(r) == recallReason })
-}
-
-// RecallsForAbsence reports whether the reason for a recall is that the worker was not connected.
-func RecallsForAbsence(recallReason string) bool {
-	return recallReason == recallText(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED) ||
-		recallReason == recallText(eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
+	return slices.ContainsFunc(lapseReasons, func(r eventv1.StripReason) bool { return recall.Text(r) == recallReason })
 }
 
 // A LateError refuses the result of a lapsed attempt. Its worker, or one of the same owner or network,

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/recall"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -81,7 +82,7 @@ func stripReason(facts []events.Fact) eventv1.StripReason {
 func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 	effects := append(make([]actors.Effect, 0, 5), actors.Disarm{}, s.release())
 	if needsRecall(reason) {
-		effects = append(effects, actors.Recall{Worker: s.Worker, Token: s.Token, Reason: recallText(reason)})
+		effects = append(effects, actors.Recall{Worker: s.Worker, Token: s.Token, Reason: recall.Text(reason)})
 	}
 	if delta := tallyFor(reason); delta != nil {
 		effects = append(effects, actors.CountWork{Worker: s.Worker, Delta: delta})
@@ -100,19 +101,6 @@ func needsRecall(reason eventv1.StripReason) bool {
 	}
 	return true
 }
-
-var recallTexts = map[eventv1.StripReason]string{
-	eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT:       "not acknowledged in time",
-	eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT: "not returned in time",
-	eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED:    "the connection was lost",
-	eventv1.StripReason_STRIP_REASON_PROTOCOL:          "the session violated the protocol",
-	eventv1.StripReason_STRIP_REASON_BANNED:            "the worker was banned",
-	eventv1.StripReason_STRIP_REASON_DRAINED:           "the worker is being drained",
-	eventv1.StripReason_STRIP_REASON_NOT_RESUMED:       "not resumed in time",
-	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "taken back for a worker that can start it sooner",
-}
-
-func recallText(r eventv1.StripReason) string { return recallTexts[r] }
 
 // tallyFor returns the counts that a lost attempt adds to its worker's reliability record, or nil
 // if the reason is not one for which the worker is blamed.
