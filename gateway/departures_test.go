@@ -87,6 +87,7 @@ func TestResumedTaskSurvivesTheRecallOfItsStrip(t *testing.T) {
 				w, _ = second.join(t, w.key, task.GetToken())
 				close(written)
 				synctest.Wait()
+				second.gw.Recall(w.public(), task.GetToken(), "not resumed in time") // An absence after a restart.
 				second.gw.Recall(w.public(), task.GetToken(), c.next)
 				m, _ := w.await("cancel", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
 				if reason := m.GetTaskCancel().GetReason(); reason != c.next {
@@ -173,7 +174,7 @@ func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 					c.DropGrace = time.Millisecond
-					c.SettleTimeout = time.Second
+					c.SettleTimeout = 4 * time.Second
 					policy := proto.CloneOf(d.Admission())
 					if cause == "expiry" {
 						policy.ProofTtlS = 1
@@ -193,8 +194,8 @@ func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 					w.failRemeasurementAfter(2 * time.Second)
 				}
 				w.expectTier(2) // The benchmark is due within 2 s, and then waits for the time limit and SettleTimeout.
-				if waited := time.Since(begin); waited < 6*time.Second || waited > 9*time.Second {
-					t.Errorf("the benchmark waited for %s, want between 6 and 9 s", waited)
+				if waited := time.Since(begin); waited < 9*time.Second || waited > 12*time.Second {
+					t.Errorf("the benchmark waited for %s, want between 9 and 12 s", waited)
 				}
 			})
 		})
