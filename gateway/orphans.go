@@ -170,7 +170,7 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	case x != nil && x.result != nil:
 		s.processOrphanResult(x, t)
 	case x != nil && x.resultDropped: // The task is sent again below, which makes the worker send its result again.
-		s.work.addTaskLocked(&task{Task: t, acked: t.Acked})
+		s.work.addTaskLocked(newTaskToSend(t))
 	case x != nil:
 		s.work.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
 	}

@@ -32,6 +32,11 @@ type task struct {
 	crossedDrain bool
 }
 
+// newTaskToSend returns a task that the caller must send after adding it to a table.
+func newTaskToSend(t actors.Task) *task {
+	return &task{Task: t, taskProgress: taskProgress{sending: true}, acked: t.Acked}
+}
+
 // updated returns a new task that combines t's delivery state with the latest version of the
 // attempt. The receiver may be nil.
 func (t *task) updated(latest actors.Task) *task {
@@ -150,11 +155,12 @@ func (tt *taskTable) takeInFlight() map[uint64]*task {
 	return tasks
 }
 
-// takeUnsent returns the tasks that have to be sent again and clears their unsent flags.
+// takeUnsent returns the tasks that have to be sent again, which the caller must do.
 func (tt *taskTable) takeUnsent() (tasks []actors.Task) {
 	for _, t := range tt.inFlight {
 		if t.unsent {
 			t.unsent = false
+			t.sending = true
 			tasks = append(tasks, t.Task)
 		}
 	}

@@ -78,7 +78,7 @@ func (ws *workState) addNewTask(t actors.Task) (fresh bool, why string) {
 	case ws.tasks.get(t.Token) != nil:
 		return false, ""
 	}
-	ws.addTaskLocked(&task{Task: t, acked: t.Acked})
+	ws.addTaskLocked(newTaskToSend(t))
 	return true, ""
 }
 
