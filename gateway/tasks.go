@@ -32,8 +32,8 @@ func (s *session) deliver(t actors.Task) {
 
 // recall tells the worker to drop a task that is no longer needed. It reports false if the session
 // has ended, in which case the task may have moved to Gateway.disconnected. If the task lapses, a result
-// that the worker sends before it learns of this may still count. A recall for the worker's absence does not apply to a
-// task with which the worker has returned.
+// that the worker sends before it learns of this may still count. A recall for the worker's absence is ignored if
+// task.cameWithWorker is true.
 func (s *session) recall(token uint64, reason string) (here bool) {
 	s.work.mu.Lock()
 	if s.work.ended {

@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 )
 
-// The lock is released between each of these steps and sendTask, so a recall can arrive there.
+// The lock is released between the decision to send a task and sendTask, so a recall can arrive there.
 func TestTaskThatIsAboutToBeSentDidNotComeWithTheWorker(t *testing.T) {
 	t.Parallel()
 	acked := actors.Task{Token: 1, Acked: true}
