@@ -5,8 +5,10 @@ import (
 	"crypto/sha256"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
@@ -50,6 +52,23 @@ func TestReplicasShareOneReadAndResultsAreHashedOnce(t *testing.T) {
 		}
 		if reads, puts := store.reads.Load(), store.hashedPuts.Load(); reads != 1 || puts != 2 {
 			t.Fatalf("%d reads and %d results stored with their hash, want 1 and 2", reads, puts)
+		}
+	})
+}
+
+// A worker ignores the cancellation of a task that it does not have, so it would run the task to its end.
+func TestTaskThatIsRecalledWhileItsInputIsReadIsNotSent(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Blobs = &countingBlobs{Blobs: d.Blobs} })
+		w, _ := r.join(t, nil)
+		r.gw.Restore(actors.Task{Job: "recalled", Worker: w.public(), Token: 1, Spec: r.spec(t, []byte("a")), Acked: true})
+		synctest.Wait() // The read has begun.
+		r.gw.Recall(w.public(), 1, "the result is no longer needed")
+		w.await("cancel", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
+		time.Sleep(time.Second) // The read ends, in the bubble's time.
+		if task, _ := w.assign("next", r.spec(t, []byte("b"))); task.GetJob() != "next" {
+			t.Errorf("the worker received a task of the job %q", task.GetJob())
 		}
 	})
 }

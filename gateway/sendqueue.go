@@ -167,7 +167,9 @@ func (q *sendQueue) fetchAndAssign(t actors.Task, sum [32]byte) {
 	for end := time.UnixMicro(t.AckDeadlineUs).Add(-giveBackMargin); ; {
 		input, err := q.gw.content.readBlob(sum)
 		if err == nil {
-			q.assign(t, input)
+			if q.work.hasTask(t.Token) { // A task must not follow its own cancellation, which the worker has ignored.
+				q.assign(t, input)
+			}
 			return
 		}
 		if isLost(err) {
