@@ -6119,10 +6119,12 @@ type GetStatusResponse struct {
 	// deployment was never restored.
 	Restored string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
 	// The reason why the process refuses uploads and new work for lack of disk space. It is empty while there is space.
-	DiskFull      string      `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	TaskTarget    *TaskTarget `protobuf:"bytes,150,opt,name=task_target,json=taskTarget,proto3" json:"task_target,omitempty"` // It is absent if few workers leave, and in earlier releases.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DiskFull   string      `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	TaskTarget *TaskTarget `protobuf:"bytes,150,opt,name=task_target,json=taskTarget,proto3" json:"task_target,omitempty"` // It is absent if few workers leave, and in earlier releases.
+	// Says that a TLS certificate of the process is missing, has expired or is overdue for renewal. It is empty otherwise.
+	CertificateWarning string `protobuf:"bytes,160,opt,name=certificate_warning,json=certificateWarning,proto3" json:"certificate_warning,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -6293,6 +6295,13 @@ func (x *GetStatusResponse) GetTaskTarget() *TaskTarget {
 		return x.TaskTarget
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetCertificateWarning() string {
+	if x != nil {
+		return x.CertificateWarning
+	}
+	return ""
 }
 
 // TaskTarget is the size of a task for which four fifths of this process's workers are expected to stay.
@@ -7330,7 +7339,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xcd\x05\n" +
+	"\x10GetStatusRequest\"\xff\x05\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -7358,7 +7367,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\brestored\x18} \x01(\tR\brestored\x12\x1c\n" +
 	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\x12@\n" +
 	"\vtask_target\x18\x96\x01 \x01(\v2\x1e.shardy.operator.v1.TaskTargetR\n" +
-	"taskTarget\":\n" +
+	"taskTarget\x120\n" +
+	"\x13certificate_warning\x18\xa0\x01 \x01(\tR\x12certificateWarning\":\n" +
 	"\n" +
 	"TaskTarget\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x12\n" +
