@@ -35,7 +35,9 @@ import (
 // Version 7 lets the referee check the fuel that a result claims before the result is accepted. A sample covers
 // failed chunks, whose jobs record what it refutes, and a completed pipeline can be checked again. A job can run in
 // segments.
-const Rules = 7
+//
+// Version 8 lets a deletion end as incomplete, and a later one retry it.
+const Rules = 8
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
 // in a stream written by newer code.

@@ -464,8 +464,12 @@ func (x *StagedResponse) GetMore() []*StagedResponse {
 
 // EraseRequest is a message of the Erase call. One call may name up to 1,048,576 blobs.
 type EraseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hashes        []byte                 `protobuf:"bytes,1,opt,name=hashes,proto3" json:"hashes,omitempty"` // SHA-256 hashes of 32 bytes each, concatenated.
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Hashes []byte                 `protobuf:"bytes,1,opt,name=hashes,proto3" json:"hashes,omitempty"` // SHA-256 hashes of 32 bytes each, concatenated.
+	// If fence_stream is set, the server erases nothing unless that stream ends at fence_revision. Older servers
+	// ignore both fields.
+	FenceStream   string `protobuf:"bytes,2,opt,name=fence_stream,json=fenceStream,proto3" json:"fence_stream,omitempty"`
+	FenceRevision uint64 `protobuf:"varint,3,opt,name=fence_revision,json=fenceRevision,proto3" json:"fence_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -507,6 +511,20 @@ func (x *EraseRequest) GetHashes() []byte {
 	return nil
 }
 
+func (x *EraseRequest) GetFenceStream() string {
+	if x != nil {
+		return x.FenceStream
+	}
+	return ""
+}
+
+func (x *EraseRequest) GetFenceRevision() uint64 {
+	if x != nil {
+		return x.FenceRevision
+	}
+	return 0
+}
+
 type EraseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -543,6 +561,75 @@ func (*EraseResponse) Descriptor() ([]byte, []int) {
 	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
 }
 
+// DiskResponse describes the file system of the log. All fields are in bytes, and are 0 if it is not measured.
+type DiskResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Size          int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	Free          int64                  `protobuf:"varint,2,opt,name=free,proto3" json:"free,omitempty"`
+	Reserve       int64                  `protobuf:"varint,3,opt,name=reserve,proto3" json:"reserve,omitempty"` // Clients should start no work while free and ballast together are less than this.
+	Ballast       int64                  `protobuf:"varint,4,opt,name=ballast,proto3" json:"ballast,omitempty"` // The size of a file that the server removes when it needs the space.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskResponse) Reset() {
+	*x = DiskResponse{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskResponse) ProtoMessage() {}
+
+func (x *DiskResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskResponse.ProtoReflect.Descriptor instead.
+func (*DiskResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DiskResponse) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *DiskResponse) GetFree() int64 {
+	if x != nil {
+		return x.Free
+	}
+	return 0
+}
+
+func (x *DiskResponse) GetReserve() int64 {
+	if x != nil {
+		return x.Reserve
+	}
+	return 0
+}
+
+func (x *DiskResponse) GetBallast() int64 {
+	if x != nil {
+		return x.Ballast
+	}
+	return 0
+}
+
 // LinkAppend is an atomic append to one or more streams.
 type LinkAppend struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -561,7 +648,7 @@ type LinkAppend struct {
 
 func (x *LinkAppend) Reset() {
 	*x = LinkAppend{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +660,7 @@ func (x *LinkAppend) String() string {
 func (*LinkAppend) ProtoMessage() {}
 
 func (x *LinkAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +673,7 @@ func (x *LinkAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAppend.ProtoReflect.Descriptor instead.
 func (*LinkAppend) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LinkAppend) GetNumber() uint64 {
@@ -637,7 +724,7 @@ type LinkPart struct {
 
 func (x *LinkPart) Reset() {
 	*x = LinkPart{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +736,7 @@ func (x *LinkPart) String() string {
 func (*LinkPart) ProtoMessage() {}
 
 func (x *LinkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +749,7 @@ func (x *LinkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPart.ProtoReflect.Descriptor instead.
 func (*LinkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LinkPart) GetStream() string {
@@ -699,7 +786,7 @@ type LinkEvent struct {
 
 func (x *LinkEvent) Reset() {
 	*x = LinkEvent{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +798,7 @@ func (x *LinkEvent) String() string {
 func (*LinkEvent) ProtoMessage() {}
 
 func (x *LinkEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +811,7 @@ func (x *LinkEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkEvent.ProtoReflect.Descriptor instead.
 func (*LinkEvent) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LinkEvent) GetId() []byte {
@@ -771,7 +858,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +870,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +883,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LinkResponse) GetAnswers() []*LinkAnswer {
@@ -818,7 +905,7 @@ type LinkAnswer struct {
 
 func (x *LinkAnswer) Reset() {
 	*x = LinkAnswer{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +917,7 @@ func (x *LinkAnswer) String() string {
 func (*LinkAnswer) ProtoMessage() {}
 
 func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +930,7 @@ func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAnswer.ProtoReflect.Descriptor instead.
 func (*LinkAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LinkAnswer) GetNumber() uint64 {
@@ -878,7 +965,7 @@ type LinkPlace struct {
 
 func (x *LinkPlace) Reset() {
 	*x = LinkPlace{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +977,7 @@ func (x *LinkPlace) String() string {
 func (*LinkPlace) ProtoMessage() {}
 
 func (x *LinkPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +990,7 @@ func (x *LinkPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPlace.ProtoReflect.Descriptor instead.
 func (*LinkPlace) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LinkPlace) GetRevision() uint64 {
@@ -933,7 +1020,7 @@ type LinkRefusal struct {
 
 func (x *LinkRefusal) Reset() {
 	*x = LinkRefusal{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1032,7 @@ func (x *LinkRefusal) String() string {
 func (*LinkRefusal) ProtoMessage() {}
 
 func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1045,7 @@ func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRefusal.ProtoReflect.Descriptor instead.
 func (*LinkRefusal) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LinkRefusal) GetCode() int32 {
@@ -1008,7 +1095,7 @@ type LinkConflict struct {
 
 func (x *LinkConflict) Reset() {
 	*x = LinkConflict{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1107,7 @@ func (x *LinkConflict) String() string {
 func (*LinkConflict) ProtoMessage() {}
 
 func (x *LinkConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1120,7 @@ func (x *LinkConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkConflict.ProtoReflect.Descriptor instead.
 func (*LinkConflict) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LinkConflict) GetStream() string {
@@ -1089,10 +1176,17 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x03(\fR\x04more\"r\n" +
 	"\x0eStagedResponse\x12,\n" +
 	"\x04blob\x18\x01 \x01(\v2\x18.shardy.esdb.v1.LinkBlobR\x04blob\x122\n" +
-	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"&\n" +
+	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"p\n" +
 	"\fEraseRequest\x12\x16\n" +
-	"\x06hashes\x18\x01 \x01(\fR\x06hashes\"\x0f\n" +
-	"\rEraseResponse\"\x9f\x01\n" +
+	"\x06hashes\x18\x01 \x01(\fR\x06hashes\x12!\n" +
+	"\ffence_stream\x18\x02 \x01(\tR\vfenceStream\x12%\n" +
+	"\x0efence_revision\x18\x03 \x01(\x04R\rfenceRevision\"\x0f\n" +
+	"\rEraseResponse\"j\n" +
+	"\fDiskResponse\x12\x12\n" +
+	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
+	"\x04free\x18\x02 \x01(\x03R\x04free\x12\x18\n" +
+	"\areserve\x18\x03 \x01(\x03R\areserve\x12\x18\n" +
+	"\aballast\x18\x04 \x01(\x03R\aballast\"\x9f\x01\n" +
 	"\n" +
 	"LinkAppend\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
@@ -1144,7 +1238,7 @@ func file_shardy_esdb_v1_link_proto_rawDescGZIP() []byte {
 	return file_shardy_esdb_v1_link_proto_rawDescData
 }
 
-var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*LinkRequest)(nil),         // 0: shardy.esdb.v1.LinkRequest
 	(*LinkBlob)(nil),            // 1: shardy.esdb.v1.LinkBlob
@@ -1156,28 +1250,29 @@ var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*StagedResponse)(nil),      // 7: shardy.esdb.v1.StagedResponse
 	(*EraseRequest)(nil),        // 8: shardy.esdb.v1.EraseRequest
 	(*EraseResponse)(nil),       // 9: shardy.esdb.v1.EraseResponse
-	(*LinkAppend)(nil),          // 10: shardy.esdb.v1.LinkAppend
-	(*LinkPart)(nil),            // 11: shardy.esdb.v1.LinkPart
-	(*LinkEvent)(nil),           // 12: shardy.esdb.v1.LinkEvent
-	(*LinkResponse)(nil),        // 13: shardy.esdb.v1.LinkResponse
-	(*LinkAnswer)(nil),          // 14: shardy.esdb.v1.LinkAnswer
-	(*LinkPlace)(nil),           // 15: shardy.esdb.v1.LinkPlace
-	(*LinkRefusal)(nil),         // 16: shardy.esdb.v1.LinkRefusal
-	(*LinkConflict)(nil),        // 17: shardy.esdb.v1.LinkConflict
+	(*DiskResponse)(nil),        // 10: shardy.esdb.v1.DiskResponse
+	(*LinkAppend)(nil),          // 11: shardy.esdb.v1.LinkAppend
+	(*LinkPart)(nil),            // 12: shardy.esdb.v1.LinkPart
+	(*LinkEvent)(nil),           // 13: shardy.esdb.v1.LinkEvent
+	(*LinkResponse)(nil),        // 14: shardy.esdb.v1.LinkResponse
+	(*LinkAnswer)(nil),          // 15: shardy.esdb.v1.LinkAnswer
+	(*LinkPlace)(nil),           // 16: shardy.esdb.v1.LinkPlace
+	(*LinkRefusal)(nil),         // 17: shardy.esdb.v1.LinkRefusal
+	(*LinkConflict)(nil),        // 18: shardy.esdb.v1.LinkConflict
 }
 var file_shardy_esdb_v1_link_proto_depIdxs = []int32{
-	10, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
+	11, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
 	1,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
 	5,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
-	12, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
+	13, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
 	1,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
 	7,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
-	11, // 6: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
-	12, // 7: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
-	14, // 8: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
-	15, // 9: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
-	16, // 10: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
-	17, // 11: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
+	12, // 6: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
+	13, // 7: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
+	15, // 8: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
+	16, // 9: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
+	17, // 10: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
+	18, // 11: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
 	12, // [12:12] is the sub-list for method output_type
 	12, // [12:12] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
@@ -1196,7 +1291,7 @@ func file_shardy_esdb_v1_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_esdb_v1_link_proto_rawDesc), len(file_shardy_esdb_v1_link_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

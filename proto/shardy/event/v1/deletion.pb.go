@@ -201,6 +201,7 @@ type DeletionRequested struct {
 	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	AtUs          int64                  `protobuf:"varint,9,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	Follows       uint64                 `protobuf:"varint,10,opt,name=follows,proto3" json:"follows,omitempty"` // For the scope STATES, the number of the latest deletion of another scope, or 0.
+	Retries       uint64                 `protobuf:"varint,11,opt,name=retries,proto3" json:"retries,omitempty"` // The number of the incomplete deletion whose request this one repeats, or 0.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -301,6 +302,13 @@ func (x *DeletionRequested) GetAtUs() int64 {
 func (x *DeletionRequested) GetFollows() uint64 {
 	if x != nil {
 		return x.Follows
+	}
+	return 0
+}
+
+func (x *DeletionRequested) GetRetries() uint64 {
+	if x != nil {
+		return x.Retries
 	}
 	return 0
 }
@@ -504,9 +512,10 @@ func (x *ErasureDecided) GetErasedBytes() uint64 {
 	return 0
 }
 
-// ErasureCompleted records that no copy of the round's erased content remains.
+// ErasureCompleted records the end of a round. Unless it is incomplete, no copy of its erased content remains.
 type ErasureCompleted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incomplete    bool                   `protobuf:"varint,1,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // The store has failed to remove some of the content.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,10 +550,18 @@ func (*ErasureCompleted) Descriptor() ([]byte, []int) {
 	return file_shardy_event_v1_deletion_proto_rawDescGZIP(), []int{6}
 }
 
+func (x *ErasureCompleted) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type DeletionFinished struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Totals        *DeletionTotals        `protobuf:"bytes,1,opt,name=totals,proto3" json:"totals,omitempty"`
 	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	Incomplete    bool                   `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // A later deletion must retry this one. The totals include what is left for it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -591,6 +608,13 @@ func (x *DeletionFinished) GetAtUs() int64 {
 		return x.AtUs
 	}
 	return 0
+}
+
+func (x *DeletionFinished) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 // ContentDeleted is stored in the stream of a job or a pipeline. It records that the work no longer
@@ -951,6 +975,7 @@ type CompleteErasure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Round         uint32                 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
+	Incomplete    bool                   `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -999,10 +1024,18 @@ func (x *CompleteErasure) GetRound() uint32 {
 	return 0
 }
 
+func (x *CompleteErasure) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type FinishDeletion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Totals        *DeletionTotals        `protobuf:"bytes,2,opt,name=totals,proto3" json:"totals,omitempty"` // The entity sets erased_blobs and erased_bytes.
+	Totals        *DeletionTotals        `protobuf:"bytes,2,opt,name=totals,proto3" json:"totals,omitempty"` // The entity sets erased_blobs and erased_bytes, or adds to them if incomplete is set.
+	Incomplete    bool                   `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1049,6 +1082,13 @@ func (x *FinishDeletion) GetTotals() *DeletionTotals {
 		return x.Totals
 	}
 	return nil
+}
+
+func (x *FinishDeletion) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 // DeleteContent asks a job or a pipeline that has ended to give up its content.
@@ -1112,7 +1152,7 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\n" +
 	"kept_blobs\x18\b \x01(\x04R\tkeptBlobs\x12\x1d\n" +
 	"\n" +
-	"kept_bytes\x18\t \x01(\x04R\tkeptBytes\"\x99\x02\n" +
+	"kept_bytes\x18\t \x01(\x04R\tkeptBytes\"\xb3\x02\n" +
 	"\x11DeletionRequested\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x124\n" +
 	"\x05scope\x18\x02 \x01(\x0e2\x1e.shardy.event.v1.DeletionScopeR\x05scope\x12\x16\n" +
@@ -1124,7 +1164,8 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x13\n" +
 	"\x05at_us\x18\t \x01(\x03R\x04atUs\x12\x18\n" +
 	"\afollows\x18\n" +
-	" \x01(\x04R\afollows\"%\n" +
+	" \x01(\x04R\afollows\x12\x18\n" +
+	"\aretries\x18\v \x01(\x04R\aretries\"%\n" +
 	"\x0fDeletionStarted\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\">\n" +
 	"\x10ErasureAnnounced\x12\x16\n" +
@@ -1134,11 +1175,17 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"K\n" +
 	"\x0eErasureDecided\x12\x16\n" +
 	"\x06spared\x18\x01 \x03(\rR\x06spared\x12!\n" +
-	"\ferased_bytes\x18\x02 \x01(\x04R\verasedBytes\"\x12\n" +
-	"\x10ErasureCompleted\"`\n" +
+	"\ferased_bytes\x18\x02 \x01(\x04R\verasedBytes\"2\n" +
+	"\x10ErasureCompleted\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x01 \x01(\bR\n" +
+	"incomplete\"\x80\x01\n" +
 	"\x10DeletionFinished\x127\n" +
 	"\x06totals\x18\x01 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\x12\x13\n" +
-	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\"Q\n" +
+	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x01(\bR\n" +
+	"incomplete\"Q\n" +
 	"\x0eContentDeleted\x12\x1a\n" +
 	"\bdeletion\x18\x01 \x01(\tR\bdeletion\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x13\n" +
@@ -1161,13 +1208,19 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05round\x18\x02 \x01(\rR\x05round\x12\x16\n" +
 	"\x06spared\x18\x03 \x03(\rR\x06spared\x12!\n" +
-	"\ferased_bytes\x18\x04 \x01(\x04R\verasedBytes\";\n" +
+	"\ferased_bytes\x18\x04 \x01(\x04R\verasedBytes\"[\n" +
 	"\x0fCompleteErasure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05round\x18\x02 \x01(\rR\x05round\"]\n" +
+	"\x05round\x18\x02 \x01(\rR\x05round\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x01(\bR\n" +
+	"incomplete\"}\n" +
 	"\x0eFinishDeletion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x127\n" +
-	"\x06totals\x18\x02 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\"J\n" +
+	"\x06totals\x18\x02 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x01(\bR\n" +
+	"incomplete\"J\n" +
 	"\rDeleteContent\x129\n" +
 	"\adeleted\x18\x01 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted*\xb8\x01\n" +
 	"\rDeletionScope\x12\x1e\n" +

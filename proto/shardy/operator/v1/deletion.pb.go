@@ -83,8 +83,10 @@ type Deletion struct {
 	// Set when the deletion has finished, and for a dry run.
 	Totals *v1.DeletionTotals `protobuf:"bytes,5,opt,name=totals,proto3" json:"totals,omitempty"`
 	// The totals omit the erased and the kept content, which would tell a client what other tenants store.
-	Withheld      bool  `protobuf:"varint,6,opt,name=withheld,proto3" json:"withheld,omitempty"`
-	FinishedUs    int64 `protobuf:"varint,7,opt,name=finished_us,json=finishedUs,proto3" json:"finished_us,omitempty"`
+	Withheld   bool  `protobuf:"varint,6,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	FinishedUs int64 `protobuf:"varint,7,opt,name=finished_us,json=finishedUs,proto3" json:"finished_us,omitempty"`
+	// A part of the deletion has failed, and is retried while later deletions proceed. The state is RUNNING.
+	Postponed     bool `protobuf:"varint,8,opt,name=postponed,proto3" json:"postponed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +168,13 @@ func (x *Deletion) GetFinishedUs() int64 {
 		return x.FinishedUs
 	}
 	return 0
+}
+
+func (x *Deletion) GetPostponed() bool {
+	if x != nil {
+		return x.Postponed
+	}
+	return false
 }
 
 type DeleteContentRequest struct {
@@ -538,7 +547,7 @@ var File_shardy_operator_v1_deletion_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_deletion_proto_rawDesc = "" +
 	"\n" +
-	"!shardy/operator/v1/deletion.proto\x12\x12shardy.operator.v1\x1a\x1eshardy/event/v1/deletion.proto\"\x9b\x02\n" +
+	"!shardy/operator/v1/deletion.proto\x12\x12shardy.operator.v1\x1a\x1eshardy/event/v1/deletion.proto\"\xb9\x02\n" +
 	"\bDeletion\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.DeletionStateR\x05state\x12<\n" +
@@ -547,7 +556,8 @@ const file_shardy_operator_v1_deletion_proto_rawDesc = "" +
 	"\x06totals\x18\x05 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\x12\x1a\n" +
 	"\bwithheld\x18\x06 \x01(\bR\bwithheld\x12\x1f\n" +
 	"\vfinished_us\x18\a \x01(\x03R\n" +
-	"finishedUs\"\xb5\x01\n" +
+	"finishedUs\x12\x1c\n" +
+	"\tpostponed\x18\b \x01(\bR\tpostponed\"\xb5\x01\n" +
 	"\x14DeleteContentRequest\x12\x12\n" +
 	"\x03job\x18\x01 \x01(\tH\x00R\x03job\x12\x1c\n" +
 	"\bpipeline\x18\x02 \x01(\tH\x00R\bpipeline\x12\x18\n" +
