@@ -77,14 +77,17 @@ func (StageFeed) EnumDescriptor() ([]byte, []int) {
 }
 
 type StageSpec struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Template      *JobSpec               `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`                         // The spec of the stage's jobs, without input, pipeline, stage and chunk.
-	Feed          StageFeed              `protobuf:"varint,3,opt,name=feed,proto3,enum=shardy.event.v1.StageFeed" json:"feed,omitempty"` // Ignored for the first stage.
-	ChunkBytes    uint64                 `protobuf:"varint,4,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`  // Chunk size for GATHER, where 0 produces a single chunk. For REDUCE, the size at which a group ends (default 1 MiB).
-	Policy        *JobPolicy             `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`                             // The resolved policy. In a SubmitPipeline request, its fields are treated as overrides.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Template   *JobSpec               `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`                         // The spec of the stage's jobs, without input, pipeline, stage and chunk.
+	Feed       StageFeed              `protobuf:"varint,3,opt,name=feed,proto3,enum=shardy.event.v1.StageFeed" json:"feed,omitempty"` // Ignored for the first stage.
+	ChunkBytes uint64                 `protobuf:"varint,4,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`  // Chunk size for GATHER, where 0 produces a single chunk. For REDUCE, the size at which a group ends (default 1 MiB).
+	Policy     *JobPolicy             `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`                             // The resolved policy. In a SubmitPipeline request, its fields are treated as overrides.
+	// If the template's module is resumable, the module of the same program and settings that is not. Chunks may reuse its
+	// verdicts, so that a limit which needs segments does not repeat finished work. The orchestrator sets this.
+	OrdinaryModule []byte `protobuf:"bytes,6,opt,name=ordinary_module,json=ordinaryModule,proto3" json:"ordinary_module,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StageSpec) Reset() {
@@ -152,6 +155,13 @@ func (x *StageSpec) GetPolicy() *JobPolicy {
 	return nil
 }
 
+func (x *StageSpec) GetOrdinaryModule() []byte {
+	if x != nil {
+		return x.OrdinaryModule
+	}
+	return nil
+}
+
 type PipelineSpec struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -167,7 +177,10 @@ type PipelineSpec struct {
 	Pool         string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                                     // If set, only members of this pool receive the jobs of any stage.
 	// If set, the referee checks a sample of each stage. The orchestrator sets this. To request a
 	// bound, set max_wrong_per_million in a stage's policy.
-	Sample        *SampleSpec `protobuf:"bytes,11,opt,name=sample,proto3" json:"sample,omitempty"`
+	Sample *SampleSpec `protobuf:"bytes,11,opt,name=sample,proto3" json:"sample,omitempty"`
+	// For a parameter sweep, the description of its table, in at most 1,024 parts. It does not affect the results, and a
+	// repeated request keeps that of the first.
+	Table         []*TablePart `protobuf:"bytes,12,rep,name=table,proto3" json:"table,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +299,143 @@ func (x *PipelineSpec) GetSample() *SampleSpec {
 	return nil
 }
 
+func (x *PipelineSpec) GetTable() []*TablePart {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+// TablePart describes a run of consecutive tasks of a sweep. Each task is one chunk of the input.
+type TablePart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          *BlobRef               `protobuf:"bytes,1,opt,name=rows,proto3" json:"rows,omitempty"` // Refers to a TableRows of at most 1 MiB.
+	Tasks         uint32                 `protobuf:"varint,2,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TablePart) Reset() {
+	*x = TablePart{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TablePart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TablePart) ProtoMessage() {}
+
+func (x *TablePart) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TablePart.ProtoReflect.Descriptor instead.
+func (*TablePart) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TablePart) GetRows() *BlobRef {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *TablePart) GetTasks() uint32 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
+// TableRows is stored as a blob. The parts of one table differ only in their values.
+type TableRows struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Parameters    []string               `protobuf:"bytes,1,rep,name=parameters,proto3" json:"parameters,omitempty"`
+	Values        [][]byte               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`                               // For each task, the value of each parameter.
+	Parse         string                 `protobuf:"bytes,3,opt,name=parse,proto3" json:"parse,omitempty"`                                 // How outputs become columns; see "shardy run --parse".
+	KeepStderr    bool                   `protobuf:"varint,4,opt,name=keep_stderr,json=keepStderr,proto3" json:"keep_stderr,omitempty"`    // Each output is an archive that includes standard error.
+	OutputFiles   bool                   `protobuf:"varint,5,opt,name=output_files,json=outputFiles,proto3" json:"output_files,omitempty"` // Each output is an archive that includes the task's files.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableRows) Reset() {
+	*x = TableRows{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableRows) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableRows) ProtoMessage() {}
+
+func (x *TableRows) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableRows.ProtoReflect.Descriptor instead.
+func (*TableRows) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TableRows) GetParameters() []string {
+	if x != nil {
+		return x.Parameters
+	}
+	return nil
+}
+
+func (x *TableRows) GetValues() [][]byte {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *TableRows) GetParse() string {
+	if x != nil {
+		return x.Parse
+	}
+	return ""
+}
+
+func (x *TableRows) GetKeepStderr() bool {
+	if x != nil {
+		return x.KeepStderr
+	}
+	return false
+}
+
+func (x *TableRows) GetOutputFiles() bool {
+	if x != nil {
+		return x.OutputFiles
+	}
+	return false
+}
+
 type SampleSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pipeline completes only when its samples have established this bound on the share of wrong
@@ -300,7 +450,7 @@ type SampleSpec struct {
 
 func (x *SampleSpec) Reset() {
 	*x = SampleSpec{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -312,7 +462,7 @@ func (x *SampleSpec) String() string {
 func (*SampleSpec) ProtoMessage() {}
 
 func (x *SampleSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,7 +475,7 @@ func (x *SampleSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSpec.ProtoReflect.Descriptor instead.
 func (*SampleSpec) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{2}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SampleSpec) GetMaxWrongPerMillion() uint32 {
@@ -353,7 +503,7 @@ type ChunkManifest struct {
 
 func (x *ChunkManifest) Reset() {
 	*x = ChunkManifest{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -365,7 +515,7 @@ func (x *ChunkManifest) String() string {
 func (*ChunkManifest) ProtoMessage() {}
 
 func (x *ChunkManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -378,7 +528,7 @@ func (x *ChunkManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkManifest.ProtoReflect.Descriptor instead.
 func (*ChunkManifest) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{3}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChunkManifest) GetChunks() []*BlobRef {
@@ -406,7 +556,7 @@ type ChunkPart struct {
 
 func (x *ChunkPart) Reset() {
 	*x = ChunkPart{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -418,7 +568,7 @@ func (x *ChunkPart) String() string {
 func (*ChunkPart) ProtoMessage() {}
 
 func (x *ChunkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -431,7 +581,7 @@ func (x *ChunkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkPart.ProtoReflect.Descriptor instead.
 func (*ChunkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChunkPart) GetManifest() *BlobRef {
@@ -480,7 +630,7 @@ type SettledJob struct {
 
 func (x *SettledJob) Reset() {
 	*x = SettledJob{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +642,7 @@ func (x *SettledJob) String() string {
 func (*SettledJob) ProtoMessage() {}
 
 func (x *SettledJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +655,7 @@ func (x *SettledJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledJob.ProtoReflect.Descriptor instead.
 func (*SettledJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SettledJob) GetChunk() uint32 {
@@ -640,7 +790,7 @@ type ReopenedChunk struct {
 
 func (x *ReopenedChunk) Reset() {
 	*x = ReopenedChunk{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -652,7 +802,7 @@ func (x *ReopenedChunk) String() string {
 func (*ReopenedChunk) ProtoMessage() {}
 
 func (x *ReopenedChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -665,7 +815,7 @@ func (x *ReopenedChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenedChunk.ProtoReflect.Descriptor instead.
 func (*ReopenedChunk) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReopenedChunk) GetChunk() uint32 {
@@ -705,7 +855,7 @@ type PipelineSubmitted struct {
 
 func (x *PipelineSubmitted) Reset() {
 	*x = PipelineSubmitted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +867,7 @@ func (x *PipelineSubmitted) String() string {
 func (*PipelineSubmitted) ProtoMessage() {}
 
 func (x *PipelineSubmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +880,7 @@ func (x *PipelineSubmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineSubmitted.ProtoReflect.Descriptor instead.
 func (*PipelineSubmitted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PipelineSubmitted) GetSpec() *PipelineSpec {
@@ -755,7 +905,7 @@ type StageStarted struct {
 
 func (x *StageStarted) Reset() {
 	*x = StageStarted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +917,7 @@ func (x *StageStarted) String() string {
 func (*StageStarted) ProtoMessage() {}
 
 func (x *StageStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +930,7 @@ func (x *StageStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStarted.ProtoReflect.Descriptor instead.
 func (*StageStarted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StageStarted) GetStage() uint32 {
@@ -830,7 +980,7 @@ type ChunksAdded struct {
 
 func (x *ChunksAdded) Reset() {
 	*x = ChunksAdded{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +992,7 @@ func (x *ChunksAdded) String() string {
 func (*ChunksAdded) ProtoMessage() {}
 
 func (x *ChunksAdded) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +1005,7 @@ func (x *ChunksAdded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunksAdded.ProtoReflect.Descriptor instead.
 func (*ChunksAdded) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChunksAdded) GetStage() uint32 {
@@ -889,7 +1039,7 @@ type WindowChanged struct {
 
 func (x *WindowChanged) Reset() {
 	*x = WindowChanged{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -901,7 +1051,7 @@ func (x *WindowChanged) String() string {
 func (*WindowChanged) ProtoMessage() {}
 
 func (x *WindowChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -914,7 +1064,7 @@ func (x *WindowChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowChanged.ProtoReflect.Descriptor instead.
 func (*WindowChanged) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WindowChanged) GetWindow() uint32 {
@@ -935,7 +1085,7 @@ type JobsSettled struct {
 
 func (x *JobsSettled) Reset() {
 	*x = JobsSettled{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1097,7 @@ func (x *JobsSettled) String() string {
 func (*JobsSettled) ProtoMessage() {}
 
 func (x *JobsSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1110,7 @@ func (x *JobsSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsSettled.ProtoReflect.Descriptor instead.
 func (*JobsSettled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JobsSettled) GetStage() uint32 {
@@ -989,7 +1139,7 @@ type ChunksReopened struct {
 
 func (x *ChunksReopened) Reset() {
 	*x = ChunksReopened{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1151,7 @@ func (x *ChunksReopened) String() string {
 func (*ChunksReopened) ProtoMessage() {}
 
 func (x *ChunksReopened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1164,7 @@ func (x *ChunksReopened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunksReopened.ProtoReflect.Descriptor instead.
 func (*ChunksReopened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChunksReopened) GetStage() uint32 {
@@ -1047,7 +1197,7 @@ type StageCompleted struct {
 
 func (x *StageCompleted) Reset() {
 	*x = StageCompleted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1209,7 @@ func (x *StageCompleted) String() string {
 func (*StageCompleted) ProtoMessage() {}
 
 func (x *StageCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1222,7 @@ func (x *StageCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageCompleted.ProtoReflect.Descriptor instead.
 func (*StageCompleted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StageCompleted) GetStage() uint32 {
@@ -1091,7 +1241,7 @@ type PipelineCompleted struct {
 
 func (x *PipelineCompleted) Reset() {
 	*x = PipelineCompleted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1253,7 @@ func (x *PipelineCompleted) String() string {
 func (*PipelineCompleted) ProtoMessage() {}
 
 func (x *PipelineCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1266,7 @@ func (x *PipelineCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCompleted.ProtoReflect.Descriptor instead.
 func (*PipelineCompleted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PipelineCompleted) GetOutputBytes() uint64 {
@@ -1136,7 +1286,7 @@ type PipelineFailed struct {
 
 func (x *PipelineFailed) Reset() {
 	*x = PipelineFailed{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1298,7 @@ func (x *PipelineFailed) String() string {
 func (*PipelineFailed) ProtoMessage() {}
 
 func (x *PipelineFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1311,7 @@ func (x *PipelineFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineFailed.ProtoReflect.Descriptor instead.
 func (*PipelineFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PipelineFailed) GetDetail() string {
@@ -1188,7 +1338,7 @@ type PipelineCancelled struct {
 
 func (x *PipelineCancelled) Reset() {
 	*x = PipelineCancelled{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1350,7 @@ func (x *PipelineCancelled) String() string {
 func (*PipelineCancelled) ProtoMessage() {}
 
 func (x *PipelineCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1363,7 @@ func (x *PipelineCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCancelled.ProtoReflect.Descriptor instead.
 func (*PipelineCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PipelineCancelled) GetBy() string {
@@ -1244,7 +1394,7 @@ type PipelineResumed struct {
 
 func (x *PipelineResumed) Reset() {
 	*x = PipelineResumed{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +1406,7 @@ func (x *PipelineResumed) String() string {
 func (*PipelineResumed) ProtoMessage() {}
 
 func (x *PipelineResumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +1419,7 @@ func (x *PipelineResumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResumed.ProtoReflect.Descriptor instead.
 func (*PipelineResumed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PipelineResumed) GetBy() string {
@@ -1309,7 +1459,7 @@ type SubmitPipeline struct {
 
 func (x *SubmitPipeline) Reset() {
 	*x = SubmitPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1471,7 @@ func (x *SubmitPipeline) String() string {
 func (*SubmitPipeline) ProtoMessage() {}
 
 func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1484,7 @@ func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitPipeline.ProtoReflect.Descriptor instead.
 func (*SubmitPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SubmitPipeline) GetSpec() *PipelineSpec {
@@ -1354,7 +1504,7 @@ type SettleJobs struct {
 
 func (x *SettleJobs) Reset() {
 	*x = SettleJobs{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1516,7 @@ func (x *SettleJobs) String() string {
 func (*SettleJobs) ProtoMessage() {}
 
 func (x *SettleJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1529,7 @@ func (x *SettleJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleJobs.ProtoReflect.Descriptor instead.
 func (*SettleJobs) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SettleJobs) GetStage() uint32 {
@@ -1409,7 +1559,7 @@ type StartStage struct {
 
 func (x *StartStage) Reset() {
 	*x = StartStage{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1571,7 @@ func (x *StartStage) String() string {
 func (*StartStage) ProtoMessage() {}
 
 func (x *StartStage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1584,7 @@ func (x *StartStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStage.ProtoReflect.Descriptor instead.
 func (*StartStage) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StartStage) GetStage() uint32 {
@@ -1484,7 +1634,7 @@ type AddChunks struct {
 
 func (x *AddChunks) Reset() {
 	*x = AddChunks{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1646,7 @@ func (x *AddChunks) String() string {
 func (*AddChunks) ProtoMessage() {}
 
 func (x *AddChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1659,7 @@ func (x *AddChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddChunks.ProtoReflect.Descriptor instead.
 func (*AddChunks) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AddChunks) GetFirst() uint32 {
@@ -1542,7 +1692,7 @@ type ExpireInput struct {
 
 func (x *ExpireInput) Reset() {
 	*x = ExpireInput{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1704,7 @@ func (x *ExpireInput) String() string {
 func (*ExpireInput) ProtoMessage() {}
 
 func (x *ExpireInput) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1717,7 @@ func (x *ExpireInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireInput.ProtoReflect.Descriptor instead.
 func (*ExpireInput) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
 }
 
 type ChangeWindow struct {
@@ -1579,7 +1729,7 @@ type ChangeWindow struct {
 
 func (x *ChangeWindow) Reset() {
 	*x = ChangeWindow{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1741,7 @@ func (x *ChangeWindow) String() string {
 func (*ChangeWindow) ProtoMessage() {}
 
 func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1754,7 @@ func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeWindow.ProtoReflect.Descriptor instead.
 func (*ChangeWindow) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeWindow) GetWindow() uint32 {
@@ -1623,7 +1773,7 @@ type FailPipeline struct {
 
 func (x *FailPipeline) Reset() {
 	*x = FailPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1785,7 @@ func (x *FailPipeline) String() string {
 func (*FailPipeline) ProtoMessage() {}
 
 func (x *FailPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1798,7 @@ func (x *FailPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailPipeline.ProtoReflect.Descriptor instead.
 func (*FailPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FailPipeline) GetDetail() string {
@@ -1668,7 +1818,7 @@ type CancelPipeline struct {
 
 func (x *CancelPipeline) Reset() {
 	*x = CancelPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1830,7 @@ func (x *CancelPipeline) String() string {
 func (*CancelPipeline) ProtoMessage() {}
 
 func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1843,7 @@ func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipeline.ProtoReflect.Descriptor instead.
 func (*CancelPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelPipeline) GetBy() string {
@@ -1725,7 +1875,7 @@ type ResumePipeline struct {
 
 func (x *ResumePipeline) Reset() {
 	*x = ResumePipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1887,7 @@ func (x *ResumePipeline) String() string {
 func (*ResumePipeline) ProtoMessage() {}
 
 func (x *ResumePipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1900,7 @@ func (x *ResumePipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumePipeline.ProtoReflect.Descriptor instead.
 func (*ResumePipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ResumePipeline) GetBy() string {
@@ -1797,7 +1947,7 @@ type ReopenPipeline struct {
 
 func (x *ReopenPipeline) Reset() {
 	*x = ReopenPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1959,7 @@ func (x *ReopenPipeline) String() string {
 func (*ReopenPipeline) ProtoMessage() {}
 
 func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,21 +1972,22 @@ func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenPipeline.ProtoReflect.Descriptor instead.
 func (*ReopenPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{29}
 }
 
 var File_shardy_event_v1_pipeline_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/pipeline.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xda\x01\n" +
+	"\x1eshardy/event/v1/pipeline.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\x83\x02\n" +
 	"\tStageSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\btemplate\x18\x02 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate\x12.\n" +
 	"\x04feed\x18\x03 \x01(\x0e2\x1a.shardy.event.v1.StageFeedR\x04feed\x12\x1f\n" +
 	"\vchunk_bytes\x18\x04 \x01(\x04R\n" +
 	"chunkBytes\x122\n" +
-	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xa8\x03\n" +
+	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\x12'\n" +
+	"\x0fordinary_module\x18\x06 \x01(\fR\x0eordinaryModule\"\xda\x03\n" +
 	"\fPipelineSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x122\n" +
@@ -1852,7 +2003,20 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\bno_reuse\x18\n" +
 	" \x01(\bR\anoReuse\x12\x12\n" +
 	"\x04pool\x18\x14 \x01(\tR\x04pool\x123\n" +
-	"\x06sample\x18\v \x01(\v2\x1b.shardy.event.v1.SampleSpecR\x06sample\"j\n" +
+	"\x06sample\x18\v \x01(\v2\x1b.shardy.event.v1.SampleSpecR\x06sample\x120\n" +
+	"\x05table\x18\f \x03(\v2\x1a.shardy.event.v1.TablePartR\x05table\"O\n" +
+	"\tTablePart\x12,\n" +
+	"\x04rows\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x04rows\x12\x14\n" +
+	"\x05tasks\x18\x02 \x01(\rR\x05tasks\"\x9d\x01\n" +
+	"\tTableRows\x12\x1e\n" +
+	"\n" +
+	"parameters\x18\x01 \x03(\tR\n" +
+	"parameters\x12\x16\n" +
+	"\x06values\x18\x02 \x03(\fR\x06values\x12\x14\n" +
+	"\x05parse\x18\x03 \x01(\tR\x05parse\x12\x1f\n" +
+	"\vkeep_stderr\x18\x04 \x01(\bR\n" +
+	"keepStderr\x12!\n" +
+	"\foutput_files\x18\x05 \x01(\bR\voutputFiles\"j\n" +
 	"\n" +
 	"SampleSpec\x121\n" +
 	"\x15max_wrong_per_million\x18\x01 \x01(\rR\x12maxWrongPerMillion\x12)\n" +
@@ -1981,70 +2145,74 @@ func file_shardy_event_v1_pipeline_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_pipeline_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_shardy_event_v1_pipeline_proto_goTypes = []any{
 	(StageFeed)(0),            // 0: shardy.event.v1.StageFeed
 	(*StageSpec)(nil),         // 1: shardy.event.v1.StageSpec
 	(*PipelineSpec)(nil),      // 2: shardy.event.v1.PipelineSpec
-	(*SampleSpec)(nil),        // 3: shardy.event.v1.SampleSpec
-	(*ChunkManifest)(nil),     // 4: shardy.event.v1.ChunkManifest
-	(*ChunkPart)(nil),         // 5: shardy.event.v1.ChunkPart
-	(*SettledJob)(nil),        // 6: shardy.event.v1.SettledJob
-	(*ReopenedChunk)(nil),     // 7: shardy.event.v1.ReopenedChunk
-	(*PipelineSubmitted)(nil), // 8: shardy.event.v1.PipelineSubmitted
-	(*StageStarted)(nil),      // 9: shardy.event.v1.StageStarted
-	(*ChunksAdded)(nil),       // 10: shardy.event.v1.ChunksAdded
-	(*WindowChanged)(nil),     // 11: shardy.event.v1.WindowChanged
-	(*JobsSettled)(nil),       // 12: shardy.event.v1.JobsSettled
-	(*ChunksReopened)(nil),    // 13: shardy.event.v1.ChunksReopened
-	(*StageCompleted)(nil),    // 14: shardy.event.v1.StageCompleted
-	(*PipelineCompleted)(nil), // 15: shardy.event.v1.PipelineCompleted
-	(*PipelineFailed)(nil),    // 16: shardy.event.v1.PipelineFailed
-	(*PipelineCancelled)(nil), // 17: shardy.event.v1.PipelineCancelled
-	(*PipelineResumed)(nil),   // 18: shardy.event.v1.PipelineResumed
-	(*SubmitPipeline)(nil),    // 19: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),        // 20: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),        // 21: shardy.event.v1.StartStage
-	(*AddChunks)(nil),         // 22: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),       // 23: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),      // 24: shardy.event.v1.ChangeWindow
-	(*FailPipeline)(nil),      // 25: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),    // 26: shardy.event.v1.CancelPipeline
-	(*ResumePipeline)(nil),    // 27: shardy.event.v1.ResumePipeline
-	(*ReopenPipeline)(nil),    // 28: shardy.event.v1.ReopenPipeline
-	(*JobSpec)(nil),           // 29: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),         // 30: shardy.event.v1.JobPolicy
-	(*BlobRef)(nil),           // 31: shardy.event.v1.BlobRef
-	(DeadLetterReason)(0),     // 32: shardy.event.v1.DeadLetterReason
+	(*TablePart)(nil),         // 3: shardy.event.v1.TablePart
+	(*TableRows)(nil),         // 4: shardy.event.v1.TableRows
+	(*SampleSpec)(nil),        // 5: shardy.event.v1.SampleSpec
+	(*ChunkManifest)(nil),     // 6: shardy.event.v1.ChunkManifest
+	(*ChunkPart)(nil),         // 7: shardy.event.v1.ChunkPart
+	(*SettledJob)(nil),        // 8: shardy.event.v1.SettledJob
+	(*ReopenedChunk)(nil),     // 9: shardy.event.v1.ReopenedChunk
+	(*PipelineSubmitted)(nil), // 10: shardy.event.v1.PipelineSubmitted
+	(*StageStarted)(nil),      // 11: shardy.event.v1.StageStarted
+	(*ChunksAdded)(nil),       // 12: shardy.event.v1.ChunksAdded
+	(*WindowChanged)(nil),     // 13: shardy.event.v1.WindowChanged
+	(*JobsSettled)(nil),       // 14: shardy.event.v1.JobsSettled
+	(*ChunksReopened)(nil),    // 15: shardy.event.v1.ChunksReopened
+	(*StageCompleted)(nil),    // 16: shardy.event.v1.StageCompleted
+	(*PipelineCompleted)(nil), // 17: shardy.event.v1.PipelineCompleted
+	(*PipelineFailed)(nil),    // 18: shardy.event.v1.PipelineFailed
+	(*PipelineCancelled)(nil), // 19: shardy.event.v1.PipelineCancelled
+	(*PipelineResumed)(nil),   // 20: shardy.event.v1.PipelineResumed
+	(*SubmitPipeline)(nil),    // 21: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),        // 22: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),        // 23: shardy.event.v1.StartStage
+	(*AddChunks)(nil),         // 24: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),       // 25: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),      // 26: shardy.event.v1.ChangeWindow
+	(*FailPipeline)(nil),      // 27: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),    // 28: shardy.event.v1.CancelPipeline
+	(*ResumePipeline)(nil),    // 29: shardy.event.v1.ResumePipeline
+	(*ReopenPipeline)(nil),    // 30: shardy.event.v1.ReopenPipeline
+	(*JobSpec)(nil),           // 31: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),         // 32: shardy.event.v1.JobPolicy
+	(*BlobRef)(nil),           // 33: shardy.event.v1.BlobRef
+	(DeadLetterReason)(0),     // 34: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_event_v1_pipeline_proto_depIdxs = []int32{
-	29, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
+	31, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
 	0,  // 1: shardy.event.v1.StageSpec.feed:type_name -> shardy.event.v1.StageFeed
-	30, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
+	32, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
 	1,  // 3: shardy.event.v1.PipelineSpec.stages:type_name -> shardy.event.v1.StageSpec
-	31, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
-	3,  // 5: shardy.event.v1.PipelineSpec.sample:type_name -> shardy.event.v1.SampleSpec
-	31, // 6: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
-	31, // 7: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
-	31, // 8: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
-	32, // 9: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
-	2,  // 10: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
-	31, // 11: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
-	5,  // 12: shardy.event.v1.ChunksAdded.part:type_name -> shardy.event.v1.ChunkPart
-	6,  // 13: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
-	7,  // 14: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
-	29, // 15: shardy.event.v1.PipelineResumed.template:type_name -> shardy.event.v1.JobSpec
-	2,  // 16: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
-	6,  // 17: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
-	31, // 18: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
-	5,  // 19: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
-	5,  // 20: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
-	29, // 21: shardy.event.v1.ResumePipeline.template:type_name -> shardy.event.v1.JobSpec
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	33, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
+	5,  // 5: shardy.event.v1.PipelineSpec.sample:type_name -> shardy.event.v1.SampleSpec
+	3,  // 6: shardy.event.v1.PipelineSpec.table:type_name -> shardy.event.v1.TablePart
+	33, // 7: shardy.event.v1.TablePart.rows:type_name -> shardy.event.v1.BlobRef
+	33, // 8: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
+	33, // 9: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
+	33, // 10: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
+	34, // 11: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
+	2,  // 12: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
+	33, // 13: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
+	7,  // 14: shardy.event.v1.ChunksAdded.part:type_name -> shardy.event.v1.ChunkPart
+	8,  // 15: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
+	9,  // 16: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
+	31, // 17: shardy.event.v1.PipelineResumed.template:type_name -> shardy.event.v1.JobSpec
+	2,  // 18: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
+	8,  // 19: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
+	33, // 20: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
+	7,  // 21: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
+	7,  // 22: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
+	31, // 23: shardy.event.v1.ResumePipeline.template:type_name -> shardy.event.v1.JobSpec
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_pipeline_proto_init() }
@@ -2059,7 +2227,7 @@ func file_shardy_event_v1_pipeline_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_pipeline_proto_rawDesc), len(file_shardy_event_v1_pipeline_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1978,6 +1978,7 @@ type Pipeline struct {
 	// The first 100 open chunks of the current stage that have finished a segment. ListPipelines does not set this.
 	Progress       []*ChunkProgress `protobuf:"bytes,37,rep,name=progress,proto3" json:"progress,omitempty"`
 	SegmentWarning string           `protobuf:"bytes,38,opt,name=segment_warning,json=segmentWarning,proto3" json:"segment_warning,omitempty"` // Set if the state of any chunk was too large. ListPipelines does not set this.
+	HasTable       bool             `protobuf:"varint,39,opt,name=has_table,json=hasTable,proto3" json:"has_table,omitempty"`                  // See PipelineRunService.GetTable. ListPipelines does not set this.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2201,6 +2202,13 @@ func (x *Pipeline) GetSegmentWarning() string {
 	return ""
 }
 
+func (x *Pipeline) GetHasTable() bool {
+	if x != nil {
+		return x.HasTable
+	}
+	return false
+}
+
 type GetPipelineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2248,6 +2256,8 @@ func (x *GetPipelineRequest) GetId() string {
 type GetPipelineResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pipeline      *Pipeline              `protobuf:"bytes,1,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
+	ChangedLimits []*StageLimits         `protobuf:"bytes,2,rep,name=changed_limits,json=changedLimits,proto3" json:"changed_limits,omitempty"` // The limits after each resumption that has changed some, oldest first.
+	MaxFailures   uint32                 `protobuf:"varint,3,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`      // The present value of PipelineSpec.max_failures.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2289,6 +2299,88 @@ func (x *GetPipelineResponse) GetPipeline() *Pipeline {
 	return nil
 }
 
+func (x *GetPipelineResponse) GetChangedLimits() []*StageLimits {
+	if x != nil {
+		return x.ChangedLimits
+	}
+	return nil
+}
+
+func (x *GetPipelineResponse) GetMaxFailures() uint32 {
+	if x != nil {
+		return x.MaxFailures
+	}
+	return 0
+}
+
+type StageLimits struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Stage          uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"` // The index in PipelineSpec.stages.
+	FuelLimit      uint64                 `protobuf:"varint,2,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
+	MemoryBytes    uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`            // 0 if the stage has its submitted module.
+	MaxOutputBytes uint64                 `protobuf:"varint,4,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"` // 0 for the deployment's limit.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *StageLimits) Reset() {
+	*x = StageLimits{}
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageLimits) ProtoMessage() {}
+
+func (x *StageLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageLimits.ProtoReflect.Descriptor instead.
+func (*StageLimits) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *StageLimits) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *StageLimits) GetFuelLimit() uint64 {
+	if x != nil {
+		return x.FuelLimit
+	}
+	return 0
+}
+
+func (x *StageLimits) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *StageLimits) GetMaxOutputBytes() uint64 {
+	if x != nil {
+		return x.MaxOutputBytes
+	}
+	return 0
+}
+
 type ListPipelinesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         PipelineState          `protobuf:"varint,1,opt,name=state,proto3,enum=shardy.operator.v1.PipelineState" json:"state,omitempty"`
@@ -2305,7 +2397,7 @@ type ListPipelinesRequest struct {
 
 func (x *ListPipelinesRequest) Reset() {
 	*x = ListPipelinesRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2409,7 @@ func (x *ListPipelinesRequest) String() string {
 func (*ListPipelinesRequest) ProtoMessage() {}
 
 func (x *ListPipelinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[29]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2422,7 @@ func (x *ListPipelinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPipelinesRequest.ProtoReflect.Descriptor instead.
 func (*ListPipelinesRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{29}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListPipelinesRequest) GetState() PipelineState {
@@ -2400,7 +2492,7 @@ type ListPipelinesResponse struct {
 
 func (x *ListPipelinesResponse) Reset() {
 	*x = ListPipelinesResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2504,7 @@ func (x *ListPipelinesResponse) String() string {
 func (*ListPipelinesResponse) ProtoMessage() {}
 
 func (x *ListPipelinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[30]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2517,7 @@ func (x *ListPipelinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPipelinesResponse.ProtoReflect.Descriptor instead.
 func (*ListPipelinesResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{30}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListPipelinesResponse) GetPipelines() []*Pipeline {
@@ -2461,7 +2553,7 @@ type PipelineCount struct {
 
 func (x *PipelineCount) Reset() {
 	*x = PipelineCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2473,7 +2565,7 @@ func (x *PipelineCount) String() string {
 func (*PipelineCount) ProtoMessage() {}
 
 func (x *PipelineCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[31]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2486,7 +2578,7 @@ func (x *PipelineCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCount.ProtoReflect.Descriptor instead.
 func (*PipelineCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{31}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PipelineCount) GetState() PipelineState {
@@ -2512,7 +2604,7 @@ type WatchPipelineRequest struct {
 
 func (x *WatchPipelineRequest) Reset() {
 	*x = WatchPipelineRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2616,7 @@ func (x *WatchPipelineRequest) String() string {
 func (*WatchPipelineRequest) ProtoMessage() {}
 
 func (x *WatchPipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[32]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2629,7 @@ func (x *WatchPipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPipelineRequest.ProtoReflect.Descriptor instead.
 func (*WatchPipelineRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{32}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WatchPipelineRequest) GetId() string {
@@ -2556,7 +2648,7 @@ type WatchPipelineResponse struct {
 
 func (x *WatchPipelineResponse) Reset() {
 	*x = WatchPipelineResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2568,7 +2660,7 @@ func (x *WatchPipelineResponse) String() string {
 func (*WatchPipelineResponse) ProtoMessage() {}
 
 func (x *WatchPipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[33]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2581,7 +2673,7 @@ func (x *WatchPipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPipelineResponse.ProtoReflect.Descriptor instead.
 func (*WatchPipelineResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{33}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WatchPipelineResponse) GetPipeline() *Pipeline {
@@ -2601,7 +2693,7 @@ type CancelPipelineRequest struct {
 
 func (x *CancelPipelineRequest) Reset() {
 	*x = CancelPipelineRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2705,7 @@ func (x *CancelPipelineRequest) String() string {
 func (*CancelPipelineRequest) ProtoMessage() {}
 
 func (x *CancelPipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[34]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2718,7 @@ func (x *CancelPipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipelineRequest.ProtoReflect.Descriptor instead.
 func (*CancelPipelineRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{34}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CancelPipelineRequest) GetId() string {
@@ -2651,7 +2743,7 @@ type CancelPipelineResponse struct {
 
 func (x *CancelPipelineResponse) Reset() {
 	*x = CancelPipelineResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +2755,7 @@ func (x *CancelPipelineResponse) String() string {
 func (*CancelPipelineResponse) ProtoMessage() {}
 
 func (x *CancelPipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[35]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +2768,7 @@ func (x *CancelPipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipelineResponse.ProtoReflect.Descriptor instead.
 func (*CancelPipelineResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{35}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{36}
 }
 
 type DownloadOutputRequest struct {
@@ -2700,7 +2792,7 @@ type DownloadOutputRequest struct {
 
 func (x *DownloadOutputRequest) Reset() {
 	*x = DownloadOutputRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2804,7 @@ func (x *DownloadOutputRequest) String() string {
 func (*DownloadOutputRequest) ProtoMessage() {}
 
 func (x *DownloadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[36]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2817,7 @@ func (x *DownloadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadOutputRequest.ProtoReflect.Descriptor instead.
 func (*DownloadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{36}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DownloadOutputRequest) GetId() string {
@@ -2790,7 +2882,7 @@ type DownloadOutputResponse struct {
 
 func (x *DownloadOutputResponse) Reset() {
 	*x = DownloadOutputResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2894,7 @@ func (x *DownloadOutputResponse) String() string {
 func (*DownloadOutputResponse) ProtoMessage() {}
 
 func (x *DownloadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[37]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2907,7 @@ func (x *DownloadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadOutputResponse.ProtoReflect.Descriptor instead.
 func (*DownloadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{37}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DownloadOutputResponse) GetChunk() uint32 {
@@ -2868,7 +2960,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2972,7 @@ func (x *PutBlobRequest) String() string {
 func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[38]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2985,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{38}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PutBlobRequest) GetData() []byte {
@@ -2926,7 +3018,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2938,7 +3030,7 @@ func (x *PutBlobResponse) String() string {
 func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[39]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2951,7 +3043,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{39}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PutBlobResponse) GetRef() *v1.BlobRef {
@@ -2981,7 +3073,7 @@ type AdmitModuleRequest struct {
 
 func (x *AdmitModuleRequest) Reset() {
 	*x = AdmitModuleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3085,7 @@ func (x *AdmitModuleRequest) String() string {
 func (*AdmitModuleRequest) ProtoMessage() {}
 
 func (x *AdmitModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3098,7 @@ func (x *AdmitModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitModuleRequest.ProtoReflect.Descriptor instead.
 func (*AdmitModuleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{40}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AdmitModuleRequest) GetModule() []byte {
@@ -3072,7 +3164,7 @@ type Program struct {
 
 func (x *Program) Reset() {
 	*x = Program{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3084,7 +3176,7 @@ func (x *Program) String() string {
 func (*Program) ProtoMessage() {}
 
 func (x *Program) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3097,7 +3189,7 @@ func (x *Program) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Program.ProtoReflect.Descriptor instead.
 func (*Program) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{41}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Program) GetArgs() []string {
@@ -3177,7 +3269,7 @@ type DataFile struct {
 
 func (x *DataFile) Reset() {
 	*x = DataFile{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3281,7 @@ func (x *DataFile) String() string {
 func (*DataFile) ProtoMessage() {}
 
 func (x *DataFile) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3294,7 @@ func (x *DataFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFile.ProtoReflect.Descriptor instead.
 func (*DataFile) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{42}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DataFile) GetName() string {
@@ -3235,7 +3327,7 @@ type AdmitModuleResponse struct {
 
 func (x *AdmitModuleResponse) Reset() {
 	*x = AdmitModuleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3247,7 +3339,7 @@ func (x *AdmitModuleResponse) String() string {
 func (*AdmitModuleResponse) ProtoMessage() {}
 
 func (x *AdmitModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3260,7 +3352,7 @@ func (x *AdmitModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitModuleResponse.ProtoReflect.Descriptor instead.
 func (*AdmitModuleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{43}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AdmitModuleResponse) GetModule() *v1.ModuleAdmitted {
@@ -3280,7 +3372,7 @@ type ListModulesRequest struct {
 
 func (x *ListModulesRequest) Reset() {
 	*x = ListModulesRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +3384,7 @@ func (x *ListModulesRequest) String() string {
 func (*ListModulesRequest) ProtoMessage() {}
 
 func (x *ListModulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +3397,7 @@ func (x *ListModulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModulesRequest.ProtoReflect.Descriptor instead.
 func (*ListModulesRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{44}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListModulesRequest) GetPageSize() uint32 {
@@ -3332,7 +3424,7 @@ type ListModulesResponse struct {
 
 func (x *ListModulesResponse) Reset() {
 	*x = ListModulesResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3436,7 @@ func (x *ListModulesResponse) String() string {
 func (*ListModulesResponse) ProtoMessage() {}
 
 func (x *ListModulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3449,7 @@ func (x *ListModulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModulesResponse.ProtoReflect.Descriptor instead.
 func (*ListModulesResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{45}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListModulesResponse) GetModules() []*v1.ModuleAdmitted {
@@ -3396,7 +3488,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3500,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3513,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{46}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Worker) GetKey() []byte {
@@ -3536,7 +3628,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3640,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3653,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{47}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListWorkersRequest) GetTier() uint32 {
@@ -3617,7 +3709,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3721,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3734,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{48}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -3679,7 +3771,7 @@ type WorkerCount struct {
 
 func (x *WorkerCount) Reset() {
 	*x = WorkerCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3691,7 +3783,7 @@ func (x *WorkerCount) String() string {
 func (*WorkerCount) ProtoMessage() {}
 
 func (x *WorkerCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3704,7 +3796,7 @@ func (x *WorkerCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerCount.ProtoReflect.Descriptor instead.
 func (*WorkerCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{49}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *WorkerCount) GetTier() uint32 {
@@ -3737,7 +3829,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3749,7 +3841,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3762,7 +3854,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{50}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetWorkerRequest) GetKey() []byte {
@@ -3781,7 +3873,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3793,7 +3885,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3806,7 +3898,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{51}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -3826,7 +3918,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +3930,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +3943,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{52}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainWorkerRequest) GetKey() []byte {
@@ -3876,7 +3968,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3888,7 +3980,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3901,7 +3993,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{53}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{54}
 }
 
 type BanWorkerRequest struct {
@@ -3914,7 +4006,7 @@ type BanWorkerRequest struct {
 
 func (x *BanWorkerRequest) Reset() {
 	*x = BanWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4018,7 @@ func (x *BanWorkerRequest) String() string {
 func (*BanWorkerRequest) ProtoMessage() {}
 
 func (x *BanWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4031,7 @@ func (x *BanWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorkerRequest.ProtoReflect.Descriptor instead.
 func (*BanWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{54}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BanWorkerRequest) GetKey() []byte {
@@ -3964,7 +4056,7 @@ type BanWorkerResponse struct {
 
 func (x *BanWorkerResponse) Reset() {
 	*x = BanWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4068,7 @@ func (x *BanWorkerResponse) String() string {
 func (*BanWorkerResponse) ProtoMessage() {}
 
 func (x *BanWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4081,7 @@ func (x *BanWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorkerResponse.ProtoReflect.Descriptor instead.
 func (*BanWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{55}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{56}
 }
 
 type ReinstateWorkerRequest struct {
@@ -4002,7 +4094,7 @@ type ReinstateWorkerRequest struct {
 
 func (x *ReinstateWorkerRequest) Reset() {
 	*x = ReinstateWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4014,7 +4106,7 @@ func (x *ReinstateWorkerRequest) String() string {
 func (*ReinstateWorkerRequest) ProtoMessage() {}
 
 func (x *ReinstateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4027,7 +4119,7 @@ func (x *ReinstateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ReinstateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{56}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReinstateWorkerRequest) GetKey() []byte {
@@ -4052,7 +4144,7 @@ type ReinstateWorkerResponse struct {
 
 func (x *ReinstateWorkerResponse) Reset() {
 	*x = ReinstateWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4064,7 +4156,7 @@ func (x *ReinstateWorkerResponse) String() string {
 func (*ReinstateWorkerResponse) ProtoMessage() {}
 
 func (x *ReinstateWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4077,7 +4169,7 @@ func (x *ReinstateWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorkerResponse.ProtoReflect.Descriptor instead.
 func (*ReinstateWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{57}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{58}
 }
 
 type DeadLetter struct {
@@ -4099,7 +4191,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4111,7 +4203,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4124,7 +4216,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{58}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -4220,7 +4312,7 @@ type DeadLetterFilter struct {
 
 func (x *DeadLetterFilter) Reset() {
 	*x = DeadLetterFilter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4324,7 @@ func (x *DeadLetterFilter) String() string {
 func (*DeadLetterFilter) ProtoMessage() {}
 
 func (x *DeadLetterFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4337,7 @@ func (x *DeadLetterFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterFilter.ProtoReflect.Descriptor instead.
 func (*DeadLetterFilter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{59}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DeadLetterFilter) GetReasons() []v1.DeadLetterReason {
@@ -4309,7 +4401,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4321,7 +4413,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4334,7 +4426,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{60}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListDeadLettersRequest) GetFilter() *DeadLetterFilter {
@@ -4376,7 +4468,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4480,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4493,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{61}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListDeadLettersResponse) GetDeadLetters() []*DeadLetter {
@@ -4437,7 +4529,7 @@ type DeadLetterCount struct {
 
 func (x *DeadLetterCount) Reset() {
 	*x = DeadLetterCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4541,7 @@ func (x *DeadLetterCount) String() string {
 func (*DeadLetterCount) ProtoMessage() {}
 
 func (x *DeadLetterCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4554,7 @@ func (x *DeadLetterCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterCount.ProtoReflect.Descriptor instead.
 func (*DeadLetterCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{62}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DeadLetterCount) GetReason() v1.DeadLetterReason {
@@ -4488,7 +4580,7 @@ type DescribeDeadLetterRequest struct {
 
 func (x *DescribeDeadLetterRequest) Reset() {
 	*x = DescribeDeadLetterRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4592,7 @@ func (x *DescribeDeadLetterRequest) String() string {
 func (*DescribeDeadLetterRequest) ProtoMessage() {}
 
 func (x *DescribeDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4605,7 @@ func (x *DescribeDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{63}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DescribeDeadLetterRequest) GetId() string {
@@ -4536,7 +4628,7 @@ type DescribeDeadLetterResponse struct {
 
 func (x *DescribeDeadLetterResponse) Reset() {
 	*x = DescribeDeadLetterResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4640,7 @@ func (x *DescribeDeadLetterResponse) String() string {
 func (*DescribeDeadLetterResponse) ProtoMessage() {}
 
 func (x *DescribeDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4653,7 @@ func (x *DescribeDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{64}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DescribeDeadLetterResponse) GetDeadLetter() *DeadLetter {
@@ -4617,7 +4709,7 @@ type DeadLetterRound struct {
 
 func (x *DeadLetterRound) Reset() {
 	*x = DeadLetterRound{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4629,7 +4721,7 @@ func (x *DeadLetterRound) String() string {
 func (*DeadLetterRound) ProtoMessage() {}
 
 func (x *DeadLetterRound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4642,7 +4734,7 @@ func (x *DeadLetterRound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterRound.ProtoReflect.Descriptor instead.
 func (*DeadLetterRound) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{65}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeadLetterRound) GetRound() uint32 {
@@ -4714,7 +4806,7 @@ type DeadLetterPayload struct {
 
 func (x *DeadLetterPayload) Reset() {
 	*x = DeadLetterPayload{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4818,7 @@ func (x *DeadLetterPayload) String() string {
 func (*DeadLetterPayload) ProtoMessage() {}
 
 func (x *DeadLetterPayload) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4831,7 @@ func (x *DeadLetterPayload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterPayload.ProtoReflect.Descriptor instead.
 func (*DeadLetterPayload) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{66}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DeadLetterPayload) GetInput() bool {
@@ -4781,7 +4873,7 @@ type DownloadPayloadRequest struct {
 
 func (x *DownloadPayloadRequest) Reset() {
 	*x = DownloadPayloadRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +4885,7 @@ func (x *DownloadPayloadRequest) String() string {
 func (*DownloadPayloadRequest) ProtoMessage() {}
 
 func (x *DownloadPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +4898,7 @@ func (x *DownloadPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadPayloadRequest.ProtoReflect.Descriptor instead.
 func (*DownloadPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{67}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DownloadPayloadRequest) GetId() string {
@@ -4839,7 +4931,7 @@ type DownloadPayloadResponse struct {
 
 func (x *DownloadPayloadResponse) Reset() {
 	*x = DownloadPayloadResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4851,7 +4943,7 @@ func (x *DownloadPayloadResponse) String() string {
 func (*DownloadPayloadResponse) ProtoMessage() {}
 
 func (x *DownloadPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4864,7 +4956,7 @@ func (x *DownloadPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadPayloadResponse.ProtoReflect.Descriptor instead.
 func (*DownloadPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{68}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DownloadPayloadResponse) GetData() []byte {
@@ -4883,7 +4975,7 @@ type DeadLetterIds struct {
 
 func (x *DeadLetterIds) Reset() {
 	*x = DeadLetterIds{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4895,7 +4987,7 @@ func (x *DeadLetterIds) String() string {
 func (*DeadLetterIds) ProtoMessage() {}
 
 func (x *DeadLetterIds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4908,7 +5000,7 @@ func (x *DeadLetterIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterIds.ProtoReflect.Descriptor instead.
 func (*DeadLetterIds) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{69}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DeadLetterIds) GetIds() []string {
@@ -4937,7 +5029,7 @@ type RequeueDeadLettersRequest struct {
 
 func (x *RequeueDeadLettersRequest) Reset() {
 	*x = RequeueDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4949,7 +5041,7 @@ func (x *RequeueDeadLettersRequest) String() string {
 func (*RequeueDeadLettersRequest) ProtoMessage() {}
 
 func (x *RequeueDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4962,7 +5054,7 @@ func (x *RequeueDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*RequeueDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{70}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RequeueDeadLettersRequest) GetWhich() isRequeueDeadLettersRequest_Which {
@@ -5046,7 +5138,7 @@ type RequeueDeadLettersResponse struct {
 
 func (x *RequeueDeadLettersResponse) Reset() {
 	*x = RequeueDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5058,7 +5150,7 @@ func (x *RequeueDeadLettersResponse) String() string {
 func (*RequeueDeadLettersResponse) ProtoMessage() {}
 
 func (x *RequeueDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5071,7 +5163,7 @@ func (x *RequeueDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*RequeueDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{71}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RequeueDeadLettersResponse) GetOutcomes() []*DeadLetterOutcome {
@@ -5113,7 +5205,7 @@ type DiscardDeadLettersRequest struct {
 
 func (x *DiscardDeadLettersRequest) Reset() {
 	*x = DiscardDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5217,7 @@ func (x *DiscardDeadLettersRequest) String() string {
 func (*DiscardDeadLettersRequest) ProtoMessage() {}
 
 func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5230,7 @@ func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{72}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DiscardDeadLettersRequest) GetWhich() isDiscardDeadLettersRequest_Which {
@@ -5221,7 +5313,7 @@ type DiscardDeadLettersResponse struct {
 
 func (x *DiscardDeadLettersResponse) Reset() {
 	*x = DiscardDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5233,7 +5325,7 @@ func (x *DiscardDeadLettersResponse) String() string {
 func (*DiscardDeadLettersResponse) ProtoMessage() {}
 
 func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5246,7 +5338,7 @@ func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{73}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DiscardDeadLettersResponse) GetOutcomes() []*DeadLetterOutcome {
@@ -5285,7 +5377,7 @@ type DeadLetterOutcome struct {
 
 func (x *DeadLetterOutcome) Reset() {
 	*x = DeadLetterOutcome{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5297,7 +5389,7 @@ func (x *DeadLetterOutcome) String() string {
 func (*DeadLetterOutcome) ProtoMessage() {}
 
 func (x *DeadLetterOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5310,7 +5402,7 @@ func (x *DeadLetterOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterOutcome.ProtoReflect.Descriptor instead.
 func (*DeadLetterOutcome) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{74}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeadLetterOutcome) GetId() string {
@@ -5357,7 +5449,7 @@ type LabelList struct {
 
 func (x *LabelList) Reset() {
 	*x = LabelList{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5369,7 +5461,7 @@ func (x *LabelList) String() string {
 func (*LabelList) ProtoMessage() {}
 
 func (x *LabelList) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5382,7 +5474,7 @@ func (x *LabelList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelList.ProtoReflect.Descriptor instead.
 func (*LabelList) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{75}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LabelList) GetLabels() []*v1.Label {
@@ -5413,7 +5505,7 @@ type DeadLetterEdit struct {
 
 func (x *DeadLetterEdit) Reset() {
 	*x = DeadLetterEdit{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5425,7 +5517,7 @@ func (x *DeadLetterEdit) String() string {
 func (*DeadLetterEdit) ProtoMessage() {}
 
 func (x *DeadLetterEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5438,7 +5530,7 @@ func (x *DeadLetterEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterEdit.ProtoReflect.Descriptor instead.
 func (*DeadLetterEdit) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{76}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DeadLetterEdit) GetModule() []byte {
@@ -5523,7 +5615,7 @@ type EditDeadLetterRequest struct {
 
 func (x *EditDeadLetterRequest) Reset() {
 	*x = EditDeadLetterRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5627,7 @@ func (x *EditDeadLetterRequest) String() string {
 func (*EditDeadLetterRequest) ProtoMessage() {}
 
 func (x *EditDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5640,7 @@ func (x *EditDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*EditDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{77}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EditDeadLetterRequest) GetId() string {
@@ -5591,7 +5683,7 @@ type EditDeadLetterResponse struct {
 
 func (x *EditDeadLetterResponse) Reset() {
 	*x = EditDeadLetterResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5603,7 +5695,7 @@ func (x *EditDeadLetterResponse) String() string {
 func (*EditDeadLetterResponse) ProtoMessage() {}
 
 func (x *EditDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5616,7 +5708,7 @@ func (x *EditDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*EditDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{78}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *EditDeadLetterResponse) GetId() string {
@@ -5658,7 +5750,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +5762,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +5775,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{79}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FieldChange) GetField() string {
@@ -5723,7 +5815,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5827,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5840,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{80}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Attempt) GetSlot() uint32 {
@@ -5814,7 +5906,7 @@ type ReadEventsRequest struct {
 
 func (x *ReadEventsRequest) Reset() {
 	*x = ReadEventsRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5918,7 @@ func (x *ReadEventsRequest) String() string {
 func (*ReadEventsRequest) ProtoMessage() {}
 
 func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5931,7 @@ func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsRequest.ProtoReflect.Descriptor instead.
 func (*ReadEventsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{81}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReadEventsRequest) GetStream() string {
@@ -5902,7 +5994,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +6006,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +6019,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{82}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Event) GetPosition() uint64 {
@@ -6010,7 +6102,7 @@ type ReadEventsResponse struct {
 
 func (x *ReadEventsResponse) Reset() {
 	*x = ReadEventsResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6022,7 +6114,7 @@ func (x *ReadEventsResponse) String() string {
 func (*ReadEventsResponse) ProtoMessage() {}
 
 func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6035,7 +6127,7 @@ func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsResponse.ProtoReflect.Descriptor instead.
 func (*ReadEventsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{83}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReadEventsResponse) GetEvents() []*Event {
@@ -6060,7 +6152,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6072,7 +6164,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6085,7 +6177,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{84}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
 }
 
 type GetStatusResponse struct {
@@ -6129,7 +6221,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6141,7 +6233,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6154,7 +6246,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetStatusResponse) GetVersion() string {
@@ -6315,7 +6407,7 @@ type TaskTarget struct {
 
 func (x *TaskTarget) Reset() {
 	*x = TaskTarget{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6419,7 @@ func (x *TaskTarget) String() string {
 func (*TaskTarget) ProtoMessage() {}
 
 func (x *TaskTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6432,7 @@ func (x *TaskTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskTarget.ProtoReflect.Descriptor instead.
 func (*TaskTarget) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TaskTarget) GetSeconds() uint32 {
@@ -6372,7 +6464,7 @@ type TierCount struct {
 
 func (x *TierCount) Reset() {
 	*x = TierCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6384,7 +6476,7 @@ func (x *TierCount) String() string {
 func (*TierCount) ProtoMessage() {}
 
 func (x *TierCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6397,7 +6489,7 @@ func (x *TierCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCount.ProtoReflect.Descriptor instead.
 func (*TierCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TierCount) GetTier() uint32 {
@@ -6445,7 +6537,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6457,7 +6549,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6470,7 +6562,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Counter) GetName() string {
@@ -6495,7 +6587,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6507,7 +6599,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6520,7 +6612,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
 }
 
 type GetPolicyResponse struct {
@@ -6532,7 +6624,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6636,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6649,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *v1.Policy {
@@ -6582,7 +6674,7 @@ type ChangePolicyRequest struct {
 
 func (x *ChangePolicyRequest) Reset() {
 	*x = ChangePolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6594,7 +6686,7 @@ func (x *ChangePolicyRequest) String() string {
 func (*ChangePolicyRequest) ProtoMessage() {}
 
 func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6607,7 +6699,7 @@ func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ChangePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ChangePolicyRequest) GetPolicy() *v1.Policy {
@@ -6639,7 +6731,7 @@ type ChangePolicyResponse struct {
 
 func (x *ChangePolicyResponse) Reset() {
 	*x = ChangePolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6651,7 +6743,7 @@ func (x *ChangePolicyResponse) String() string {
 func (*ChangePolicyResponse) ProtoMessage() {}
 
 func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6664,7 +6756,7 @@ func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyResponse.ProtoReflect.Descriptor instead.
 func (*ChangePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
 }
 
 type ExplainVerdictRequest struct {
@@ -6676,7 +6768,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6688,7 +6780,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6701,7 +6793,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ExplainVerdictRequest) GetId() string {
@@ -6721,7 +6813,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6733,7 +6825,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6746,7 +6838,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ExplainVerdictResponse) GetStory() *v11.Story {
@@ -6773,7 +6865,7 @@ type GetBundleRequest struct {
 
 func (x *GetBundleRequest) Reset() {
 	*x = GetBundleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6785,7 +6877,7 @@ func (x *GetBundleRequest) String() string {
 func (*GetBundleRequest) ProtoMessage() {}
 
 func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6798,7 +6890,7 @@ func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleRequest.ProtoReflect.Descriptor instead.
 func (*GetBundleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetBundleRequest) GetId() string {
@@ -6824,7 +6916,7 @@ type GetBundleResponse struct {
 
 func (x *GetBundleResponse) Reset() {
 	*x = GetBundleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6836,7 +6928,7 @@ func (x *GetBundleResponse) String() string {
 func (*GetBundleResponse) ProtoMessage() {}
 
 func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6849,7 +6941,7 @@ func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleResponse.ProtoReflect.Descriptor instead.
 func (*GetBundleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{96}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetBundleResponse) GetData() []byte {
@@ -7012,7 +7104,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\x98\a\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xb5\a\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -7042,11 +7134,20 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\arewinds\x18# \x01(\rR\arewinds\x12%\n" +
 	"\x0esuspect_chunks\x18$ \x01(\rR\rsuspectChunks\x12=\n" +
 	"\bprogress\x18% \x03(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\x12'\n" +
-	"\x0fsegment_warning\x18& \x01(\tR\x0esegmentWarning\"$\n" +
+	"\x0fsegment_warning\x18& \x01(\tR\x0esegmentWarning\x12\x1b\n" +
+	"\thas_table\x18' \x01(\bR\bhasTable\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xba\x01\n" +
 	"\x13GetPipelineResponse\x128\n" +
-	"\bpipeline\x18\x01 \x01(\v2\x1c.shardy.operator.v1.PipelineR\bpipeline\"\xaa\x02\n" +
+	"\bpipeline\x18\x01 \x01(\v2\x1c.shardy.operator.v1.PipelineR\bpipeline\x12F\n" +
+	"\x0echanged_limits\x18\x02 \x03(\v2\x1f.shardy.operator.v1.StageLimitsR\rchangedLimits\x12!\n" +
+	"\fmax_failures\x18\x03 \x01(\rR\vmaxFailures\"\x8f\x01\n" +
+	"\vStageLimits\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x1d\n" +
+	"\n" +
+	"fuel_limit\x18\x02 \x01(\x04R\tfuelLimit\x12!\n" +
+	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12(\n" +
+	"\x10max_output_bytes\x18\x04 \x01(\x04R\x0emaxOutputBytes\"\xaa\x02\n" +
 	"\x14ListPipelinesRequest\x127\n" +
 	"\x05state\x18\x01 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1b\n" +
@@ -7473,7 +7574,7 @@ func file_shardy_operator_v1_operator_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(JobState)(0),                      // 0: shardy.operator.v1.JobState
 	(PipelineState)(0),                 // 1: shardy.operator.v1.PipelineState
@@ -7506,266 +7607,268 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*Pipeline)(nil),                   // 28: shardy.operator.v1.Pipeline
 	(*GetPipelineRequest)(nil),         // 29: shardy.operator.v1.GetPipelineRequest
 	(*GetPipelineResponse)(nil),        // 30: shardy.operator.v1.GetPipelineResponse
-	(*ListPipelinesRequest)(nil),       // 31: shardy.operator.v1.ListPipelinesRequest
-	(*ListPipelinesResponse)(nil),      // 32: shardy.operator.v1.ListPipelinesResponse
-	(*PipelineCount)(nil),              // 33: shardy.operator.v1.PipelineCount
-	(*WatchPipelineRequest)(nil),       // 34: shardy.operator.v1.WatchPipelineRequest
-	(*WatchPipelineResponse)(nil),      // 35: shardy.operator.v1.WatchPipelineResponse
-	(*CancelPipelineRequest)(nil),      // 36: shardy.operator.v1.CancelPipelineRequest
-	(*CancelPipelineResponse)(nil),     // 37: shardy.operator.v1.CancelPipelineResponse
-	(*DownloadOutputRequest)(nil),      // 38: shardy.operator.v1.DownloadOutputRequest
-	(*DownloadOutputResponse)(nil),     // 39: shardy.operator.v1.DownloadOutputResponse
-	(*PutBlobRequest)(nil),             // 40: shardy.operator.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),            // 41: shardy.operator.v1.PutBlobResponse
-	(*AdmitModuleRequest)(nil),         // 42: shardy.operator.v1.AdmitModuleRequest
-	(*Program)(nil),                    // 43: shardy.operator.v1.Program
-	(*DataFile)(nil),                   // 44: shardy.operator.v1.DataFile
-	(*AdmitModuleResponse)(nil),        // 45: shardy.operator.v1.AdmitModuleResponse
-	(*ListModulesRequest)(nil),         // 46: shardy.operator.v1.ListModulesRequest
-	(*ListModulesResponse)(nil),        // 47: shardy.operator.v1.ListModulesResponse
-	(*Worker)(nil),                     // 48: shardy.operator.v1.Worker
-	(*ListWorkersRequest)(nil),         // 49: shardy.operator.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),        // 50: shardy.operator.v1.ListWorkersResponse
-	(*WorkerCount)(nil),                // 51: shardy.operator.v1.WorkerCount
-	(*GetWorkerRequest)(nil),           // 52: shardy.operator.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),          // 53: shardy.operator.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),         // 54: shardy.operator.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),        // 55: shardy.operator.v1.DrainWorkerResponse
-	(*BanWorkerRequest)(nil),           // 56: shardy.operator.v1.BanWorkerRequest
-	(*BanWorkerResponse)(nil),          // 57: shardy.operator.v1.BanWorkerResponse
-	(*ReinstateWorkerRequest)(nil),     // 58: shardy.operator.v1.ReinstateWorkerRequest
-	(*ReinstateWorkerResponse)(nil),    // 59: shardy.operator.v1.ReinstateWorkerResponse
-	(*DeadLetter)(nil),                 // 60: shardy.operator.v1.DeadLetter
-	(*DeadLetterFilter)(nil),           // 61: shardy.operator.v1.DeadLetterFilter
-	(*ListDeadLettersRequest)(nil),     // 62: shardy.operator.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 63: shardy.operator.v1.ListDeadLettersResponse
-	(*DeadLetterCount)(nil),            // 64: shardy.operator.v1.DeadLetterCount
-	(*DescribeDeadLetterRequest)(nil),  // 65: shardy.operator.v1.DescribeDeadLetterRequest
-	(*DescribeDeadLetterResponse)(nil), // 66: shardy.operator.v1.DescribeDeadLetterResponse
-	(*DeadLetterRound)(nil),            // 67: shardy.operator.v1.DeadLetterRound
-	(*DeadLetterPayload)(nil),          // 68: shardy.operator.v1.DeadLetterPayload
-	(*DownloadPayloadRequest)(nil),     // 69: shardy.operator.v1.DownloadPayloadRequest
-	(*DownloadPayloadResponse)(nil),    // 70: shardy.operator.v1.DownloadPayloadResponse
-	(*DeadLetterIds)(nil),              // 71: shardy.operator.v1.DeadLetterIds
-	(*RequeueDeadLettersRequest)(nil),  // 72: shardy.operator.v1.RequeueDeadLettersRequest
-	(*RequeueDeadLettersResponse)(nil), // 73: shardy.operator.v1.RequeueDeadLettersResponse
-	(*DiscardDeadLettersRequest)(nil),  // 74: shardy.operator.v1.DiscardDeadLettersRequest
-	(*DiscardDeadLettersResponse)(nil), // 75: shardy.operator.v1.DiscardDeadLettersResponse
-	(*DeadLetterOutcome)(nil),          // 76: shardy.operator.v1.DeadLetterOutcome
-	(*LabelList)(nil),                  // 77: shardy.operator.v1.LabelList
-	(*DeadLetterEdit)(nil),             // 78: shardy.operator.v1.DeadLetterEdit
-	(*EditDeadLetterRequest)(nil),      // 79: shardy.operator.v1.EditDeadLetterRequest
-	(*EditDeadLetterResponse)(nil),     // 80: shardy.operator.v1.EditDeadLetterResponse
-	(*FieldChange)(nil),                // 81: shardy.operator.v1.FieldChange
-	(*Attempt)(nil),                    // 82: shardy.operator.v1.Attempt
-	(*ReadEventsRequest)(nil),          // 83: shardy.operator.v1.ReadEventsRequest
-	(*Event)(nil),                      // 84: shardy.operator.v1.Event
-	(*ReadEventsResponse)(nil),         // 85: shardy.operator.v1.ReadEventsResponse
-	(*GetStatusRequest)(nil),           // 86: shardy.operator.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 87: shardy.operator.v1.GetStatusResponse
-	(*TaskTarget)(nil),                 // 88: shardy.operator.v1.TaskTarget
-	(*TierCount)(nil),                  // 89: shardy.operator.v1.TierCount
-	(*Counter)(nil),                    // 90: shardy.operator.v1.Counter
-	(*GetPolicyRequest)(nil),           // 91: shardy.operator.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),          // 92: shardy.operator.v1.GetPolicyResponse
-	(*ChangePolicyRequest)(nil),        // 93: shardy.operator.v1.ChangePolicyRequest
-	(*ChangePolicyResponse)(nil),       // 94: shardy.operator.v1.ChangePolicyResponse
-	(*ExplainVerdictRequest)(nil),      // 95: shardy.operator.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),     // 96: shardy.operator.v1.ExplainVerdictResponse
-	(*GetBundleRequest)(nil),           // 97: shardy.operator.v1.GetBundleRequest
-	(*GetBundleResponse)(nil),          // 98: shardy.operator.v1.GetBundleResponse
-	(*v1.JobSpec)(nil),                 // 99: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),               // 100: shardy.event.v1.JobPolicy
-	(*v1.TaskVerified)(nil),            // 101: shardy.event.v1.TaskVerified
-	(*v1.JobDeadLettered)(nil),         // 102: shardy.event.v1.JobDeadLettered
-	(*v1.ReplicaReturned)(nil),         // 103: shardy.event.v1.ReplicaReturned
-	(*v1.ContentDeleted)(nil),          // 104: shardy.event.v1.ContentDeleted
-	(*v1.Diagnosis)(nil),               // 105: shardy.event.v1.Diagnosis
-	(v1.JobKind)(0),                    // 106: shardy.event.v1.JobKind
-	(v1.DeadLetterReason)(0),           // 107: shardy.event.v1.DeadLetterReason
-	(v1.VerdictBasis)(0),               // 108: shardy.event.v1.VerdictBasis
-	(*v1.PipelineSpec)(nil),            // 109: shardy.event.v1.PipelineSpec
-	(*v1.BlobRef)(nil),                 // 110: shardy.event.v1.BlobRef
-	(*v1.ChunkPart)(nil),               // 111: shardy.event.v1.ChunkPart
-	(*v1.SampleReport)(nil),            // 112: shardy.event.v1.SampleReport
-	(*v1.ModuleAdmitted)(nil),          // 113: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 114: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 115: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 116: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 117: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 118: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 119: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 120: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 121: shardy.audit.v1.Story
+	(*StageLimits)(nil),                // 31: shardy.operator.v1.StageLimits
+	(*ListPipelinesRequest)(nil),       // 32: shardy.operator.v1.ListPipelinesRequest
+	(*ListPipelinesResponse)(nil),      // 33: shardy.operator.v1.ListPipelinesResponse
+	(*PipelineCount)(nil),              // 34: shardy.operator.v1.PipelineCount
+	(*WatchPipelineRequest)(nil),       // 35: shardy.operator.v1.WatchPipelineRequest
+	(*WatchPipelineResponse)(nil),      // 36: shardy.operator.v1.WatchPipelineResponse
+	(*CancelPipelineRequest)(nil),      // 37: shardy.operator.v1.CancelPipelineRequest
+	(*CancelPipelineResponse)(nil),     // 38: shardy.operator.v1.CancelPipelineResponse
+	(*DownloadOutputRequest)(nil),      // 39: shardy.operator.v1.DownloadOutputRequest
+	(*DownloadOutputResponse)(nil),     // 40: shardy.operator.v1.DownloadOutputResponse
+	(*PutBlobRequest)(nil),             // 41: shardy.operator.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),            // 42: shardy.operator.v1.PutBlobResponse
+	(*AdmitModuleRequest)(nil),         // 43: shardy.operator.v1.AdmitModuleRequest
+	(*Program)(nil),                    // 44: shardy.operator.v1.Program
+	(*DataFile)(nil),                   // 45: shardy.operator.v1.DataFile
+	(*AdmitModuleResponse)(nil),        // 46: shardy.operator.v1.AdmitModuleResponse
+	(*ListModulesRequest)(nil),         // 47: shardy.operator.v1.ListModulesRequest
+	(*ListModulesResponse)(nil),        // 48: shardy.operator.v1.ListModulesResponse
+	(*Worker)(nil),                     // 49: shardy.operator.v1.Worker
+	(*ListWorkersRequest)(nil),         // 50: shardy.operator.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),        // 51: shardy.operator.v1.ListWorkersResponse
+	(*WorkerCount)(nil),                // 52: shardy.operator.v1.WorkerCount
+	(*GetWorkerRequest)(nil),           // 53: shardy.operator.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),          // 54: shardy.operator.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),         // 55: shardy.operator.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),        // 56: shardy.operator.v1.DrainWorkerResponse
+	(*BanWorkerRequest)(nil),           // 57: shardy.operator.v1.BanWorkerRequest
+	(*BanWorkerResponse)(nil),          // 58: shardy.operator.v1.BanWorkerResponse
+	(*ReinstateWorkerRequest)(nil),     // 59: shardy.operator.v1.ReinstateWorkerRequest
+	(*ReinstateWorkerResponse)(nil),    // 60: shardy.operator.v1.ReinstateWorkerResponse
+	(*DeadLetter)(nil),                 // 61: shardy.operator.v1.DeadLetter
+	(*DeadLetterFilter)(nil),           // 62: shardy.operator.v1.DeadLetterFilter
+	(*ListDeadLettersRequest)(nil),     // 63: shardy.operator.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 64: shardy.operator.v1.ListDeadLettersResponse
+	(*DeadLetterCount)(nil),            // 65: shardy.operator.v1.DeadLetterCount
+	(*DescribeDeadLetterRequest)(nil),  // 66: shardy.operator.v1.DescribeDeadLetterRequest
+	(*DescribeDeadLetterResponse)(nil), // 67: shardy.operator.v1.DescribeDeadLetterResponse
+	(*DeadLetterRound)(nil),            // 68: shardy.operator.v1.DeadLetterRound
+	(*DeadLetterPayload)(nil),          // 69: shardy.operator.v1.DeadLetterPayload
+	(*DownloadPayloadRequest)(nil),     // 70: shardy.operator.v1.DownloadPayloadRequest
+	(*DownloadPayloadResponse)(nil),    // 71: shardy.operator.v1.DownloadPayloadResponse
+	(*DeadLetterIds)(nil),              // 72: shardy.operator.v1.DeadLetterIds
+	(*RequeueDeadLettersRequest)(nil),  // 73: shardy.operator.v1.RequeueDeadLettersRequest
+	(*RequeueDeadLettersResponse)(nil), // 74: shardy.operator.v1.RequeueDeadLettersResponse
+	(*DiscardDeadLettersRequest)(nil),  // 75: shardy.operator.v1.DiscardDeadLettersRequest
+	(*DiscardDeadLettersResponse)(nil), // 76: shardy.operator.v1.DiscardDeadLettersResponse
+	(*DeadLetterOutcome)(nil),          // 77: shardy.operator.v1.DeadLetterOutcome
+	(*LabelList)(nil),                  // 78: shardy.operator.v1.LabelList
+	(*DeadLetterEdit)(nil),             // 79: shardy.operator.v1.DeadLetterEdit
+	(*EditDeadLetterRequest)(nil),      // 80: shardy.operator.v1.EditDeadLetterRequest
+	(*EditDeadLetterResponse)(nil),     // 81: shardy.operator.v1.EditDeadLetterResponse
+	(*FieldChange)(nil),                // 82: shardy.operator.v1.FieldChange
+	(*Attempt)(nil),                    // 83: shardy.operator.v1.Attempt
+	(*ReadEventsRequest)(nil),          // 84: shardy.operator.v1.ReadEventsRequest
+	(*Event)(nil),                      // 85: shardy.operator.v1.Event
+	(*ReadEventsResponse)(nil),         // 86: shardy.operator.v1.ReadEventsResponse
+	(*GetStatusRequest)(nil),           // 87: shardy.operator.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 88: shardy.operator.v1.GetStatusResponse
+	(*TaskTarget)(nil),                 // 89: shardy.operator.v1.TaskTarget
+	(*TierCount)(nil),                  // 90: shardy.operator.v1.TierCount
+	(*Counter)(nil),                    // 91: shardy.operator.v1.Counter
+	(*GetPolicyRequest)(nil),           // 92: shardy.operator.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),          // 93: shardy.operator.v1.GetPolicyResponse
+	(*ChangePolicyRequest)(nil),        // 94: shardy.operator.v1.ChangePolicyRequest
+	(*ChangePolicyResponse)(nil),       // 95: shardy.operator.v1.ChangePolicyResponse
+	(*ExplainVerdictRequest)(nil),      // 96: shardy.operator.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),     // 97: shardy.operator.v1.ExplainVerdictResponse
+	(*GetBundleRequest)(nil),           // 98: shardy.operator.v1.GetBundleRequest
+	(*GetBundleResponse)(nil),          // 99: shardy.operator.v1.GetBundleResponse
+	(*v1.JobSpec)(nil),                 // 100: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),               // 101: shardy.event.v1.JobPolicy
+	(*v1.TaskVerified)(nil),            // 102: shardy.event.v1.TaskVerified
+	(*v1.JobDeadLettered)(nil),         // 103: shardy.event.v1.JobDeadLettered
+	(*v1.ReplicaReturned)(nil),         // 104: shardy.event.v1.ReplicaReturned
+	(*v1.ContentDeleted)(nil),          // 105: shardy.event.v1.ContentDeleted
+	(*v1.Diagnosis)(nil),               // 106: shardy.event.v1.Diagnosis
+	(v1.JobKind)(0),                    // 107: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 108: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 109: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 110: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 111: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 112: shardy.event.v1.ChunkPart
+	(*v1.SampleReport)(nil),            // 113: shardy.event.v1.SampleReport
+	(*v1.ModuleAdmitted)(nil),          // 114: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 115: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 116: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 117: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 118: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 119: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 120: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 121: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 122: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
-	99,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
+	100, // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
 	2,   // 1: shardy.operator.v1.NewJob.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	3,   // 2: shardy.operator.v1.SubmitJobsRequest.jobs:type_name -> shardy.operator.v1.NewJob
 	6,   // 3: shardy.operator.v1.SubmitJobsResponse.jobs:type_name -> shardy.operator.v1.SubmittedJob
 	0,   // 4: shardy.operator.v1.Job.state:type_name -> shardy.operator.v1.JobState
-	99,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
-	100, // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
-	101, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
-	102, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	103, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
+	100, // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
+	101, // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
+	102, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
+	103, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	104, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
 	9,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
-	104, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
-	105, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	105, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
+	106, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
 	8,   // 13: shardy.operator.v1.Job.progress:type_name -> shardy.operator.v1.ChunkProgress
 	7,   // 14: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
 	0,   // 15: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
-	106, // 16: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
+	107, // 16: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
 	0,   // 17: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
 	0,   // 18: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
-	106, // 19: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
-	107, // 20: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	108, // 21: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
+	107, // 19: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
+	108, // 20: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	109, // 21: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
 	13,  // 22: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
 	15,  // 23: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
 	0,   // 24: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
 	0,   // 25: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
-	101, // 26: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
-	102, // 27: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	102, // 26: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
+	103, // 27: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
 	17,  // 28: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
-	109, // 29: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
-	110, // 30: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
+	110, // 29: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
+	111, // 30: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
 	26,  // 31: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
-	110, // 32: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
-	111, // 33: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
+	111, // 32: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
+	112, // 33: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
 	1,   // 34: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
-	104, // 35: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
-	112, // 36: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
+	105, // 35: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
+	113, // 36: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
 	8,   // 37: shardy.operator.v1.Pipeline.progress:type_name -> shardy.operator.v1.ChunkProgress
 	28,  // 38: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	1,   // 39: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
-	1,   // 40: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
-	28,  // 41: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
-	33,  // 42: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
-	1,   // 43: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
-	28,  // 44: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	110, // 45: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
-	43,  // 46: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	110, // 47: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
-	44,  // 48: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	113, // 49: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	113, // 50: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	114, // 51: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	115, // 52: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	116, // 53: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
-	48,  // 54: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
-	51,  // 55: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
-	48,  // 56: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	107, // 57: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	106, // 58: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	107, // 59: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	106, // 60: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
-	61,  // 61: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	60,  // 62: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
-	64,  // 63: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	107, // 64: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
-	60,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	7,   // 66: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
-	82,  // 67: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
-	67,  // 68: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
-	68,  // 69: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	102, // 70: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	110, // 71: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
-	71,  // 72: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	61,  // 73: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	76,  // 74: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	71,  // 75: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	61,  // 76: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	76,  // 77: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	60,  // 78: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	117, // 79: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	110, // 80: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
-	77,  // 81: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	118, // 82: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
-	2,   // 83: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
-	78,  // 84: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	99,  // 85: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	100, // 86: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
-	81,  // 87: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	119, // 88: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
-	84,  // 89: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	89,  // 90: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	90,  // 91: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	88,  // 92: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
-	120, // 93: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	120, // 94: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	121, // 95: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 96: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	10,  // 97: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	12,  // 98: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	16,  // 99: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	19,  // 100: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	21,  // 101: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	23,  // 102: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	25,  // 103: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	29,  // 104: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	31,  // 105: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	34,  // 106: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	36,  // 107: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	38,  // 108: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	40,  // 109: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	42,  // 110: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	46,  // 111: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	49,  // 112: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	52,  // 113: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	54,  // 114: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	56,  // 115: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	58,  // 116: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	62,  // 117: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	65,  // 118: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	69,  // 119: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	72,  // 120: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	74,  // 121: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	79,  // 122: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	83,  // 123: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	95,  // 124: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	97,  // 125: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	86,  // 126: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	91,  // 127: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	93,  // 128: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 129: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	11,  // 130: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	14,  // 131: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	18,  // 132: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	20,  // 133: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	22,  // 134: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	24,  // 135: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	27,  // 136: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	30,  // 137: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	32,  // 138: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	35,  // 139: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	37,  // 140: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	39,  // 141: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	41,  // 142: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	45,  // 143: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	47,  // 144: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	50,  // 145: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	53,  // 146: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	55,  // 147: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	57,  // 148: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	59,  // 149: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	63,  // 150: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	66,  // 151: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	70,  // 152: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	73,  // 153: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	75,  // 154: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	80,  // 155: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	85,  // 156: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	96,  // 157: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	98,  // 158: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	87,  // 159: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	92,  // 160: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	94,  // 161: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	129, // [129:162] is the sub-list for method output_type
-	96,  // [96:129] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	31,  // 39: shardy.operator.v1.GetPipelineResponse.changed_limits:type_name -> shardy.operator.v1.StageLimits
+	1,   // 40: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
+	1,   // 41: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
+	28,  // 42: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
+	34,  // 43: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
+	1,   // 44: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
+	28,  // 45: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	111, // 46: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	44,  // 47: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
+	111, // 48: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
+	45,  // 49: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
+	114, // 50: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	114, // 51: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	115, // 52: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	116, // 53: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	117, // 54: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	49,  // 55: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
+	52,  // 56: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
+	49,  // 57: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
+	108, // 58: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	107, // 59: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	108, // 60: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	107, // 61: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	62,  // 62: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	61,  // 63: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
+	65,  // 64: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
+	108, // 65: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	61,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	7,   // 67: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
+	83,  // 68: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
+	68,  // 69: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
+	69,  // 70: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
+	103, // 71: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	111, // 72: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	72,  // 73: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	62,  // 74: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	77,  // 75: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	72,  // 76: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	62,  // 77: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	77,  // 78: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	61,  // 79: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	118, // 80: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	111, // 81: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	78,  // 82: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
+	119, // 83: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	2,   // 84: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
+	79,  // 85: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
+	100, // 86: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	101, // 87: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	82,  // 88: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
+	120, // 89: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	85,  // 90: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
+	90,  // 91: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	91,  // 92: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	89,  // 93: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
+	121, // 94: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	121, // 95: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	122, // 96: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 97: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	10,  // 98: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	12,  // 99: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	16,  // 100: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	19,  // 101: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	21,  // 102: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	23,  // 103: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	25,  // 104: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	29,  // 105: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	32,  // 106: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	35,  // 107: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	37,  // 108: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	39,  // 109: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	41,  // 110: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	43,  // 111: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	47,  // 112: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	50,  // 113: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	53,  // 114: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	55,  // 115: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	57,  // 116: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	59,  // 117: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	63,  // 118: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	66,  // 119: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	70,  // 120: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	73,  // 121: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	75,  // 122: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	80,  // 123: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	84,  // 124: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	96,  // 125: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	98,  // 126: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	87,  // 127: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	92,  // 128: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	94,  // 129: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 130: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	11,  // 131: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	14,  // 132: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	18,  // 133: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	20,  // 134: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	22,  // 135: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	24,  // 136: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	27,  // 137: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	30,  // 138: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	33,  // 139: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	36,  // 140: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	38,  // 141: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	40,  // 142: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	42,  // 143: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	46,  // 144: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	48,  // 145: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	51,  // 146: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	54,  // 147: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	56,  // 148: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	58,  // 149: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	60,  // 150: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	64,  // 151: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	67,  // 152: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	71,  // 153: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	74,  // 154: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	76,  // 155: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	81,  // 156: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	86,  // 157: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	97,  // 158: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	99,  // 159: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	88,  // 160: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	93,  // 161: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	95,  // 162: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	130, // [130:163] is the sub-list for method output_type
+	97,  // [97:130] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }
@@ -7774,23 +7877,23 @@ func file_shardy_operator_v1_operator_proto_init() {
 		return
 	}
 	file_shardy_operator_v1_operator_proto_msgTypes[14].OneofWrappers = []any{}
-	file_shardy_operator_v1_operator_proto_msgTypes[67].OneofWrappers = []any{}
-	file_shardy_operator_v1_operator_proto_msgTypes[70].OneofWrappers = []any{
+	file_shardy_operator_v1_operator_proto_msgTypes[68].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[71].OneofWrappers = []any{
 		(*RequeueDeadLettersRequest_Ids)(nil),
 		(*RequeueDeadLettersRequest_Filter)(nil),
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[72].OneofWrappers = []any{
+	file_shardy_operator_v1_operator_proto_msgTypes[73].OneofWrappers = []any{
 		(*DiscardDeadLettersRequest_Ids)(nil),
 		(*DiscardDeadLettersRequest_Filter)(nil),
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[76].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[77].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_operator_proto_rawDesc), len(file_shardy_operator_v1_operator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   97,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

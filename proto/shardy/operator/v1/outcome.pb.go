@@ -28,6 +28,7 @@ type WatchResultsRequest struct {
 	Cursor uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // To resume an interrupted call, the cursor of the last response. Some results may be sent again.
 	// Send the outcomes of this stage, counted from 0, instead of the last one. The pipeline must have completed.
 	Stage         *uint32 `protobuf:"varint,3,opt,name=stage,proto3,oneof" json:"stage,omitempty"`
+	NoWait        bool    `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"` // End after the outcomes so far, even if the pipeline is running.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,6 +82,13 @@ func (x *WatchResultsRequest) GetStage() uint32 {
 		return *x.Stage
 	}
 	return 0
+}
+
+func (x *WatchResultsRequest) GetNoWait() bool {
+	if x != nil {
+		return x.NoWait
+	}
+	return false
 }
 
 type WatchResultsResponse struct {
@@ -599,11 +607,12 @@ var File_shardy_operator_v1_outcome_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_outcome_proto_rawDesc = "" +
 	"\n" +
-	" shardy/operator/v1/outcome.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\x1a!shardy/operator/v1/operator.proto\"b\n" +
+	" shardy/operator/v1/outcome.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\x1a!shardy/operator/v1/operator.proto\"{\n" +
 	"\x13WatchResultsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\x12\x19\n" +
-	"\x05stage\x18\x03 \x01(\rH\x00R\x05stage\x88\x01\x01B\b\n" +
+	"\x05stage\x18\x03 \x01(\rH\x00R\x05stage\x88\x01\x01\x12\x17\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWaitB\b\n" +
 	"\x06_stage\"i\n" +
 	"\x14WatchResultsResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.shardy.operator.v1.ChunkResultR\aresults\x12\x16\n" +

@@ -55,7 +55,8 @@ type PipelineOutcomeServiceClient interface {
 	// ListFailedChunks lists the chunks that have no output because their job failed, by stage and chunk.
 	ListFailedChunks(context.Context, *v1.ListFailedChunksRequest) (*v1.ListFailedChunksResponse, error)
 	// ResumePipeline continues a pipeline that has failed or was cancelled. Its verified outputs are
-	// kept, and the other chunks of its current stage are computed again.
+	// kept, and the other chunks of its current stage are computed again. It also retries the failed
+	// chunks in the last stage of a pipeline that has completed.
 	ResumePipeline(context.Context, *v1.ResumePipelineRequest) (*v1.ResumePipelineResponse, error)
 }
 
@@ -133,7 +134,8 @@ type PipelineOutcomeServiceHandler interface {
 	// ListFailedChunks lists the chunks that have no output because their job failed, by stage and chunk.
 	ListFailedChunks(context.Context, *v1.ListFailedChunksRequest) (*v1.ListFailedChunksResponse, error)
 	// ResumePipeline continues a pipeline that has failed or was cancelled. Its verified outputs are
-	// kept, and the other chunks of its current stage are computed again.
+	// kept, and the other chunks of its current stage are computed again. It also retries the failed
+	// chunks in the last stage of a pipeline that has completed.
 	ResumePipeline(context.Context, *v1.ResumePipelineRequest) (*v1.ResumePipelineResponse, error)
 }
 
