@@ -37,6 +37,8 @@ import (
 // segments.
 //
 // Version 8 lets a deletion end as incomplete, and a later one retry it.
+// A pipeline stores the description of a sweep's table, and can retry omitted chunks after its completion. A stage in
+// segments reuses the verdicts of its ordinary module.
 const Rules = 8
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

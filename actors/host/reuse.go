@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
@@ -19,12 +20,26 @@ const parallelVerdictChecks = 16
 // reuseVerdicts asks earlier jobs to supply their verdicts for the chunks, and returns the specs of
 // the chunks that must be computed.
 func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobSpec) (rest []*eventv1.JobSpec) {
-	h := c.host
-	if !x.Reuse || h.cfg.FindVerdicts == nil {
+	if !x.Reuse || c.host.cfg.FindVerdicts == nil {
 		return specs
 	}
+	rest = c.reuseAs(x, specs, specs)
+	if len(x.Work.GetOrdinaryModule()) == 0 || len(rest) == 0 {
+		return rest
+	}
+	ordinary := make([]*eventv1.JobSpec, len(rest))
+	for i, spec := range rest {
+		ordinary[i] = proto.CloneOf(spec)
+		ordinary[i].Module = x.Work.OrdinaryModule
+	}
+	return c.reuseAs(x, rest, ordinary)
+}
+
+// reuseAs is reuseVerdicts for the verdicts of jobs like those in wanted, which is parallel to specs.
+func (c *chunkRunner) reuseAs(x actors.SubmitChunks, specs, wanted []*eventv1.JobSpec) (rest []*eventv1.JobSpec) {
+	h := c.host
 	keys := make([]job.ReuseKey, len(specs))
-	for i, spec := range specs {
+	for i, spec := range wanted {
 		keys[i] = job.ReuseKeyOf(spec)
 	}
 	// Only a pipeline's first chunks wait for the index. The verdicts of earlier pipelines are in it afterwards.
@@ -38,7 +53,7 @@ func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobS
 		asked = c.withoutOwnJob(x, specs, asked)
 	}
 	refusals, _ := c.commandJobs(len(asked), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
-		reuse := &eventv1.ReuseVerdict{Spec: specs[asked[n]], Policy: x.Work.Policy}
+		reuse := &eventv1.ReuseVerdict{Spec: wanted[asked[n]], Policy: x.Work.Policy}
 		return found[asked[n]], &eventv1.Command{Kind: &eventv1.Command_ReuseVerdict{ReuseVerdict: reuse}}
 	})
 	for n, refusal := range refusals {

@@ -105,6 +105,7 @@ func asRequested(p *eventv1.PipelineSpec) *eventv1.PipelineSpec {
 	if c != nil {
 		c.PrefixedJobs = false
 		c.Sample = nil
+		removeHints(c)
 	}
 	for _, s := range c.GetStages() {
 		if s != nil {
@@ -112,6 +113,16 @@ func asRequested(p *eventv1.PipelineSpec) *eventv1.PipelineSpec {
 		}
 	}
 	return c
+}
+
+// removeHints clears the fields of a spec that do not define its work.
+func removeHints(p *eventv1.PipelineSpec) {
+	p.Table = nil
+	for _, s := range p.Stages {
+		if s != nil {
+			s.OrdinaryModule = nil
+		}
+	}
 }
 
 func checkSettled(j *eventv1.SettledJob) error {

@@ -103,6 +103,9 @@ func contentOfStages(_ string, f *eventv1.PipelineSubmitted) declare.Content {
 	for _, stage := range f.Spec.GetStages() {
 		content.Blobs = append(content.Blobs, declare.ContentOfSpec(stage.GetTemplate())...)
 	}
+	for _, part := range f.Spec.GetTable() {
+		content.Blobs = append(content.Blobs, part.GetRows())
+	}
 	return content
 }
 
@@ -122,6 +125,9 @@ func downgradeSubmitPipeline(c *eventv1.SubmitPipeline, rules uint32) error {
 	spec := c.Spec
 	if spec == nil {
 		return nil
+	}
+	if rules < 8 { // An older member would not keep the table's blobs, and would compare both fields in a repeated request.
+		removeHints(spec)
 	}
 	// An older member would issue ringers without the title, which would identify them.
 	hasTitle := func(s *eventv1.StageSpec) bool { return s.GetTemplate().GetTitle() != "" }

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"bytes"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -24,17 +25,18 @@ func (s *State) stopped() bool { return s.Phase == Failed || s.Phase == Cancelle
 // to date.
 func (s *State) keepsOutputs() bool { return s.stopped() && s.underRules4() && !s.Tainted }
 
-// CheckResumable returns nil if the pipeline can be resumed, and otherwise the reason.
+// CheckResumable returns nil if the pipeline can be resumed, and otherwise the reason. One that has completed can
+// retry the chunks that its last stage has omitted.
 func (s *State) CheckResumable() error {
 	why := ""
 	switch {
 	case s.Deleted != nil:
 		return actors.Deleted(s.Deleted)
-	case !s.stopped():
+	case !s.stopped() && (s.Phase != Completed || s.Results.table.Failed == 0):
 		why = "it has neither failed nor been cancelled"
 	case s.Tainted:
 		why = "it has used an output that was later found to be wrong; submit it again"
-	case !s.keepsOutputs():
+	case !s.underRules4():
 		why = "an earlier release accepted it; submit it again"
 	case s.InputDeadlineUs != 0:
 		why = "its input is incomplete; submit it again, which reuses its verified chunks"
@@ -116,6 +118,9 @@ func withTemplate(stage *eventv1.StageSpec, template *eventv1.JobSpec) *eventv1.
 	changed := new(eventv1.StageSpec)
 	proto.Merge(changed, stage)
 	changed.Template = template
+	if !bytes.Equal(template.GetModule(), stage.GetTemplate().GetModule()) {
+		changed.OrdinaryModule = nil
+	}
 	return changed
 }
 

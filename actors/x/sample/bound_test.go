@@ -2,6 +2,7 @@ package sample
 
 import (
 	"math/big"
+	"strings"
 	"testing"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -59,6 +60,26 @@ func TestStatement(t *testing.T) {
 	} {
 		if got := Statement(r); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestStatementMentionsAgreementOnlyIfVotesWereRequired(t *testing.T) {
+	healthy := &eventv1.SampleReport{Chunks: 6, Sampled: 1, MaxWrongPerMillion: 840_000}
+	corrected := &eventv1.SampleReport{Chunks: 6, Sampled: 1, MaxWrongPerMillion: 840_000, Wrong: 1}
+	for _, c := range []struct {
+		policy *eventv1.JobPolicy
+		report *eventv1.SampleReport
+		want   string
+	}{
+		{policy: &eventv1.JobPolicy{Margin: 2}, report: healthy, want: "independent workers agreed"},
+		{policy: &eventv1.JobPolicy{Margin: 2}, report: corrected, want: "checked 1 of 6"},
+		{policy: &eventv1.JobPolicy{Margin: 1}, report: healthy, want: "checked 1 of 6"},
+		{policy: &eventv1.JobPolicy{Margin: 2, KnownAlone: true}, report: healthy, want: "checked 1 of 6"},
+	} {
+		spec := &eventv1.PipelineSpec{Stages: []*eventv1.StageSpec{{Policy: c.policy}}}
+		if got := StatementFor(spec, c.report); !strings.HasPrefix(got, c.want) || !strings.Contains(got, "fewer than 84%") {
+			t.Errorf("%v: got %q", c.policy, got)
 		}
 	}
 }

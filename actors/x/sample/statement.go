@@ -2,6 +2,7 @@ package sample
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,6 +24,17 @@ func Statement(r *eventv1.SampleReport) string {
 			count(r.CaughtWorkers, "worker"), count(r.Recomputed, "chunk"), count(r.Wrong, "result"))
 	}
 	return text
+}
+
+// StatementFor is like [Statement], but says first that the bound is not the only evidence, if the pipeline's policies
+// require votes and nothing was found to be wrong. The weak bound of a short run would otherwise look like a finding.
+func StatementFor(p *eventv1.PipelineSpec, r *eventv1.SampleReport) string {
+	acceptsOne := func(s *eventv1.StageSpec) bool { return s.GetPolicy().GetMargin() < 2 || s.Policy.KnownAlone }
+	hasBound := r.GetSampled() > 0 && r.Sampled < r.Chunks
+	if !hasBound || r.CaughtWorkers > 0 || r.Wrong > 0 || slices.ContainsFunc(p.GetStages(), acceptsOne) {
+		return Statement(r)
+	}
+	return "independent workers agreed on the results; the referee's bound is for the case that they collude: " + Statement(r)
 }
 
 // Unfinished is like [Statement] for a pipeline that has failed or was cancelled.
