@@ -108,6 +108,7 @@ type Client struct {
 	op.RuntimeServiceClient
 	op.RuntimeChoiceServiceClient
 	op.ModerationServiceClient
+	op.PipelineRunServiceClient
 
 	addresses addressList
 	histories *histories
@@ -152,6 +153,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.PipelineInputServiceClient = op.NewPipelineInputServiceClient(h, at, opts)
 	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
+	c.PipelineRunServiceClient = op.NewPipelineRunServiceClient(h, at, opts)
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)
 	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
 	c.BlobJoinServiceClient = op.NewBlobJoinServiceClient(h, at, opts)

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/x/access"
@@ -229,4 +231,14 @@ func (cs *contentStore) readParts(ctx context.Context, refs []*eventv1.BlobRef) 
 			}
 		}
 	}
+}
+
+// readWhole returns the content of a blob.
+func (cs *contentStore) readWhole(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {
+	whole := bytes.NewBuffer(make([]byte, 0, min(ref.Size, link.MaxRuntime)))
+	err := cs.sendContent(ctx, ref, func(part []byte) error {
+		_, err := whole.Write(part)
+		return err
+	})
+	return whole.Bytes(), err
 }

@@ -22,7 +22,7 @@ func (v *jobView) explain(slots []*slotView) []string {
 	if of := j.Spec.Segment; of != nil {
 		lines = append(lines, fmt.Sprintf("segment %d of job %s", of.Index, of.Job))
 	} else if j.Spec.Pipeline != "" {
-		lines = append(lines, fmt.Sprintf("chunk %d of stage %d of pipeline %s", j.Spec.Chunk, j.Spec.Stage, j.Spec.Pipeline))
+		lines = append(lines, fmt.Sprintf("chunk %d of stage %d of pipeline %s", j.Spec.Chunk, j.Spec.Stage+1, j.Spec.Pipeline))
 	}
 	if segment.Chained(j.Spec) {
 		lines = append(lines, "computed "+longchunk.Text(j.Progress))

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
@@ -35,6 +37,8 @@ type moduleAdmitter struct {
 	modules      *moduleRegistry
 
 	trials chan struct{} // semaphore for module validations
+
+	ordinarySources *lru.Cache[[32]byte, [32]byte] // by resumable module; see ordinaryForm
 }
 
 func newModuleAdmitter(c *components) *moduleAdmitter {
@@ -49,6 +53,8 @@ func newModuleAdmitter(c *components) *moduleAdmitter {
 		uploads:      c.uploads,
 		modules:      c.modules,
 		trials:       make(chan struct{}, c.cfg.Trials),
+
+		ordinarySources: newLRU[[32]byte, [32]byte](maxOrdinarySources),
 	}
 }
 

@@ -133,15 +133,21 @@ func (mr *moduleRegistry) moduleErased(ctx context.Context, name []byte) bool {
 	return errors.Is(err, blobs.ErrNotFound)
 }
 
+// catchUp looks for a module that another member may just have admitted.
+func (mr *moduleRegistry) catchUp(ctx context.Context, name []byte) error {
+	if !mr.clustered || mr.admitted(name) {
+		return nil
+	}
+	return mr.load(ctx, mr.catalogue)
+}
+
 // checkModule refuses a module that is not admitted, or that the tenant may not use.
 func (mr *moduleRegistry) checkModule(ctx context.Context, tenant string, name []byte) error {
 	if err := mr.content.checkOwner(ctx, tenant, name, errModule); err != nil {
 		return err
 	}
-	if mr.clustered && !mr.admitted(name) { // Another member may just have admitted it.
-		if err := mr.load(ctx, mr.catalogue); err != nil {
-			return err
-		}
+	if err := mr.catchUp(ctx, name); err != nil {
+		return err
 	}
 	if !mr.admitted(name) {
 		return errModule

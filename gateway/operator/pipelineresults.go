@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 	lru "github.com/hashicorp/golang-lru/v2"
+	weighted "golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -46,7 +47,8 @@ type pipelineOutcomeService struct {
 	admitter     *moduleAdmitter
 	describer    *pipelineDescriber
 
-	views *lru.Cache[string, *sharedView] // by pipeline; see lockView
+	views  *lru.Cache[string, *sharedView] // by pipeline; see lockView
+	tables *weighted.Weighted              // see maxTableTasks
 }
 
 func newPipelineOutcomeService(c *components) *pipelineOutcomeService {
@@ -61,6 +63,7 @@ func newPipelineOutcomeService(c *components) *pipelineOutcomeService {
 		admitter:     c.admitter,
 		describer:    c.describer,
 		views:        newLRU[string, *sharedView](maxSharedViews),
+		tables:       weighted.NewWeighted(maxTableTasks),
 	}
 }
 
@@ -108,7 +111,7 @@ func (svc *pipelineOutcomeService) WatchResults(
 		if more {
 			continue
 		}
-		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+		if !v.running() || req.NoWait {
 			return v.checkUntainted()
 		}
 		select {

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -128,4 +129,39 @@ func (svc *pipelineOutcomeService) changeTemplate(
 		work.Module, work.MinMemoryBytes = admitted.Name, max(work.MinMemoryBytes, workerMemory(admitted))
 	}
 	return work, nil
+}
+
+// An amendment holds the limits that a resumption has given a stage.
+type amendment struct {
+	limits *operatorv1.StageLimits // without the memory, which follows from the module
+	module []byte
+}
+
+// amend records the limits of a resumption.
+func (v *pipelineView) amend(f *eventv1.PipelineResumed) {
+	v.maxFailures = f.MaxFailures
+	if f.Template == nil {
+		return
+	}
+	limits := &operatorv1.StageLimits{FuelLimit: f.Template.FuelLimit, MaxOutputBytes: f.Template.Output.GetMaxBytes()}
+	for _, stage := range v.earlier {
+		if !stage.repeats {
+			limits.Stage++
+		}
+	}
+	v.amendments = append(v.amendments, amendment{limits: limits, module: f.Template.Module})
+}
+
+// changedLimits returns GetPipelineResponse.changed_limits.
+func (svc *pipelineService) changedLimits(ctx context.Context, v *pipelineView) (all []*operatorv1.StageLimits, err error) {
+	for _, a := range v.amendments {
+		if !bytes.Equal(a.module, templateOf(v.spec, int(a.limits.Stage)).GetModule()) {
+			if err := svc.modules.catchUp(ctx, a.module); err != nil {
+				return nil, err
+			}
+			a.limits.MemoryBytes = svc.modules.find(a.module).GetMemoryBytes()
+		}
+		all = append(all, a.limits)
+	}
+	return all, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -40,6 +41,7 @@ var pipelineServiceDecl = service{
 		"shardy.operator.v1.SubmitPipelineRequest.inputs": MaxInputs,
 		"shardy.operator.v1.ListPipelinesRequest.states":  maxStates,
 		"shardy.event.v1.PipelineSpec.stages":             MaxStages,
+		"shardy.event.v1.PipelineSpec.table":              tasktable.MaxParts,
 		"shardy.event.v1.ChunkManifest.chunks":            MaxChunks,
 		"shardy.event.v1.ChunkManifest.origins":           MaxChunks,
 	},
@@ -68,6 +70,7 @@ type pipelineService struct {
 	entities     *entityReader
 	content      *contentStore
 	modules      *moduleRegistry
+	admitter     *moduleAdmitter
 	poolResolver *poolResolver
 	describer    *pipelineDescriber
 }
@@ -85,6 +88,7 @@ func newPipelineService(c *components) *pipelineService {
 		entities:     c.entities,
 		content:      c.content,
 		modules:      c.modules,
+		admitter:     c.admitter,
 		poolResolver: c.poolResolver,
 		describer:    c.describer,
 	}
@@ -122,6 +126,9 @@ func (svc *pipelineService) SubmitPipeline(
 		return nil, err
 	}
 	if err := svc.prepareStages(ctx, c, current, spec); err != nil {
+		return nil, err
+	}
+	if err := svc.content.checkTable(ctx, spec); err != nil {
 		return nil, err
 	}
 	release, err := svc.admitPipeline(ctx, req)
@@ -210,6 +217,7 @@ func (svc *pipelineService) prepareStage(
 	if err := svc.content.checkShared(ctx, tenant, work.Shared); err != nil {
 		return err
 	}
+	stage.OrdinaryModule = svc.admitter.ordinaryForm(ctx, tenant, work.Module)
 	policy, err := current.resolveStage(work.Kind, policyfields.Overrides(stage.Policy), bounded)
 	stage.Policy = policy
 	return err
@@ -224,7 +232,11 @@ func (svc *pipelineService) GetPipeline(
 		return nil, err
 	}
 	p, err := svc.describer.describePipeline(ctx, v)
-	return &operatorv1.GetPipelineResponse{Pipeline: p}, err
+	if err != nil {
+		return nil, err
+	}
+	limits, err := svc.changedLimits(ctx, v)
+	return &operatorv1.GetPipelineResponse{Pipeline: p, ChangedLimits: limits, MaxFailures: v.maxFailures}, err
 }
 
 // CancelPipeline cancels a pipeline and its open jobs.

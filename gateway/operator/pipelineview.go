@@ -34,11 +34,15 @@ type pipelineView struct {
 	sample    sampleView
 	idle      bool // a stage has completed and the next one has not started
 	tainted   bool // see PipelineFailed.tainted
+
+	maxFailures uint32
+	amendments  []amendment // oldest first
 }
 
 // A stageView is the part of a pipelineView that concerns one stage.
 type stageView struct {
 	firstRev uint64 // Earlier facts with the stage's number belong to a stage that was discarded.
+	repeats  bool   // see StageStarted.repeats
 	// irregular holds the record of each chunk that has failed, or was reopened or corrected. The view keeps no others,
 	// so that its size does not grow with the pipeline.
 	irregular map[uint32]chunkstate.Record
@@ -71,7 +75,7 @@ func newPipelineView(id string) *pipelineView {
 // snapshot returns a copy of the pipeline that later facts do not modify.
 func (v *pipelineView) snapshot() *operatorv1.Pipeline {
 	p := proto.CloneOf(v.p)
-	v.sample.describe(p)
+	v.sample.describe(p, v.spec)
 	return p
 }
 
@@ -103,17 +107,21 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		p.Pool = f.Spec.GetPool()
 		p.Stages = uint32(len(f.Spec.GetStages()))
 		p.Chunks = f.Spec.GetChunks()
+		p.HasTable = len(f.Spec.GetTable()) > 0
+		v.maxFailures = f.Spec.GetMaxFailures()
 	case *eventv1.StageStarted:
 		p.Chunks = 0
 		if f.Repeats {
 			p.Stages++
 		}
 		v.startStage(f.Stage)
+		v.repeats = f.Repeats
 		v.addPart(&eventv1.ChunkPart{Manifest: f.Manifest, Chunks: f.Chunks}, f.InputDeadlineUs)
 	case *eventv1.ChunksAdded:
 		v.addPart(f.Part, f.InputDeadlineUs)
 	case *eventv1.PipelineResumed:
 		v.resume()
+		v.amend(f)
 	case *eventv1.PipelineRewound:
 		v.rewind(f)
 	case *eventv1.StageCompleted:
@@ -256,7 +264,7 @@ func (v *pipelineView) checkUntainted() error {
 // checkResumable applies the pipeline entity's rule to the view.
 func (v *pipelineView) checkResumable() error {
 	s := pipeline.State{Spec: v.spec, Tainted: v.tainted, Resumptions: v.p.Resumptions, Deleted: v.p.Deleted}
-	if v.stopped() {
+	if v.stopped() || !v.running() && v.counts.Failed > 0 {
 		s.Phase = pipeline.Failed
 	}
 	if v.p.MoreChunks {

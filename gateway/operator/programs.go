@@ -1,8 +1,8 @@
 package operator
 
 import (
-	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -101,20 +101,11 @@ func (ma *moduleAdmitter) readUpload(ctx context.Context, sum []byte) ([]byte, e
 	if limit := moduleLimit(ctx); ref.Size > uint64(limit) {
 		return nil, invalidField("sha256", fmt.Sprintf("names content of more than %d MiB", limit>>20))
 	}
-	program, err := ma.readProgram(ctx, ref)
+	program, err := ma.content.readWhole(ctx, ref)
 	if isLost(err) {
 		return nil, errModule // The client then sends the program.
 	}
 	return program, err
-}
-
-func (ma *moduleAdmitter) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {
-	program := bytes.NewBuffer(make([]byte, 0, min(ref.Size, link.MaxRuntime)))
-	err := ma.content.sendContent(ctx, ref, func(part []byte) error {
-		_, err := program.Write(part)
-		return err
-	})
-	return program.Bytes(), err
 }
 
 // withMemory admits the program of some work again, with another memory setting in bytes. The result's MemoryBytes is
@@ -142,17 +133,9 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 			"cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
 				"admit it with more memory and submit the work again")
 	}
-	bound, err := ma.readProgram(ctx, source)
+	bound, err := ma.rebind(ctx, source, field, change)
 	if err != nil {
 		return nil, err
-	}
-	program, settings, err := link.Unbind(bound)
-	if err != nil {
-		return nil, moduleRefusal(err)
-	}
-	change(&settings)
-	if bound, err = link.Bind(program, settings); err != nil {
-		return nil, invalidField(field, err.Error())
 	}
 	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
 	admitted, _, err := ma.admit(ctx, &operatorv1.AdmitModuleRequest{
@@ -165,6 +148,50 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 		err = ma.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)
 	}
 	return admitted, err
+}
+
+// rebind returns the source of an admitted program with the settings that change leaves.
+func (ma *moduleAdmitter) rebind(ctx context.Context, source *eventv1.BlobRef, field string, change func(*link.Settings)) ([]byte, error) {
+	bound, err := ma.content.readWhole(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	program, settings, err := link.Unbind(bound)
+	if err != nil {
+		return nil, moduleRefusal(err)
+	}
+	change(&settings)
+	if bound, err = link.Bind(program, settings); err != nil {
+		return nil, invalidField(field, err.Error())
+	}
+	return bound, nil
+}
+
+// maxOrdinarySources is the number of resumable modules for which the source of the ordinary form is remembered.
+const maxOrdinarySources = 1024
+
+// ordinaryForm returns StageSpec.ordinary_module for a module, or nil if the tenant has none. An error also gives nil,
+// because the chunks can be computed instead of being reused.
+func (ma *moduleAdmitter) ordinaryForm(ctx context.Context, tenant string, module []byte) []byte {
+	m := ma.modules.find(module)
+	if !m.GetResumable() || m.Source == nil {
+		return nil
+	}
+	sum, known := ma.ordinarySources.Get([32]byte(module))
+	if !known {
+		bound, err := ma.rebind(ctx, m.Source, "module", func(s *link.Settings) { s.Resumable = false })
+		if err != nil {
+			return nil
+		}
+		sum = sha256.Sum256(bound)
+		ma.ordinarySources.Add([32]byte(module), sum)
+	}
+	ordinary, _ := ma.knownModule(ctx, moduleAddress(sum))
+	// Another rewriter may have given the program other behaviour.
+	if ordinary.GetRewriter() != m.Rewriter || wasReviewed(ordinary) || ma.modules.checkModule(ctx, tenant, ordinary.Name) != nil {
+		return nil
+	}
+	return ordinary.Name
 }
 
 // wasReviewed reports whether an admin has admitted a module without the canonicalisation of its NaNs.

@@ -56,6 +56,9 @@ func (svc *pipelineService) admitPipeline(
 		for _, stage := range spec.Stages {
 			refs = append(refs, svc.modules.contentOf(stage.Template)...)
 		}
+		for _, part := range spec.Table {
+			refs = append(refs, part.Rows)
+		}
 		if spec.Manifest == nil {
 			return refs, nil
 		}

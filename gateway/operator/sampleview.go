@@ -112,13 +112,13 @@ func (s *sampleView) progress() *eventv1.SampleReport {
 }
 
 // describe sets the fields of p that say how well it was checked.
-func (s *sampleView) describe(p *operatorv1.Pipeline) {
+func (s *sampleView) describe(p *operatorv1.Pipeline, spec *eventv1.PipelineSpec) {
 	p.RequestedMaxWrongPerMillion = s.spec.GetMaxWrongPerMillion()
 	switch p.State {
 	case operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
 		p.Sample = s.progress()
 	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
-		p.Statement = sample.Statement(s.closed)
+		p.Statement = sample.StatementFor(spec, s.closed)
 		if s.late > 0 {
 			p.Statement += fmt.Sprintf("; after completion, replaced %s, which earlier downloads still have",
 				phrase.Count(s.late, "wrong result"))

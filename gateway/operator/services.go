@@ -9,6 +9,7 @@ var services = []*service{
 	&pipelineServiceDecl,
 	&pipelineInputServiceDecl,
 	&pipelineOutcomeServiceDecl,
+	&pipelineRunServiceDecl,
 	&deadLetterServiceDecl,
 	&deletionServiceDecl,
 	&eventServiceDecl,
