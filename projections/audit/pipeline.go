@@ -118,7 +118,7 @@ func (s *PipelineStory) Lines() []string {
 	var draws, faults []string
 	for _, d := range s.Draws {
 		draws = append(draws, fmt.Sprintf("Draw %d, of stage %d: commitment %.16s, key %s.",
-			d.Draw, d.Stage, d.Commitment, cmp.Or(d.Key, "not revealed")))
+			d.Draw, d.Stage+1, d.Commitment, cmp.Or(d.Key, "not revealed")))
 	}
 	t.list("Draws:", draws)
 	for _, d := range s.Found {

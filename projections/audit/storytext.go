@@ -80,7 +80,7 @@ func (t *storyWriter) writeSubmission() {
 		subject = "That job"
 	}
 	if spec.Pipeline != "" {
-		t.line("%s is chunk %d of stage %d of pipeline %s.", subject, spec.Chunk, spec.Stage, spec.Pipeline)
+		t.line("%s is chunk %d of stage %d of pipeline %s.", subject, spec.Chunk, spec.Stage+1, spec.Pipeline)
 	}
 	if spec.Recomputation > 0 {
 		t.line("It is recomputation %d of that chunk, because a worker that had computed it was caught or banned.", spec.Recomputation)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // Deps holds the dependencies and configuration of a dashboard. Model, Runner and Log are required.
@@ -53,6 +54,8 @@ type Deps struct {
 	FailedChunks FailedChunks
 	// DescribePipeline supplies the statement of a completed pipeline. If it is nil, later catches and bans are not shown.
 	DescribePipeline DescribePipeline
+	// Table passes the table of a sweep to use, for no particular caller. If it is nil, no tables are shown.
+	Table func(ctx context.Context, pipeline string, use func(tasktable.Snapshot) error) error
 	// Pools reads and changes the pools. If it is nil, there are no pool pages.
 	Pools Pools
 	// Ledger is the ledger that this orchestrator shares with others. If it is nil, the ledger
@@ -188,6 +191,7 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&pipelinePages{
 			model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions,
 			log: log, listFailed: deps.FailedChunks, describe: deps.DescribePipeline, tenants: deps.Tenants, logger: deps.Logger,
+			withTable: deps.Table, explainJob: deps.Explain,
 		},
 		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},

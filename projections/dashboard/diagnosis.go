@@ -94,7 +94,7 @@ func (pg *pipelinePages) failedChunks(
 	for _, c := range res.GetChunks() {
 		row := failedChunk{
 			diagnosis: newDiagnosis(q.Viewer, c.Cause, c.Stderr), Key: fmt.Sprintf("%d-%d", c.Stage, c.Chunk),
-			Chunk: fmt.Sprintf("Chunk %d of stage %d", c.Chunk, c.Stage), Origin: sanitize(c.Origin),
+			Chunk: fmt.Sprintf("Chunk %d of stage %d", c.Chunk, c.Stage+1), Origin: sanitize(c.Origin),
 			Job: idCell(c.Job, linkDeadLetter(c.Job)), Reason: phrase.Of(c.Reason),
 		}
 		if c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_UNSPECIFIED {

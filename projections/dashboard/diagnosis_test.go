@@ -79,7 +79,7 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 	id := s.sim.pipeline("numbers", [][]byte{{1}, {2}}, nil)
 	s.sim.failAllTasks()
 	s.login("operator")
-	page := s.expectText(linkPipeline(id), "2 chunks", "Chunk 0 of stage 0", "cat.png", causeWithPath, "[U+202E]")
+	page := s.expectText(linkPipeline(id), "2 chunks", "Chunk 0 of stage 1", "cat.png", causeWithPath, "[U+202E]")
 	expectAbsent(t, page, "<i>cat", "<script>secret")
 	s.expectPage(linkPipeline(id), linkDeadLetter(chunkJob(id, 0, 0)), "?after=second")
 	s.expectText(linkPipeline(id)+"?after=second", "lines 8 to 9", "cancelled")

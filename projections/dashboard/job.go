@@ -81,7 +81,7 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 			Action: linkJob(j.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkJob(j.ID),
 			Confirm: "The job is cancelled permanently, and its workers are told to stop.",
 		}
-		v.WaitReasons = pg.explain(ctx, awaitedJob(j))
+		v.WaitReasons = pg.explainJob.explain(ctx, awaitedJob(j))
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		v.Dead = linkDeadLetter(j.ID)
 	}
@@ -111,14 +111,17 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	return v, err
 }
 
+// An explainer is Deps.Explain, and may be nil.
+type explainer func(ctx context.Context, job string) ([]string, error)
+
 // explain asks the host why the job is waiting. It returns nil if the host fails or is too slow.
-func (pg *jobPages) explain(ctx context.Context, id string) []string {
-	if pg.explainJob == nil {
+func (ask explainer) explain(ctx context.Context, id string) []string {
+	if ask == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	lines, err := pg.explainJob(ctx, id)
+	lines, err := ask(ctx, id)
 	if err != nil {
 		return nil
 	}
@@ -143,7 +146,7 @@ func jobProperties(ctx context.Context, modules *moduleCatalog, j *readmodel.Job
 	}
 	props = withPool(props, spec.GetPool(), q.Viewer)
 	if j.Pipeline != "" {
-		props = append(props, property{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).withDetail(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage))})
+		props = append(props, property{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).withDetail(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage+1))})
 	}
 	if v := j.Verdict; v != nil {
 		props = append(props, property{"Output", bytesCell(v.GetOutput().GetSize())},

@@ -22,8 +22,8 @@ type jobPages struct {
 	modules    *moduleCatalog
 	content    blobReader
 	ledger     *ledgerReader
-	explainJob func(ctx context.Context, job string) ([]string, error) // may be nil
-	actions    Actions                                                 // nil if the dashboard is read-only
+	explainJob explainer
+	actions    Actions // nil if the dashboard is read-only
 }
 
 func (pg *jobPages) routes() routeSet {

@@ -66,6 +66,7 @@ type rawRoute struct {
 	route    string
 	audience audience
 	serve    func(http.ResponseWriter, *http.Request, *pageRequest) error
+	timeout  time.Duration // 0 selects that of a page
 }
 
 // routeSet holds the routes of one pageGroup, such as the pages, forms and downloads for jobs.

@@ -19,7 +19,8 @@ import (
 const gridPageSize = 500
 
 type pipelineView struct {
-	Waiting string // the quota that holds the pipeline back, if any
+	Waiting string // why a running pipeline waits, if that is known
+	Table   string // link to the table of a sweep
 
 	ID                string
 	Name              string
@@ -115,8 +116,8 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	if v.UnavailableReason = v.Deleted; v.Deleted == "" {
 		v.addNextSteps(p)
-		if pg.tenants != nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-			v.Waiting = sentence(sanitize(pg.tenants.WhyChunksWait(ctx, p.Tenant)))
+		if p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+			v.Waiting = sentence(sanitize(pg.whyWaiting(ctx, p)))
 		}
 		v.Delete = deleteForm("pipeline", p.ID, v.Cancel != nil)
 		pg.addOutput(ctx, q, p, v)
@@ -159,24 +160,6 @@ func (v *pipelineView) addNextSteps(p *readmodel.Pipeline) {
 	}
 }
 
-func pipelineSummary(p *readmodel.Pipeline) string {
-	switch p.State {
-	case operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
-		s := fmt.Sprintf("Stage %d of %d: %s chunks done", p.Stage+1, max(1, p.Stages), newProgress(p.Chunks, p.Settled, 0).Text)
-		if p.StageFailed > 0 {
-			s += fmt.Sprintf(", %s of them failed", formatCount(p.StageFailed))
-		}
-		return s + "."
-	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
-		s := "Every chunk is verified. The output size is " + formatBytes(p.OutputBytes) + "."
-		if p.Failed > 0 {
-			s = fmt.Sprintf("Completed except for %s. The output size is %s.", phrase.Count(int(p.Failed), "failed chunk"), formatBytes(p.OutputBytes))
-		}
-		return s
-	}
-	return phrase.Clip(sanitize(titleCase(phrase.Of(p.State))+prefixed(" by ", p.By)+prefixed(": ", p.Detail)), 400)
-}
-
 func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
 	props := []property{
 		{"Submitted", timeCell(p.Submitted)},
@@ -217,7 +200,7 @@ func newStageRow(q *pageRequest, p *readmodel.Pipeline, i int, shown uint32) sta
 		Failed:   formatCount(s.Failed), Started: s.Started, Completed: s.Completed, Feed: "the submitted chunks", Took: "–",
 	}
 	if l.Name == "" {
-		l.Name = fmt.Sprintf("stage %d", s.Stage)
+		l.Name = fmt.Sprintf("stage %d", s.Stage+1)
 	}
 	level := 1
 	for level <= i && p.Progress[i-level].Repeats {
@@ -254,6 +237,9 @@ func (pg *pipelinePages) addOutput(ctx context.Context, q *pageRequest, p *readm
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 		v.Output = linkPipeline(p.ID) + "/output"
 	}
+	if pg.hasTable(p) {
+		v.Table = linkPipeline(p.ID) + "/table"
+	}
 	stage, ok := lastTiledStage(p)
 	if !ok {
 		return
@@ -279,7 +265,7 @@ func (pg *pipelinePages) grid(ctx context.Context, q *pageRequest, p *readmodel.
 		return g, nil
 	}
 	total := p.Progress[stage].Chunks
-	g.Stage = fmt.Sprintf("stage %d", stage)
+	g.Stage = fmt.Sprintf("stage %d", stage+1)
 	from := uint32(0)
 	if n, err := strconv.ParseUint(q.Query.Get("chunk"), 10, 32); err == nil && n < uint64(total) {
 		from = uint32(n) / gridPageSize * gridPageSize
@@ -318,19 +304,19 @@ func (pg *pipelinePages) grid(ctx context.Context, q *pageRequest, p *readmodel.
 }
 
 // pipelineWithContent returns the requested pipeline if the viewer may see its inputs and outputs.
-func (pg *pipelinePages) pipelineWithContent(r *http.Request, q *pageRequest) (*readmodel.Pipeline, error) {
-	p, err := pg.visiblePipeline(r.Context(), q)
+func (pg *pipelinePages) pipelineWithContent(ctx context.Context, q *pageRequest) (*readmodel.Pipeline, error) {
+	p, err := pg.visiblePipeline(ctx, q)
 	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
 	}
 	if err == nil {
-		err = pg.log.refuseDeleted(r.Context(), actors.PipelineAddress(p.ID))
+		err = pg.log.refuseDeleted(ctx, actors.PipelineAddress(p.ID))
 	}
 	return p, err
 }
 
 func (pg *pipelinePages) serveImage(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	p, err := pg.pipelineWithContent(r, q)
+	p, err := pg.pipelineWithContent(r.Context(), q)
 	if err != nil {
 		return err
 	}
@@ -348,7 +334,7 @@ func (pg *pipelinePages) serveImage(w http.ResponseWriter, r *http.Request, q *p
 // downloadOutput sends the concatenated outputs of the last stage in chunk order. It skips chunks
 // that failed within the pipeline's tolerance.
 func (pg *pipelinePages) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	p, err := pg.pipelineWithContent(r, q)
+	p, err := pg.pipelineWithContent(r.Context(), q)
 	if err != nil {
 		return err
 	}

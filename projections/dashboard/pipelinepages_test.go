@@ -138,7 +138,7 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 		t.Errorf("the output: %d, %d bytes", a.status, len(a.body))
 	}
 	job := chunkJob(id, 0, 5)
-	s.expectText(linkJob(job), "A tile of the pipeline's image", "chunk 5 of stage 0")
+	s.expectText(linkJob(job), "A tile of the pipeline's image", "chunk 5 of stage 1")
 	if size := decodePNG(t, s.get(linkJob(job)+"/output.png")).Bounds().Size(); size != image.Pt(8, 14) {
 		t.Errorf("the tile has %v", size)
 	}

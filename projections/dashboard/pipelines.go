@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -24,6 +25,8 @@ type pipelinePages struct {
 	describe   DescribePipeline // may be nil
 	tenants    Tenants          // may be nil
 	logger     *slog.Logger
+	explainJob explainer
+	withTable  func(context.Context, string, func(tasktable.Snapshot) error) error // may be nil
 }
 
 func (pg *pipelinePages) routes() routeSet {
@@ -39,6 +42,7 @@ func (pg *pipelinePages) routes() routeSet {
 				every: 5 * time.Second,
 				view:  pg.show,
 			},
+			{name: "tasktable", route: "/pipelines/{id}/table", title: "Table", nav: "pipelines", view: pg.showTable},
 		},
 		actions: []action{
 			{route: "/pipelines/{id}/cancel", roles: access.Submitters, do: pg.cancel},
@@ -46,6 +50,7 @@ func (pg *pipelinePages) routes() routeSet {
 		raws: []rawRoute{
 			{route: "/pipelines/{id}/picture.png", serve: pg.serveImage},
 			{route: "/pipelines/{id}/output", serve: pg.downloadOutput},
+			{route: "/pipelines/{id}/table/{format}", serve: pg.downloadTable, timeout: tableTimeout},
 		},
 	}
 }

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -312,7 +313,7 @@ func (rt *router) serveResult(s *pageTemplate) http.Handler {
 
 func (rt *router) serveRaw(x rawRoute) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rt.run(w, r, func(ctx context.Context) error {
+		rt.runWithTimeout(w, r, cmp.Or(x.timeout, rt.limits.PageTimeout), func(ctx context.Context) error {
 			q, err := parseRequest(r, x.route, "")
 			if err != nil {
 				return err

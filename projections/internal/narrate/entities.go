@@ -82,22 +82,22 @@ func pipelineFact(f events.Fact) Sentence {
 	case *eventv1.StageStarted:
 		if f.Repeats {
 			return sentence("stage %d started: %s; another level of the reduction follows",
-				f.Stage, phrase.Count(int(f.Chunks), "chunk"))
+				f.Stage+1, phrase.Count(int(f.Chunks), "chunk"))
 		}
-		return sentence("stage %d started: %s", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
+		return sentence("stage %d started: %s", f.Stage+1, phrase.Count(int(f.Chunks), "chunk"))
 	case *eventv1.ChunksAdded:
 		if f.Part == nil {
 			return sentence("the input is complete")
 		}
-		return sentence("stage %d: %s added", f.Stage, phrase.Count(int(f.Part.Chunks), "chunk"))
+		return sentence("stage %d: %s added", f.Stage+1, phrase.Count(int(f.Part.Chunks), "chunk"))
 	case *eventv1.WindowChanged:
 		return sentence("up to %s may be open", phrase.Count(int(f.Window), "job"))
 	case *eventv1.JobsSettled:
 		return settled(f)
 	case *eventv1.ChunksReopened:
-		return sentence("stage %d is waiting again for %s", f.Stage, phrase.Count(len(f.Chunks), "chunk"))
+		return sentence("stage %d is waiting again for %s", f.Stage+1, phrase.Count(len(f.Chunks), "chunk"))
 	case *eventv1.StageCompleted:
-		return sentence("stage %d is complete", f.Stage)
+		return sentence("stage %d is complete", f.Stage+1)
 	case *eventv1.PipelineCompleted:
 		return sentence("complete: %s of output", Size(f.OutputBytes))
 	case *eventv1.PipelineFailed:
@@ -130,7 +130,7 @@ func settled(f *eventv1.JobsSettled) Sentence {
 			}
 		}
 	}
-	s := sentence("stage %d: %s verified", f.Stage, phrase.Count(verified, "chunk"))
+	s := sentence("stage %d: %s verified", f.Stage+1, phrase.Count(verified, "chunk"))
 	if reused > 0 {
 		s = append(s, text(" (%d reused)", reused))
 	}

@@ -28,7 +28,7 @@ func jobFact(f events.Fact) Sentence {
 			s = append(s, text("; segment %d of job ", of.Index), job(of.Job))
 		}
 		if p := f.GetSpec().GetPipeline(); p != "" {
-			s = append(s, text("; chunk %d of stage %d of pipeline ", f.Spec.Chunk, f.Spec.Stage), pipeline(p))
+			s = append(s, text("; chunk %d of stage %d of pipeline ", f.Spec.Chunk, f.Spec.Stage+1), pipeline(p))
 		}
 		if f.GetSpec().GetRecomputation() > 0 {
 			s = append(s, text("; a recomputation, because a worker of the chunk was caught"))
@@ -87,7 +87,7 @@ func jobFact(f events.Fact) Sentence {
 	case *eventv1.CorrectionDelivered:
 		return sentence("the correction has reached every pipeline that took the wrong verdict")
 	case *eventv1.VerdictReused:
-		return Sentence{text("the verdict was reused for chunk %d of stage %d of pipeline ", f.Chunk, f.Stage), pipeline(f.Pipeline)}
+		return Sentence{text("the verdict was reused for chunk %d of stage %d of pipeline ", f.Chunk, f.Stage+1), pipeline(f.Pipeline)}
 	case *eventv1.JobCancelled:
 		return sentence("%s", Action("cancelled", f.By, f.Reason))
 	}

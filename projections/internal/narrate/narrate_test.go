@@ -54,11 +54,11 @@ func TestFact(t *testing.T) {
 		{&eventv1.AssignmentStripped{Attempt: 2, Reason: 99}, "attempt 2 was revoked: unknown (99); this does not count towards the attempt limit"},
 		{
 			&eventv1.JobsSettled{Stage: 1, Jobs: []*eventv1.SettledJob{{Verified: true}, {Verified: true, Reused: "j"}, {}}},
-			"stage 1: 2 chunks verified (1 reused), 1 failed",
+			"stage 2: 2 chunks verified (1 reused), 1 failed",
 		},
 		{
 			&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Verified: true}, {Corrected: true}}},
-			"stage 0: 1 chunk verified, 1 failed; 1 earlier outcome replaced",
+			"stage 1: 1 chunk verified, 1 failed; 1 earlier outcome replaced",
 		},
 		{&eventv1.RefereeRequested{Again: true, Sample: "p"}, "selected for a check by pipeline p"},
 		{

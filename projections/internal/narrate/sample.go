@@ -13,19 +13,19 @@ const maxListedWorkers = 5
 func sampleFact(f events.Fact) Sentence {
 	switch f := f.(type) {
 	case *eventv1.SampleDrawn:
-		return sentence("stage %d: draw %d orders the chunks for the referee, by a secret key with the hash %s", f.Stage, f.Draw, ShortHex(f.Commitment))
+		return sentence("stage %d: draw %d orders the chunks for the referee, by a secret key with the hash %s", f.Stage+1, f.Draw, ShortHex(f.Commitment))
 	case *eventv1.ChunksChecked:
-		return sentence("stage %d: the referee confirmed %s", f.Stage, phrase.Count(len(f.Chunks), "chunk"))
+		return sentence("stage %d: the referee confirmed %s", f.Stage+1, phrase.Count(len(f.Chunks), "chunk"))
 	case *eventv1.WorkersDistrusted:
 		return append(sentence("no longer trusts the results of "), workers(f.Workers)...)
 	case *eventv1.RecomputationStarted:
-		return sentence("stage %d: other workers compute %s again", f.Stage, phrase.Count(len(f.Chunks), "chunk"))
+		return sentence("stage %d: other workers compute %s again", f.Stage+1, phrase.Count(len(f.Chunks), "chunk"))
 	case *eventv1.RecomputationEnded:
-		return sentence("stage %d: %s gave the same outcome, %d gave none", f.Stage, phrase.Count(len(f.Jobs), "recomputation"), len(f.Undecided))
+		return sentence("stage %d: %s gave the same outcome, %d gave none", f.Stage+1, phrase.Count(len(f.Jobs), "recomputation"), len(f.Undecided))
 	case *eventv1.SampleClosed:
-		return sentence("the sample of stage %d is closed: %s", f.Stage, sample.Statement(f.Report))
+		return sentence("the sample of stage %d is closed: %s", f.Stage+1, sample.Statement(f.Report))
 	case *eventv1.PipelineRewound:
-		return sentence("returned to stage %d, because one of its outputs was wrong; the later stages run again", f.Stage)
+		return sentence("returned to stage %d, because one of its outputs was wrong; the later stages run again", f.Stage+1)
 	}
 	return nil
 }
