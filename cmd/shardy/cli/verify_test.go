@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -385,7 +386,7 @@ func TestVerifyCountsTheChunksOfACompressedInput(t *testing.T) {
 	})
 }
 
-func TestVerifyDoesNotBlameAResumedRun(t *testing.T) {
+func TestVerifyAppliesTheLimitsOfAResumption(t *testing.T) {
 	r := newRecording(t)
 	const run = "run program.wasm --input in.txt --fuel 1000 -o out --request-id low --provenance p.json --timeout 15m"
 	r.step([]string{"workers", "starve"})
@@ -394,7 +395,65 @@ func TestVerifyDoesNotBlameAResumedRun(t *testing.T) {
 	r.step([]string{"workers", "compute"})
 	r.check("pipeline resume "+firstWord(advice)+" --fuel 1e9 -o out --timeout 15m", 0, "")
 	r.check(run, 0, "shardy verify p.json")
-	r.verify(4, "the pipeline was resumed")
+	r.verify(0, "resumed with --fuel 1000000000")
+	r.tampered(1, "has another output", r.forge("out", "TEN\n", "TEN\n"))
+	r.tampered(4, "the pipeline was resumed", func(s *provenance.Statement) { s.Limits = nil })
+	r.tampered(4, "but it succeeds", func(s *provenance.Statement) {
+		r.forge("out", "")(s)
+		s.Outputs[0] = provenance.Output{Failure: "out of fuel"}
+		s.MaxFailures = 1
+		s.Limits = append(s.Limits, provenance.Limits{Fuel: 1})
+	})
+}
+
+func TestVerifyComputesOmittedAndNamedTasks(t *testing.T) {
+	r := newRecording(t)
+	r.write("text", []byte("x"))
+	r.check("run program.wasm --param n=0..49 --input text --max-failures 1 -o t.csv --provenance p.json --timeout 15m", 0, "")
+	outputs := slices.Repeat([]string{"X"}, 50)
+	outputs[7] = "Y"
+	wrong := r.forge("t.csv", strings.Replace(r.read("t.csv"), "\n7,ok,X", "\n7,ok,Y", 1), outputs...)
+	r.tampered(1, "chunk 7 (n=7) has another output", wrong, "--sample", "1", "--chunk", "7")
+	r.tampered(1, "chunk 7 (n=7) has another output", wrong, "--sample", "1", "--where", "n=7")
+	r.verify(4, "matches no task", "--where", "n=50")
+	r.verify(4, "want 0 to 49", "--chunk", "50")
+	outputs[7] = ""
+	r.tampered(1, "chunk 7 (n=7) was omitted", func(s *provenance.Statement) {
+		r.forge("t.csv", strings.Replace(r.read("t.csv"), "\n7,ok,X", "\n7,failed: trap,", 1), outputs...)(s)
+		s.Outputs[7] = provenance.Output{Failure: "trap"}
+	}, "--sample", "1")
+}
+
+func TestVerifyAcceptsAnnotationsAndEnvelopes(t *testing.T) {
+	r := newRecording(t)
+	r.record("run echo.wasm --input in.txt -o out")
+	annotated := []byte(strings.Replace(r.read("p.json"), `"name":"out"`, `"annotations":{"Name":[{"Digest":1}]},"name":"out"`, 1))
+	r.write("p.json", annotated)
+	r.verify(0, allConfirmed)
+	const envelope = `{%s"payloadType": "application/vnd.in-toto+json", "payload": %q, "signatures": []}`
+	r.write("p.json", fmt.Appendf(nil, envelope, "", base64.StdEncoding.EncodeToString(annotated)))
+	r.verify(0, "not checked: the signatures")
+	r.write("p.json", fmt.Appendf(nil, envelope, `"Payload": "",`, base64.StdEncoding.EncodeToString(annotated)))
+	r.verify(4, "not a valid DSSE envelope")
+}
+
+func TestVerifyFollowsNoLinkOutOfItsRoot(t *testing.T) {
+	r := newRecording(t)
+	r.must(os.Symlink("deep/b", "parts/inner"))
+	r.record("run program.wasm --input parts --split files --data title=in.txt --format csv -o t.csv")
+	for _, target := range []string{r.path("in.txt"), r.path("missing"), r.path("parts"), "../../missing"} {
+		for _, name := range []string{"in.txt", "t.csv", "parts/deep", "parts/new", "p.json.outputs"} {
+			r.tampered(4, "leads out of the directory", func(*provenance.Statement) {
+				r.must(os.RemoveAll(r.path(name)))
+				r.must(os.Symlink(target, r.path(name)))
+			})
+		}
+	}
+	outside := filepath.Join(t.TempDir(), "input")
+	r.must(os.WriteFile(outside, []byte("text"), 0o600))
+	r.must(os.Symlink(outside, "linked"))
+	r.check("run echo.wasm --input linked -o out --provenance p.json", 0, "shardy verify p.json --root ..")
+	r.verify(0, allConfirmed, "--root", "/")
 }
 
 func TestVerifyStages(t *testing.T) {
@@ -511,4 +570,5 @@ func TestVerifyFilesOfTheFirstFormat(t *testing.T) {
 	s := &script{t: t}
 	s.check("verify testdata/provenance-v1/split.json", 0, allConfirmed)
 	s.check("verify testdata/provenance-v1/sweep.json", 0, allConfirmed)
+	s.check("verify testdata/provenance-v1/ambiguous.json", 0, allConfirmed)
 }

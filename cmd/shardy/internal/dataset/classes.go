@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // maxNamesBytes limits the size of a file of names.
@@ -85,7 +86,7 @@ func (*classLayout) columns() []string { return []string{"class", "score"} }
 
 func (l *classLayout) rows(_ int, outputs []Tensor) (rows [][]string, _ error) {
 	for _, c := range l.best(&outputs[0]) {
-		rows = append(rows, []string{TextCell(l.name(c)), outputs[0].Text(c)})
+		rows = append(rows, []string{tasktable.TextCell(l.name(c)), outputs[0].Text(c)})
 	}
 	return rows, nil
 }

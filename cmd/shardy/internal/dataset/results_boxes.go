@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/boxes"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // boxLayout is the layout that has the objects which a detector has found in each image.
@@ -79,7 +80,7 @@ func (*boxLayout) columns() []string {
 func (l *boxLayout) rows(i int, outputs []Tensor) (rows [][]string, _ error) {
 	all, err := l.detections(i, outputs)
 	for _, d := range all {
-		row := []string{TextCell(d.Class), strconv.Itoa(d.ClassID), formatNumber(d.Score)}
+		row := []string{tasktable.TextCell(d.Class), strconv.Itoa(d.ClassID), formatNumber(d.Score)}
 		for _, x := range []float64{d.X1, d.Y1, d.X2, d.Y2} {
 			row = append(row, strconv.FormatFloat(x, 'f', -1, 64))
 		}

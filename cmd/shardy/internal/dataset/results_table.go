@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"encoding/csv"
 	"io"
-	"regexp"
 	"strconv"
-	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // tableSink writes results as CSV, with commas or tabs.
@@ -26,7 +25,7 @@ func newTableSink(w io.Writer, format string, l layout, s *Samples) (*tableSink,
 	}
 	header := append([]string{cmp.Or(s.idColumn, "sample")}, l.columns()...)
 	for i, name := range header {
-		header[i] = TextCell(name)
+		header[i] = tasktable.TextCell(name)
 	}
 	return &tableSink{out, l, s}, out.Write(header)
 }
@@ -41,7 +40,7 @@ func (t *tableSink) write(i int, outputs []Tensor) error {
 		return err
 	}
 	for _, row := range rows {
-		if err := t.out.Write(append([]string{TextCell(name)}, row...)); err != nil {
+		if err := t.out.Write(append([]string{tasktable.TextCell(name)}, row...)); err != nil {
 			return err
 		}
 	}
@@ -51,18 +50,6 @@ func (t *tableSink) write(i int, outputs []Tensor) error {
 func (t *tableSink) finish() error {
 	t.out.Flush()
 	return t.out.Error()
-}
-
-var signedNumber = regexp.MustCompile(`^[+-]((\d+\.?\d*|\.\d+)([eE][+-]?\d+)?|(?i:inf|infinity|nan)) *$`)
-
-// TextCell puts an apostrophe before text that a spreadsheet would evaluate as a formula. It leaves
-// a plain number, such as the label -1, as it is.
-func TextCell(text string) string {
-	start := strings.TrimLeft(text, " \n")
-	if start == "" || !strings.Contains("=+-@\t\r", start[:1]) || signedNumber.MatchString(start) {
-		return text
-	}
-	return "'" + text
 }
 
 func formatNumber(x float32) string { return strconv.FormatFloat(float64(x), 'g', -1, 32) }
@@ -94,7 +81,7 @@ func (outputLayout) rows(_ int, outputs []Tensor) ([][]string, error) {
 		for i := range t.Len() {
 			cell := t.Text(i)
 			if t.Port.Type == onnx.String {
-				cell = TextCell(cell)
+				cell = tasktable.TextCell(cell)
 			}
 			row = append(row, cell)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // writeResults writes a stream of results one byte at a time, and returns the file.
@@ -62,12 +63,12 @@ func TestResultsAsText(t *testing.T) {
 
 func TestTextStaysTextInSpreadsheets(t *testing.T) {
 	for _, text := range []string{"=1+1", "+A1", "-1+1", "@SUM(A1)", "\tx", "\r=1", " =1", "-"} {
-		if got := TextCell(text); got != "'"+text {
+		if got := tasktable.TextCell(text); got != "'"+text {
 			t.Errorf("TextCell(%q) = %q", text, got)
 		}
 	}
 	for _, text := range []string{"", "a=b", "007", "-1", "+1.5e3", "é"} {
-		if got := TextCell(text); got != text {
+		if got := tasktable.TextCell(text); got != text {
 			t.Errorf("TextCell(%q) = %q", text, got)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // lineLayout is the layout that has the text which a network has recognised, and its score. The
@@ -78,7 +79,7 @@ func (lineLayout) columns() []string { return []string{"text", "score"} }
 
 func (l lineLayout) rows(_ int, outputs []Tensor) ([][]string, error) {
 	text, score, err := l.decode(outputs)
-	return [][]string{{TextCell(text), formatNumber(score)}}, err
+	return [][]string{{tasktable.TextCell(text), formatNumber(score)}}, err
 }
 
 func (l lineLayout) fields(_ int, outputs []Tensor) (map[string]any, error) {

@@ -35,6 +35,7 @@ type Program struct {
 	Feed       eventv1.StageFeed
 	ChunkBytes uint64 // see StageSpec.chunk_bytes
 
+	source []byte // the argument of Prepare
 	code   []byte
 	memory uint64
 }
@@ -46,6 +47,7 @@ func (p *Program) Prepare(module []byte) error {
 		return err
 	}
 	const pageBytes = 64 << 10
+	p.source = module
 	p.code = form.Metered
 	p.memory = uint64(form.Info.MemoryPages) * pageBytes
 	p.Module = sha256.Sum256(p.code)

@@ -67,6 +67,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
+		s.enveloped = false
 		s.Unstored()
 		s.storedOutputs(t.Context(), "run.json")
 		encoded, err := json.Marshal(s)

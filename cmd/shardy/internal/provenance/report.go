@@ -41,6 +41,7 @@ type Report struct {
 	Checked            int      `json:"checked"`
 	Omitted            int      `json:"omitted"`
 	MaxWrongPerMillion uint32   `json:"max_wrong_per_million"`
+	Additional         int      `json:"additional,omitempty"` // omitted and named chunks that were computed besides the sample
 	Statement          string   `json:"statement"`
 	Unchecked          []string `json:"unchecked,omitempty"`
 	Notes              []string `json:"notes,omitempty"`
@@ -60,6 +61,9 @@ func (r *Report) conclude(joins bool) {
 	default:
 		r.Statement += fmt.Sprintf(" at random, 0 wrong: fewer than %s%% are wrong, with %d%% confidence",
 			strconv.FormatFloat(float64(tenths)/10, 'f', -1, 64), sample.ConfidencePercent)
+	}
+	if r.Additional > 0 {
+		r.Statement += "; also confirmed " + phrase.Count(r.Additional, "omitted or named chunk")
 	}
 	if joins && r.Checked < r.Chunks {
 		r.Statement += "; the stages that join their outputs were computed in full, but one wrong chunk can change the whole result"

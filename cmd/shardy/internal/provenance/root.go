@@ -2,28 +2,30 @@ package provenance
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // A Root is the directory that the paths of a statement must not leave. Otherwise, the outcome of a check would tell
-// the statement's author which files exist on this machine. Symbolic links in it are followed wherever they lead.
+// the statement's author which files exist on this machine. That includes the targets of symbolic links.
 type Root struct {
-	levels int // from the working directory up to the root
+	dir, working string // the root and the working directory, absolute and without symbolic links
 }
 
-// Enter changes to the directory of the statement's command. dir has the provenance file. Both paths are absolute.
-func (s *Statement) Enter(root, dir string) (Root, error) {
+// Enter changes to the directory of the statement's command. dir has the named provenance file. It and root are absolute.
+func (s *Statement) Enter(root, dir, name string) (Root, error) {
 	r, err := enter(root, dir)
 	if err != nil {
 		return r, err
 	}
-	if err := r.CheckPath("./" + s.Directory); err != nil {
+	if err := cmp.Or(r.CheckPath("./"+s.Directory), r.Confine(name+OutputsSuffix)); err != nil {
 		return r, err
 	}
-	r, err = enter(root, dir+string(filepath.Separator)+s.Directory)
+	r, err = enter(root, dir+separator+s.Directory)
 	for _, f := range slices.Concat(s.Inputs, s.Subject) {
 		if err == nil {
 			err = r.CheckPath("./" + f.Name) // An output may be named "-".
@@ -39,23 +41,71 @@ func enter(root, dir string) (Root, error) {
 	if err := cmp.Or(rootErr, err); err != nil {
 		return Root{}, err
 	}
-	up, err := filepath.Rel(dir, root)
-	if err != nil || up != "." && filepath.Base(up) != ".." {
+	if !contains(root, dir) {
 		return Root{}, Uncheckedf("set --root to a directory that contains the provenance file and the command's directory")
 	}
-	return Root{levels: levelsUp(up)}, os.Chdir(dir)
+	return Root{dir: root, working: dir}, os.Chdir(dir)
 }
 
-// Confine refuses a path that leaves the root. It does not access the file system.
+// Confine refuses a path that leaves the root. It accesses nothing outside the root.
 func (r Root) Confine(name string) error {
 	if !IsRelative(name) {
 		return CheckPath(name)
 	}
-	if levelsUp(name) > r.levels {
+	if _, inside := r.resolve(r.working, name, new(maxLinks)); !inside {
 		return Uncheckedf("%.200s leads out of the directory that may be read: if you expect that, set --root to one that contains it",
 			strings.TrimPrefix(name, "./"))
 	}
 	return nil
+}
+
+// maxLinks exceeds the number of symbolic links that operating systems follow in one path.
+const maxLinks = 64
+
+// resolve follows a path from a directory, as long as it stays in the root. links is the number that it may still follow.
+func (r Root) resolve(at, name string, links *int) (_ string, inside bool) {
+	if filepath.IsAbs(name) {
+		name, inside = strings.CutPrefix(name+separator, strings.TrimSuffix(r.dir, separator)+separator)
+		if !inside {
+			return "", false
+		}
+		at = r.dir
+	} else if filepath.VolumeName(name) != "" || strings.HasPrefix(name, separator) { // These are possible on Windows.
+		return "", false
+	}
+	for element := range strings.SplitSeq(filepath.ToSlash(name), "/") {
+		at = filepath.Join(at, element)
+		if !contains(r.dir, at) {
+			return "", false
+		}
+		target, err := os.Readlink(at)
+		if errors.Is(err, syscall.ENAMETOOLONG) && len(at) >= shortestPathLimit { // The path could still be opened through its links.
+			return "", false
+		}
+		if err != nil {
+			continue
+		}
+		*links--
+		if *links < 0 {
+			return "", false
+		}
+		at, inside = r.resolve(filepath.Dir(at), target, links)
+		if !inside {
+			return "", false
+		}
+	}
+	return at, true
+}
+
+const (
+	separator         = string(filepath.Separator)
+	shortestPathLimit = 1024 // that of macOS, in bytes
+)
+
+// contains reports whether a path is dir or lies below it, by their names.
+func contains(dir, path string) bool {
+	below, err := filepath.Rel(dir, path)
+	return err == nil && below != ".." && !strings.HasPrefix(below, ".."+separator)
 }
 
 // CheckPath is like the function of that name, but confines the path first.
@@ -76,12 +126,18 @@ func levelsUp(name string) (n int) {
 	return n
 }
 
-// NeededRoot returns the root that contains the statement's files, relative to the command's directory. It returns ""
-// if the directory of the provenance file does.
+// NeededRoot returns the root that contains the statement's files, relative to the command's directory, which must be the
+// current one. It returns "" if the directory of the provenance file does.
 func (s *Statement) NeededRoot() string {
+	here, _ := os.Getwd() // Without it, no root is suggested.
+	here, _ = filepath.EvalSymlinks(here)
+	r := Root{dir: here, working: here}
 	levels := 0
 	for _, f := range slices.Concat(s.Inputs, s.Subject) {
-		levels = max(levels, levelsUp(f.Name))
+		for r.Confine(f.Name) != nil && filepath.Dir(r.dir) != r.dir {
+			r.dir = filepath.Dir(r.dir)
+			levels++
+		}
 	}
 	root := filepath.Clean(strings.Repeat("../", levels))
 	if levelsUp(s.Locate(root)) == 0 {

@@ -9,6 +9,7 @@ package provenance
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -44,6 +45,8 @@ type Statement struct {
 	Subject       List[File] `json:"subject"`
 	PredicateType string     `json:"predicateType"`
 	Run           `json:"predicate"`
+
+	enveloped bool // it has come in a DSSE envelope
 }
 
 // A Run describes how the subjects were computed.
@@ -68,7 +71,15 @@ type Run struct {
 	InputLimit  uint64 `json:"inputLimit,omitempty"`
 	OutputLimit uint64 `json:"outputLimit,omitempty"`
 	Resumed     bool   `json:"resumed,omitempty"`
+	// Limits and MaxFailures are those that resumptions have set. They are applied where they exceed the command's.
+	Limits      List[Limits] `json:"limits,omitempty"`
+	MaxFailures uint32       `json:"maxFailures,omitempty"`
+	// SweepRules is the version of the rules for a sweep's parameters and table. The first version is not recorded.
+	SweepRules uint8 `json:"sweepRules,omitempty"`
 }
+
+// SweepRules is the present Run.SweepRules. Version 2 refuses ambiguous values and headers, and gives columns one type.
+const SweepRules = 2
 
 // Locate makes a path of the command relative to the provenance file. It does not clean the result, which would change
 // its meaning if ".." follows a symbolic link.
@@ -214,8 +225,33 @@ func IsRelative(path string) bool {
 	return path != "" && path[0] != '/' && path[0] != '\\' && filepath.VolumeName(path) == "" && utf8.ValidString(path)
 }
 
-// Parse decodes a statement. Its errors do not quote the data.
+// An envelope is a DSSE envelope, without its signatures.
+type envelope struct {
+	PayloadType string `json:"payloadType"`
+	Payload     string `json:"payload"`
+	// Type is that of a statement. A file must not be one statement for some readers, and contain another for others.
+	Type string `json:"_type"`
+}
+
+// Parse decodes a statement, which may be in a DSSE envelope. Its errors do not quote the data.
 func Parse(data []byte) (*Statement, error) {
+	var e envelope
+	if json.Unmarshal(data, &e) != nil || e.PayloadType == "" {
+		return parseStatement(data)
+	}
+	standard := strings.NewReplacer("-", "+", "_", "/", "=", "").Replace(e.Payload) // DSSE allows both alphabets.
+	payload, err := base64.RawStdEncoding.DecodeString(standard)
+	if err != nil || e.PayloadType != "application/vnd.in-toto+json" || e.Type != "" || !hasExactKeys[envelope](data) {
+		return nil, errors.New("this is not a valid DSSE envelope with an in-toto Statement")
+	}
+	s, err := parseStatement(payload)
+	if err == nil {
+		s.enveloped = true
+	}
+	return s, err
+}
+
+func parseStatement(data []byte) (*Statement, error) {
 	s := new(Statement)
 	err := json.Unmarshal(data, s)
 	switch {
@@ -223,7 +259,7 @@ func Parse(data []byte) (*Statement, error) {
 		return nil, errors.New("this release does not know the statement's predicateType: use the release that wrote it")
 	case err != nil || s.Type != StatementType || s.PredicateType == "" || !s.valid():
 		return nil, errors.New("this is not a valid provenance file")
-	case !hasExactKeys(data):
+	case !hasExactKeys[Statement](data):
 		return nil, errors.New("this is not a valid provenance file: it has a duplicate key, a key in the wrong case, too many keys or invalid UTF-8")
 	}
 	return s, nil
@@ -234,7 +270,7 @@ func (s *Statement) valid() bool {
 	for _, word := range s.Command {
 		commandBytes += len(word) + 1
 	}
-	return IsRelative(s.Directory) && len(s.Command) > 1 && commandBytes <= maxCommandBytes &&
+	return IsRelative(s.Directory) && len(s.Command) > 1 && commandBytes <= maxCommandBytes && len(s.Limits) <= MaxLimits &&
 		len(s.Stages) > 0 && len(s.Chunks) > 0 && len(s.Outputs) > 0 && (!s.Concatenated || len(s.Subject) == 1) &&
 		(len(s.Intermediate) == 0 || len(s.Intermediate) == len(s.Chunks))
 }
@@ -247,7 +283,7 @@ func (s *Statement) Encode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := Parse(data); err != nil || len(data) >= MaxBytes {
+	if _, err := parseStatement(data); err != nil || len(data) >= MaxBytes {
 		return nil, fmt.Errorf("a provenance file cannot describe this run of %d chunks and %d files: divide it into smaller runs",
 			len(s.Chunks), len(s.Inputs)+len(s.Subject))
 	}

@@ -3,12 +3,10 @@ package provenance
 import (
 	"cmp"
 	"context"
-	cryptorand "crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"iter"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -35,6 +34,7 @@ type Work struct {
 	Chunks  iter.Seq[client.Chunk] // Their origins must not have the content of a file.
 	Convert Converter
 	Notes   []string
+	Tasks   tasktable.Tasks // of a sweep
 	// MaxFailures is the number of chunks that the command may omit, in all stages together.
 	MaxFailures uint32
 }
@@ -45,6 +45,9 @@ type Options struct {
 	File     string   // the absolute path of the provenance file
 	Sample   uint32   // the number of chunks to compute; 0 selects a default
 	Versions Versions // of this release
+	// These are computed in addition to the sample: some chunks, and the tasks that have all the values NAME=VALUE.
+	Chunks []uint
+	Where  []string
 }
 
 // A verifier holds the state of one check.
@@ -60,6 +63,14 @@ type verifier struct {
 	resumed, otherLimit string
 	// otherGroups, if not empty, is a reason why a reduction may have joined other outputs in an honest run.
 	otherGroups string
+
+	// These are set by applyLimits.
+	commanded []*Program // the stages with the command's memory
+	earlier   []variant
+}
+
+func (v *verifier) note(format string, args ...any) {
+	v.report.Notes = append(v.report.Notes, fmt.Sprintf(format, args...))
 }
 
 // Verify checks the subjects of a statement, in its directory. The caller has compared its inputs, and has derived the
@@ -83,6 +94,9 @@ func Verify(ctx context.Context, s *Statement, w Work, o Options) (Report, error
 	if v.report.Omitted > 0 {
 		v.report.Unchecked = append(v.report.Unchecked, "the recorded causes and standard error of the omitted chunks")
 	}
+	if s.enveloped {
+		v.report.Unchecked = append(v.report.Unchecked, "the signatures of the envelope")
+	}
 	v.report.conclude(v.joins())
 	return v.report, nil
 }
@@ -93,12 +107,8 @@ func (v *verifier) findReasons() {
 	if recorded, own := s.Versions.client(), v.options.Versions.client(); recorded != own {
 		v.otherRelease = fmt.Sprintf("the file was written by release %s, and this is %s", recorded, own)
 	}
-	if s.Resumed {
-		v.resumed = "the pipeline was resumed, perhaps with other limits"
-	}
-	v.otherLimit = v.resumed
 	if s.OutputLimit != 0 && s.OutputLimit != sandbox.DefaultMaxOutput {
-		v.otherLimit = cmp.Or(v.resumed, fmt.Sprintf("the deployment has limited each output to %d bytes", s.OutputLimit))
+		v.otherLimit = fmt.Sprintf("the deployment has limited each output to %d bytes", s.OutputLimit)
 	}
 	for _, p := range v.work.Stages {
 		recorded := min(cmp.Or(p.ChunkBytes, groupBytes), cmp.Or(s.InputLimit, maxChunkBytes))
@@ -213,11 +223,14 @@ func (v *verifier) checkChunks(ctx context.Context) error {
 			v.report.Omitted++
 		}
 	}
-	if err := v.checkOmissions(); err != nil {
-		return err
-	}
 	for _, p := range v.work.Stages {
 		p.MaxOutput = cmp.Or(p.MaxOutput, limit)
+	}
+	if err := v.applyLimits(); err != nil {
+		return err
+	}
+	if err := v.checkOmissions(); err != nil {
+		return err
 	}
 	boxes, err := v.options.open(v.work.Stages...)
 	if err != nil {
@@ -227,36 +240,28 @@ func (v *verifier) checkChunks(ctx context.Context) error {
 	if v.joins() {
 		return v.checkJoined(ctx, boxes)
 	}
-	return v.computeSample(ctx, boxes, v.work.Stages, func(i int, name string, res sandbox.Result) error {
+	return v.computeSample(ctx, boxes, len(v.work.Stages), v.claim.Outputs, func(i int, name string, res sandbox.Result) error {
 		return v.compareResult(v.claim.Outputs[i], name, res)
 	})
 }
 
-// draw marks size of the chunks, uniformly at random. The author of a statement cannot predict which.
-func draw(chunks, size int) []bool {
-	var seed [32]byte
-	cryptorand.Read(seed[:])
-	drawn := make([]bool, chunks)
-	for _, i := range rand.New(rand.NewChaCha8(seed)).Perm(chunks)[:size] {
-		drawn[i] = true
-	}
-	return drawn
-}
-
-// computeSample reads the input once, and passes the result of each drawn chunk to handle, concurrently.
+// computeSample reads the input once, and passes the result of each chosen chunk to handle, concurrently.
 func (v *verifier) computeSample(
-	ctx context.Context, boxes pool, stages []*Program, handle func(chunk int, name string, res sandbox.Result) error,
+	ctx context.Context, boxes pool, stages int, claimed []Output, handle func(chunk int, name string, res sandbox.Result) error,
 ) error {
-	drawn := draw(len(v.claim.Chunks), v.report.Checked)
+	chosen, err := v.choose(claimed)
+	if err != nil {
+		return err
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(cap(boxes) + 1) // One goroutine reads.
 	group.Go(func() error {
 		return v.eachChunk(ctx, func(i int, name string, data []byte) {
-			if !drawn[i] {
+			if !chosen[i] {
 				return
 			}
 			group.Go(func() error {
-				res, err := boxes.run(ctx, data, stages...)
+				res, err := v.compute(ctx, boxes, data, stages, claimed[i])
 				if err != nil {
 					return err
 				}
@@ -305,7 +310,7 @@ func (v *verifier) compareResult(want Output, name string, res sandbox.Result) (
 }
 
 // checkIntermediate computes the sample through the stages before the first join, and returns the outcomes of all chunks.
-func (v *verifier) checkIntermediate(ctx context.Context, boxes pool, stages []*Program) (*level, error) {
+func (v *verifier) checkIntermediate(ctx context.Context, boxes pool, stages int) (*level, error) {
 	l := v.options.newLevel(v.report.Chunks)
 	_, kept := v.claim.storedOutputs(ctx, v.options.File)
 	if len(kept.List) == 0 {
@@ -313,12 +318,13 @@ func (v *verifier) checkIntermediate(ctx context.Context, boxes pool, stages []*
 			return nil, Uncheckedf("the files match their digests, but no chunk was checked: a stage joins intermediate outputs, "+
 				"which were not kept; to compute the whole run, set --sample %d", v.report.Chunks)
 		}
-		return l, v.computeSample(ctx, boxes, stages, func(i int, _ string, res sandbox.Result) error { return l.put(i, res) })
+		unknown := make([]Output, v.report.Chunks)
+		return l, v.computeSample(ctx, boxes, stages, unknown, func(i int, _ string, res sandbox.Result) error { return l.put(i, res) })
 	}
 	if err := l.load(kept); err != nil {
 		return nil, err
 	}
-	return l, v.computeSample(ctx, boxes, stages, func(i int, name string, res sandbox.Result) error {
+	return l, v.computeSample(ctx, boxes, stages, kept.List, func(i int, name string, res sandbox.Result) error {
 		return v.compareResult(kept.List[i], name, res)
 	})
 }
@@ -327,7 +333,7 @@ func (v *verifier) checkIntermediate(ctx context.Context, boxes pool, stages []*
 // can stand for the whole input, so a sample of them would bound nothing.
 func (v *verifier) checkJoined(ctx context.Context, boxes pool) error {
 	join := slices.IndexFunc(v.work.Stages, (*Program).Joins)
-	l, err := v.checkIntermediate(ctx, boxes, v.work.Stages[:join])
+	l, err := v.checkIntermediate(ctx, boxes, join)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-// Package sweep turns parameters into the chunks of a pipeline, and its outputs into a table.
+// Package sweep turns parameters into the chunks of a pipeline. Package tasktable turns its outputs into a table.
 //
 // A task's chunk depends only on its values, and not on its position or on the order of the parameters, so that a sweep
 // with more values reuses the verdicts of an earlier one. Tasks are derived from their numbers when they are needed.
@@ -11,12 +11,14 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // MaxTasks is the maximum number of tasks in a sweep.
@@ -38,6 +40,7 @@ type Grid struct {
 	Names []string
 	Len   int
 	axes  []Axis
+	local []bool // by parameter; see KeepLocal
 }
 
 // NewGrid returns the product of the axes, which has one task if there are none.
@@ -62,6 +65,7 @@ func NewGrid(axes []Axis) (*Grid, error) {
 		return nil, fmt.Errorf("the parameters have %s combinations, but %w", product, errManyTasks)
 	}
 	g.Len = int(product.Int64())
+	g.local = make([]bool, len(g.Names))
 	return g, nil
 }
 
@@ -80,14 +84,52 @@ func (g *Grid) Values(task int) ([]string, error) {
 	return values, nil
 }
 
+// KeepLocal keeps the named parameters on this machine. They are only in the result of [Grid.All].
+func (g *Grid) KeepLocal(names []string) error {
+	for _, name := range names {
+		i := slices.Index(g.Names, name)
+		if i < 0 {
+			return fmt.Errorf("--local-column %s: want one of %s", name, phrase.Clip(strings.Join(g.Names, ", "), 300))
+		}
+		g.local[i] = true
+	}
+	return nil
+}
+
+// withoutLocal returns those of the texts whose parameters are sent. The first text belongs to the given parameter.
+func (g *Grid) withoutLocal(first int, texts []string) (sent []string) {
+	for i, text := range texts {
+		if !g.local[first+i] {
+			sent = append(sent, text)
+		}
+	}
+	return sent
+}
+
+// All returns the tasks with all their parameters.
+func (g *Grid) All() tasktable.Tasks {
+	return tasktable.Tasks{Names: g.Names, Len: g.Len, Values: g.Values}
+}
+
+// Sent returns the tasks with the parameters that may leave this machine.
+func (g *Grid) Sent() tasktable.Tasks {
+	return tasktable.Tasks{Names: g.withoutLocal(0, g.Names), Len: g.Len, Values: func(task int) ([]string, error) {
+		values, err := g.Values(task)
+		return g.withoutLocal(0, values), err
+	}}
+}
+
+// Describe names a task by the values that are sent.
+func (g *Grid) Describe(task int) string { return Describe(g.Sent(), task) }
+
 // Describe names a task by its values, for example "rate=0.1 seed=3".
-func (g *Grid) Describe(task int) string {
-	values, err := g.Values(task)
+func Describe(tasks tasktable.Tasks, task int) string {
+	values, err := tasks.Values(task)
 	if err != nil || len(values) == 0 {
 		return fmt.Sprint("task ", task)
 	}
 	for i, v := range values {
-		values[i] = g.Names[i] + "=" + quoting.Shell(phrase.Clip(v, 100))
+		values[i] = tasks.Names[i] + "=" + quoting.Shell(phrase.Clip(v, 100))
 	}
 	return strings.Join(values, " ")
 }

@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -22,13 +23,14 @@ func (p *Plan) note(format string, args ...any) {
 func (p *Plan) noteUnused() {
 	var unused []string
 	for i, name := range p.Names {
-		if !p.used[i] && i != p.stdinParam && p.attachments[i] == nil {
+		if !p.isNeeded(i) && !p.local[i] {
 			unused = append(unused, name)
 		}
 	}
 	if len(unused) > 0 {
-		p.note("no placeholder uses {%s}: the program gets such a value only in a variable, as in %s",
-			phrase.Clip(strings.Join(unused, "}, {"), 300), VariablePrefix+unused[0])
+		p.note("no placeholder uses {%s}, but workers receive such a value in a variable, as in %s, and it affects reuse and "+
+			"random numbers: --local-column %s keeps it on this machine",
+			phrase.Clip(strings.Join(unused, "}, {"), 300), VariablePrefix+unused[0], quoting.Shell(unused[0]))
 	}
 }
 
@@ -53,6 +55,7 @@ func (c *columnSurvey) add(value string) {
 
 // noteValues warns of texts among numbers, and of equal tasks, which the user may take for independent replicates.
 func (p *Plan) noteValues(axis Axis) error {
+	first := slices.Index(p.Names, axis.Names[0])
 	hashes := make([]uint64, axis.Len)
 	columns := make([]columnSurvey, len(axis.Names))
 	for i := range hashes {
@@ -60,12 +63,11 @@ func (p *Plan) noteValues(axis Axis) error {
 		if err != nil {
 			return err
 		}
-		hashes[i] = xxhash.Sum64String(strings.Join(values, "\x00"))
+		hashes[i] = xxhash.Sum64String(strings.Join(p.withoutLocal(first, values), "\x00"))
 		for column, value := range values {
 			columns[column].add(value)
 		}
 	}
-	first := slices.Index(p.Names, axis.Names[0])
 	for i, c := range columns {
 		if c.numeric && c.hasOther && p.used[first+i] && p.attachments[first+i] == nil {
 			p.note("%s has numbers, but %.40q is not a plain one: the program gets it as it is, and may misread it", axis.Names[i], c.other)
@@ -73,8 +75,9 @@ func (p *Plan) noteValues(axis Axis) error {
 	}
 	slices.Sort(hashes)
 	if len(slices.Compact(hashes)) < axis.Len {
+		names := cmp.Or(strings.Join(p.withoutLocal(first, axis.Names), ", "), "the tasks")
 		p.note("some values of %s are repeated, and equal tasks draw the same random numbers: "+
-			"for replicates, add a parameter such as --param replicate=1..10", phrase.Clip(strings.Join(axis.Names, ", "), 100))
+			"for replicates, add a parameter such as --param replicate=1..10", phrase.Clip(names, 100))
 	}
 	return nil
 }

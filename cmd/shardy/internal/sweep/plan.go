@@ -59,7 +59,7 @@ type Plan struct {
 	configs     []named
 	stdin       Template
 	used        []bool                  // by parameter
-	sorted      []int                   // the parameters in the order of their names
+	sorted      []int                   // the parameters that are sent, in the order of their names
 	attachments []map[string]attachment // by parameter and value; nil for a parameter that is not a path
 	stdinParam  int                     // the parameter whose file is standard input, or -1
 	sizes       []int32
@@ -76,7 +76,9 @@ type named struct {
 func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, error) {
 	p := &Plan{Grid: g, command: c, used: make([]bool, len(g.Names)), stdinParam: -1, maxChunk: maxChunk}
 	for i := range g.Names {
-		p.sorted = append(p.sorted, i)
+		if !g.local[i] {
+			p.sorted = append(p.sorted, i)
+		}
 	}
 	slices.SortFunc(p.sorted, func(a, b int) int { return cmp.Compare(g.Names[a], g.Names[b]) })
 	if err := p.parseTemplates(); err != nil {
@@ -84,6 +86,11 @@ func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, erro
 	}
 	if err := p.attachFiles(); err != nil {
 		return nil, err
+	}
+	for i, name := range g.Names {
+		if g.local[i] && p.isNeeded(i) {
+			return nil, fmt.Errorf("--local-column %s: the tasks need that value for a placeholder or a file", name)
+		}
 	}
 	p.sizes = make([]int32, g.Len)
 	for i := range g.Len {
@@ -104,6 +111,11 @@ func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, erro
 		}
 	}
 	return p, nil
+}
+
+// isNeeded reports whether the command uses a parameter other than through its variable.
+func (p *Plan) isNeeded(param int) bool {
+	return p.used[param] || param == p.stdinParam || p.attachments[param] != nil
 }
 
 func (p *Plan) parseTemplates() (firstErr error) {
@@ -242,7 +254,7 @@ func (p *Plan) CommandLine(program string, number int) (string, error) {
 		return "", err
 	}
 	var words []string
-	for _, variable := range t.Env[len(p.Names):] {
+	for _, variable := range t.Env[len(p.sorted):] {
 		name, value, _ := strings.Cut(variable, "=")
 		words = append(words, quoting.Shell(name)+"="+quoting.Shell(value))
 	}

@@ -2,12 +2,9 @@ package sweep
 
 import (
 	"cmp"
-	"encoding/csv"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -56,16 +53,22 @@ func TestParseParam(t *testing.T) {
 		"0..0.3..0.1":                 "0|0.1|0.2|0.3",
 		"1..1e1..4":                   "1|5|9",
 		"18446744073709551615..18446744073709551616": "18446744073709551615|18446744073709551616",
-		"0.1..0.5":  "error: needs a step",
-		"0..0.1..1": "error: exceeds its length",
-		"1..5..0":   "error: does not lead",
-		"1...5":     "error: not a range",
-		"1..1e99":   "error: at most",
-		"[1,2]":     "error: write a list",
-		"1:5":       "error: write a list",
-		"1,":        "error: missing",
-		"1, 2":      "error: space",
-		`"1`:        "error: quote",
+		"0.1..0.5":           "error: needs a step",
+		"0..0.1..1":          "error: exceeds its length",
+		"1..5..0":            "error: does not lead",
+		"1...5":              "error: not a range",
+		"1..1e99":            "error: at most",
+		"[1,2]":              "error: write a list",
+		"1:5":                "error: write a list",
+		"range(0,100)":       "error: write a list",
+		"range(100)":         "error: write a list",
+		"1\n2\n3":            "error: write a list",
+		"1e-05 0.001 -0.1":   "error: write a list",
+		"[1,2],[3,4]":        "error: unmatched bracket",
+		`"[1,2]",f(x),12:30`: "[1,2]|f(x)|12:30",
+		"1,":                 "error: missing",
+		"1, 2":               "error: space",
+		`"1`:                 "error: quote",
 	} {
 		axis, err := ParseParam("x=" + text)
 		if err != nil {
@@ -117,7 +120,7 @@ func readTable(text, decimal string) (string, error) {
 	defer rows.Close()
 	store := must(NewStore(""))
 	defer store.Close()
-	axis, err := TableAxis(rows, decimal, store)
+	axis, err := TableAxis(rows, decimal, nil, store)
 	return strings.Join(axis.Names, "/") + ": " + valuesOf(axis), err
 }
 
@@ -166,59 +169,6 @@ func TestChunkDependsOnlyOnValues(t *testing.T) {
 	if a, b := chunk(2, "r=a,b", "s=1..2"), chunk(5, "s=0..2", "r=c,a,b"); a != want || b != want {
 		t.Errorf("got %q and %q", a, b)
 	}
-}
-
-func write(format Format, parse string, outputs ...string) string {
-	table := Table{Grid: grid(fmt.Sprint("n=1..", len(outputs))), Format: format, Parser: must(NewParser(parse))}
-	var out strings.Builder
-	must(table.Write(&out, func(task int) (Outcome, error) {
-		if outputs[task] == "fail" {
-			return Outcome{Failure: "exit status 1"}, nil
-		}
-		return Outcome{Stdout: outputs[task]}, nil
-	}))
-	return out.String()
-}
-
-func TestTable(t *testing.T) {
-	for got, want := range map[string]string{
-		write(CSV, "", "-1.5e3\n", "=1+1", "fail", "", "a\nb\n", "\xff\n"): "n,status,output\n" +
-			"1,ok,-1.5e3\n2,ok,'=1+1\n3,failed: exit status 1,\n4,ok,\n5,ok,\"a\nb\"\n6,ok,\"data:;base64,/wo=\"\n",
-		write(CSV, "json", `{"n": 1.10, "@x": NaN}`, `{"y": "+a nan"} {"y": [ 1 ]}`): "n,status,output.n,'@x,y\n" +
-			"1,ok,1.10,NaN,\n2,ok,,,'+a nan\n2,ok,,,[1]\n",
-		write(CSV, "", "1;-2;=F(x)"):                  "n,status,output\n1,ok,1;-2;'=F(x)\n",
-		write(TSV, "csv", "a,b\n", "b;a\n1;-2\n", ""): "n\tstatus\tb\ta\n1\tok\t\t\n2\tok\t1\t-2\n3\tok\t\t\n",
-		write(CSV, "csv=a,b", " 1  2\n", "3\n"):       "n,status,a,b,output\n1,ok,1,2,\n2,unparsed: row 1 has 1 value instead of 2,,,3\n",
-		write(JSONLines, "csv=a,b", "-1,=x\n", "fail"): `{"n":1,"status":"ok","a":-1,"b":"=x"}` + "\n" +
-			`{"n":2,"status":"failed: exit status 1","a":null,"b":null}` + "\n",
-	} {
-		if got != want {
-			t.Errorf("got\n%swant\n%s", got, want)
-		}
-	}
-	for _, output := range []string{"1,2\n3,4\n", "diverged\n", "x y\n1 2\n", "1 2\nx\n", "# a, b\nt,y\n3,4\n"} {
-		if got := write(CSV, "csv", output); !strings.Contains(got, "unparsed") {
-			t.Errorf("%q was taken for a header: %s", output, got)
-		}
-	}
-}
-
-func FuzzTable(f *testing.F) {
-	f.Add(`{"=a": "=b", "c": [NaN]}`, "=a,b\n=1,-2\n")
-	f.Fuzz(func(t *testing.T, a, b string) {
-		for _, parse := range []string{"", "json", "csv", "csv=a,b"} {
-			rows := must(csv.NewReader(strings.NewReader(write(CSV, parse, a, b))).ReadAll())
-			isFormula := func(cell string) bool { return strings.IndexAny(cell, "=@") == 0 }
-			if rows[1][0] != "1" || rows[len(rows)-1][0] != "2" || slices.ContainsFunc(slices.Concat(rows...), isFormula) {
-				t.Errorf("got %q", rows)
-			}
-			for line := range strings.Lines(write(JSONLines, parse, a, b)) {
-				if !json.Valid([]byte(line)) {
-					t.Errorf("got %q", line)
-				}
-			}
-		}
-	})
 }
 
 func TestDoubtfulValuesGetANote(t *testing.T) {

@@ -23,19 +23,51 @@ var foreignList = regexp.MustCompile(`^([\[({][^\])}]*,[^\[({]*[\])}]|[\d.]+([:;
 
 // ParseParam parses NAME=VALUES. The values are separated by commas, and each is a text, a text in double quotes, or a
 // range FIRST..LAST or FIRST..LAST..STEP.
-func ParseParam(text string) (Axis, error) {
+func ParseParam(text string) (Axis, error) { return parseParam(text, checkUnambiguous) }
+
+// ParseFirstParam is [ParseParam] for the commands in the first provenance files, which may have ambiguous values.
+func ParseFirstParam(text string) (Axis, error) {
+	return parseParam(text, func(string) error { return nil })
+}
+
+var (
+	numberList = regexp.MustCompile(`^[\[({]?\s*` + looseNumber + `([;\s]+` + looseNumber + `)+\s*[\])}]?$`)
+	rangeCall  = regexp.MustCompile(`^([\w.]*\.)?(a?range|seq|seq_len|linspace|logspace)\(`)
+)
+
+const looseNumber = `[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?`
+
+// checkUnambiguous refuses an item without quotes that may be several values, or only a part of one.
+func checkUnambiguous(item string) error {
+	if strings.ContainsAny(item, "\t\r\n") || numberList.MatchString(item) || rangeCall.MatchString(item) {
+		return errForeignList
+	}
+	for _, pair := range []string{"()", "[]", "{}"} {
+		if strings.Count(item, pair[:1]) != strings.Count(item, pair[1:]) {
+			return fmt.Errorf("%.40q has an unmatched bracket, and every comma separates values: put each such value in double quotes", item)
+		}
+	}
+	return nil
+}
+
+var errForeignList = errors.New("write a list as 1,2,3 and a range as 1..5; if this is one value, put it in double quotes")
+
+func parseParam(text string, check func(item string) error) (Axis, error) {
 	name, rest, ok := strings.Cut(text, "=")
 	if !ok || name == "" || name != strings.TrimSpace(name) {
 		return Axis{}, errors.New("want NAME=VALUES, such as rate=0.1,0.2 or seed=1..100")
 	}
 	if foreignList.MatchString(rest) {
-		return Axis{}, errors.New("write a list as 1,2,3 and a range as 1..5; if this is one value, put it in double quotes")
+		return Axis{}, errForeignList
 	}
 	axis := Axis{Names: []string{name}}
 	var items []series
 	var starts []int
 	for more := true; more; rest, more = strings.CutPrefix(rest, ",") {
 		item, size, err := parseItem(rest)
+		if err == nil && rest[0] != '"' {
+			err = check(rest[:size])
+		}
 		if err != nil {
 			return axis, err
 		}
@@ -137,8 +169,8 @@ var (
 )
 
 // TableAxis copies the rows of a table to an empty store, because the user may edit the file while the tasks run.
-// decimal is the value of --decimal.
-func TableAxis(rows *dataset.Rows, decimal string, store *Store) (Axis, error) {
+// decimal is the value of --decimal, which does not apply to the local columns.
+func TableAxis(rows *dataset.Rows, decimal string, local []string, store *Store) (Axis, error) {
 	axis := Axis{Values: store.Get}
 	for i, name := range rows.Columns {
 		axis.Names = append(axis.Names, cmp.Or(name, fmt.Sprint("column", i+1)))
@@ -149,6 +181,7 @@ func TableAxis(rows *dataset.Rows, decimal string, store *Store) (Axis, error) {
 		}
 		for i, cell := range cells {
 			switch {
+			case slices.Contains(local, axis.Names[i]):
 			case decimal == "comma" && groupedNumber.MatchString(cell):
 				return fmt.Errorf("the point in %q may separate thousands: remove it, or write a decimal comma", cell)
 			case decimal == "point" || !strings.Contains(cell, ",") || !commaNumber.MatchString(cell):

@@ -53,7 +53,7 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 			// symbolic link.
 			f := DirFile{Path: strings.TrimSuffix(path, string(filepath.Separator)) + string(filepath.Separator) + e.Name(), Name: filepath.Join(name, e.Name())}
 			var omitted string
-			switch f.Info, omitted, err = statEntry(f.Path, e, hidden); {
+			switch f.Info, omitted, err = a.statEntry(f.Path, e, hidden); {
 			case err != nil:
 			case omitted != "":
 				a.AddNotes(fmt.Sprintf("%s is left out: %s", f.Path, omitted))
@@ -77,9 +77,12 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 
 // statEntry returns the file info of a directory entry, following symbolic links, or the reason for
 // skipping the entry.
-func statEntry(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitted string, err error) {
+func (a *App) statEntry(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitted string, err error) {
 	if !hidden && strings.HasPrefix(e.Name(), ".") {
 		return nil, "its name begins with a dot (--hidden includes it)", nil
+	}
+	if err := a.Files.confine(path); err != nil {
+		return nil, "", err
 	}
 	info, err = os.Stat(path)
 	switch link := e.Type()&fs.ModeSymlink != 0; {

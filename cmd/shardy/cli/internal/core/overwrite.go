@@ -20,6 +20,9 @@ import (
 //
 // The zero value is ready to use. It is not safe for concurrent use.
 type FileGuard struct {
+	// Confine, if set, may refuse the path of an input before it is accessed in any way.
+	Confine func(name string) error
+
 	inputs, outputs fileSet
 	sealed          fileSet                             // the inputs before Seal
 	names           []string                            // see InputNames
@@ -73,6 +76,13 @@ func (s *fileSet) find(info fs.FileInfo) (name string, ok bool) {
 		}
 	}
 	return "", false
+}
+
+func (g *FileGuard) confine(name string) error {
+	if g.Confine == nil || name == "" { // A flag without a value names no file.
+		return nil
+	}
+	return g.Confine(name)
 }
 
 func overwriteError(output, input string) error {
@@ -133,6 +143,9 @@ func declare(add func(string, fs.FileInfo) error, name string, stream any, strea
 // DeclareInput declares an input file of the command. It returns an error if the file is also an
 // output.
 func (a *App) DeclareInput(name string) error {
+	if err := a.Files.confine(name); err != nil {
+		return err
+	}
 	return declare(a.Files.addInput, name, a.In, stdinName)
 }
 

@@ -21,7 +21,6 @@ import (
 // planned.
 type Network struct {
 	file            string
-	weightFiles     []string // paths of external weight files
 	bytes           int
 	model           *onnx.Model
 	plan            *plan.Plan // summary of all stages: inputs, outputs and total work
@@ -53,6 +52,8 @@ type NetworkOptions struct {
 	Sizes, Fixed, Outputs []string
 	Stages                int
 	JobMiB                uint64 // 0 selects the default
+
+	declare func(file string) error // if set, it may refuse each external weight file before that is accessed
 }
 
 // OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
@@ -63,14 +64,12 @@ func OpenNetwork(a *core.App, file string, o NetworkOptions) (*Network, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.declare = a.DeclareInput
 	var n *Network
 	err = files.Use(func() (err error) {
 		n, err = newNetwork(file, data, files, o)
 		return err
 	})
-	for i := 0; err == nil && i < len(n.weightFiles); i++ {
-		err = a.DeclareInput(n.weightFiles[i])
-	}
 	if err != nil {
 		_ = files.Close() // They were only read.
 		return nil, err
@@ -126,6 +125,9 @@ func newNetwork(file string, data []byte, files *mapped.Files, o NetworkOptions)
 		n.planErr = fmt.Errorf("the network has %s parameters; the limit is %s",
 			formatCount(count), formatCount(maxParameters))
 		return n, nil
+	}
+	if err := n.declareWeights(o.declare); err != nil {
+		return nil, err
 	}
 	if err := n.attachWeights(); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
@@ -226,6 +228,21 @@ func selectOutputs(m *onnx.Model, names []string) error {
 	return nil
 }
 
+// declareWeights passes each file that attachWeights reads to declare, which may be nil.
+func (n *Network) declareWeights(declare func(file string) error) error {
+	declared := map[string]bool{}
+	for _, w := range n.model.Graph.Tensors() {
+		if declare == nil || declared[w.File] || !filepath.IsLocal(w.File) {
+			continue
+		}
+		declared[w.File] = true
+		if err := declare(filepath.Join(filepath.Dir(n.file), w.File)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // attachWeights loads the model's external weight files, which must be in or below the model's
 // directory.
 func (n *Network) attachWeights() error {
@@ -251,7 +268,7 @@ func (n *Network) attachWeights() error {
 			if data, err = n.local.Files.Open(path); err != nil {
 				return err
 			}
-			loaded[w.File], n.weightFiles = data, append(n.weightFiles, path)
+			loaded[w.File] = data
 		}
 		if err := w.Attach(name, data); err != nil {
 			return err

@@ -27,7 +27,7 @@ import (
 
 const help = `Check the files of a run that was made with --provenance FILE. This needs no orchestrator, and no trust in its operator, its workers or FILE.
 
-It compares the files with their digests, derives the programs and the chunks from the recorded command, checks that the output files follow from the chunks' outputs, and computes a random sample of the chunks on all cores.
+It compares the files with their digests, derives the programs and the chunks from the recorded command, checks that the output files follow from the chunks' outputs, and computes a random sample of the chunks, and those that the output omits, on all cores.
 
 It exits with 1 if it finds a difference, with 3 if a file is missing, and with 4 if it cannot check the run.`
 
@@ -42,6 +42,8 @@ type flags struct {
 	memoryMiB uint32
 	details   bool
 	root      string
+	chunks    []uint
+	where     []string
 }
 
 // result is the output of --json.
@@ -69,8 +71,11 @@ func Command(a *core.App) *cobra.Command {
 	})
 	c.Flags().Uint32Var(&f.sample, "sample", 0,
 		"number of chunks to compute (default: enough to show that fewer than 5% are wrong, which is about 60)")
+	c.Flags().UintSliceVar(&f.chunks, "chunk", nil, "also compute the chunks or tasks with these `NUMBERS`, counted from 0")
+	c.Flags().StringArrayVar(&f.where, "where", nil,
+		"also compute the tasks of a sweep that have this value, as `NAME=VALUE`; if it is repeated, they must have all")
 	c.Flags().Uint32Var(&f.memoryMiB, "memory", 4096, "memory for the chunks that are computed at once, in MiB")
-	c.Flags().StringVar(&f.root, "root", "", "the `DIRECTORY` that the recorded paths must not leave (default: that of FILE)")
+	c.Flags().StringVar(&f.root, "root", "", "the `DIRECTORY` that the recorded paths and their symbolic links must not leave (default: that of FILE)")
 	c.Flags().BoolVar(&f.details, "details", false,
 		"print the notes and errors of the recorded command, which may quote the files that it reads")
 	return c
@@ -112,11 +117,13 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 		Machine:  provenance.Machine{Memory: uint64(f.memoryMiB) << 20, CacheDir: cachedir.Resolve("", "compiled")},
 		File:     absolute(start, file),
 		Sample:   f.sample,
+		Chunks:   f.chunks,
+		Where:    f.where,
 		Versions: workcmd.ReleaseVersions(),
 	}
 	defer func() { err = cmp.Or(err, os.Chdir(start)) }()
 	dir := core.DirOf(options.File)
-	root, err := s.Enter(absolute(start, cmp.Or(f.root, dir)), dir)
+	root, err := s.Enter(absolute(start, cmp.Or(f.root, dir)), dir, filepath.Base(file))
 	if err != nil {
 		return report, err
 	}
@@ -159,6 +166,7 @@ func (f *flags) confine(ctx context.Context, a *core.App, s *provenance.Statemen
 			return nil, err
 		}
 	}
+	confined.Files.Confine = root.Confine
 	confined.Files.Seal(func(name string, known bool) error {
 		switch err := root.CheckPath(name); {
 		case err != nil:

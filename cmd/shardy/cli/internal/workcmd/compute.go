@@ -32,14 +32,13 @@ type computation struct {
 	// output holds the flags with which another command would download the same output. It is nil if the caller
 	// converts the output, so that no other command can.
 	output *outputFlags
-	// attachID, if set, is the request ID with which the same command waits for this pipeline and writes its output.
-	attachID string
 	// implicitBound says that the user has not requested the bound in flags, and needs no warning about it.
 	implicitBound bool
 
 	result    RunResult
 	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended
-	streaming bool                 // the orchestrator accepts chunks and sends output while a pipeline runs
+	request   request
+	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
 	input     *client.Submission
 	upload    *uploadProgress
 }
@@ -74,6 +73,12 @@ func (c *computation) run(ctx context.Context) error {
 	} else {
 		a.Logf("pipeline %s: computing while the input is read", c.result.ID)
 	}
+	if c.request.joined {
+		a.Logf("this pipeline was already running with the same work, so nothing is computed twice")
+	}
+	if len(spec.Table) > 0 {
+		a.Logf("to get the table at any time: %s", tableCommand(a, c.result.ID))
+	}
 	if !c.implicitBound {
 		c.result.Estimate = announceBound(ctx, a, c.api, c.result.ID, spec)
 	}
@@ -96,7 +101,11 @@ func (c *computation) run(ctx context.Context) error {
 // runToDir is run for an output that is a directory. If the pipeline fails, the verified outputs are
 // written all the same.
 func (c *computation) runToDir(ctx context.Context) error {
-	w := &dirWriter{app: c.app, api: c.api, dir: c.output.to, names: c.batch.Names, archives: c.output.archives}
+	w := &dirWriter{app: c.app, api: c.api, dir: c.output.to, names: c.batch.Names}
+	if c.output.archives {
+		w.archives = c.flags.taskDirs(w.dir)
+		defer reportKept(c.app, w.archives)
+	}
 	if !c.output.files {
 		w.names = nil
 	}
@@ -177,9 +186,16 @@ func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*even
 	}
 	stages := append([]*eventv1.StageSpec{{Name: "run", Template: work}}, later...)
 	spec := f.pipelineSpec(b.Title, stages)
-	spec.RequestId = cmp.Or(c.attachID, spec.RequestId)
 	spec.MaxFailures = cmp.Or(b.MaxFailures, spec.MaxFailures)
-	return spec, nil
+	c.request, err = c.chooseRequest(ctx, spec)
+	if err != nil {
+		return nil, err
+	}
+	spec.RequestId = c.request.id
+	if f.hasTable() && !c.request.earlierRelease {
+		spec.Table, err = c.storeTable(ctx)
+	}
+	return spec, err
 }
 
 // submit submits the pipeline with the first part of its input, or with all of it if the
@@ -189,7 +205,7 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	if !c.streaming && chunks.Count() > pipeline.MaxChunks {
 		return core.Usagef("the input has %d chunks, but this orchestrator's release accepts 100,000: set a larger --chunk-size", chunks.Count())
 	}
-	input := c.batch.submitted(c.flags)
+	input := c.batch.guarded(c.batch.submitted(c.flags), c.flags)
 	if r := c.flags.Recorder; r != nil {
 		input, err = r.begin(ctx, c, spec, input)
 		if err != nil {
@@ -242,16 +258,17 @@ func (c *computation) finishInput(ctx context.Context) error {
 	return err
 }
 
-// abandonInput deals with a pipeline whose input this command will not complete. With a request ID,
-// a later run can complete it. Otherwise nobody can, so the pipeline is cancelled.
+// abandonInput deals with a pipeline whose input this command will not complete. If another command may be
+// completing it, or may do so later, it continues. Otherwise it is cancelled.
 func (c *computation) abandonInput(ctx context.Context, cause error) {
 	a, id := c.app, c.result.ID
 	if _, ended := errors.AsType[*client.EndedError](cause); ended || core.Reason(cause) == "PIPELINE_ENDED" {
 		return
 	}
-	if c.flags.requestID != "" {
+	if c.flags.requestID != "" || c.request.outlives(ctx, cause) {
 		if core.ExitCode(cause) != core.ExitRefused {
 			a.Logf("the input is incomplete; within a day, the same command continues pipeline %s", id)
+			a.Logf("  to cancel it: %s", CommandLine(a, "pipeline cancel %s", id))
 		}
 		return
 	}
@@ -271,7 +288,7 @@ func (c *computation) await(ctx context.Context) error {
 	bar.estimate = c.result.Estimate
 	// The output of an earlier run must wait until its input has been compared with this one. A terminal
 	// shows the progress instead, and gets the output at the end.
-	terminal := (c.flags.Output == "-" || c.flags.Output == "") && core.IsTerminal(a.Out)
+	terminal := c.flags.toStdout() && core.IsTerminal(a.Out)
 	source := outputSource{app: a, api: c.api, id: id, follow: c.input.CanFollow && !terminal}
 	group, groupCtx := errgroup.WithContext(ctx)
 	inputDone := make(chan struct{})
@@ -391,10 +408,11 @@ func (c *computation) explain(ctx context.Context, err error) {
 		}
 		if c.flags.typed.file != "" {
 			report.typed = &c.flags.typed
-			report.tasks = c.batch.Count()
+			if c.flags.hasTable() {
+				report.tasks = c.batch.Count()
+			}
 			report.attach = c.attachCommand()
 			report.inTime = c.flags.timed || c.flags.isSweep() && !c.flags.Changed("fuel")
-			report.impliesSegments = c.batch.program && c.flags.segment.text == ""
 			report.programs = localPrograms(c.batch, c.flags)
 		}
 		report.print(ctx)
@@ -408,7 +426,7 @@ func (c *computation) explain(ctx context.Context, err error) {
 		elsewhere.to = ""
 		a.Logf("the output is still on the orchestrator; to download it: %s",
 			CommandLine(a, "pipeline output %s%s", id, elsewhere.arguments()))
-	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.attachID != "" && c.input.Complete():
+	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.flags.hasTable() && c.input.Complete():
 		a.Logf("the output is still on the orchestrator; to download it: %s", c.attachCommand())
 	case c.ended == nil && c.input.Complete():
 		reportStillRunning(a, id, c.attachCommand())
@@ -427,12 +445,4 @@ func unlessReason(err error, reason string) error {
 func hasStopped(err error) bool {
 	_, ended := errors.AsType[*client.EndedError](err)
 	return ended || core.Reason(err) == "UNENDED"
-}
-
-// attachCommand returns the command for attachID, or "" if that is not set.
-func (c *computation) attachCommand() string {
-	if c.attachID == "" {
-		return ""
-	}
-	return c.flags.typed.line(c.app, []string{"detach", "request-id", "timeout"}, "--request-id", c.attachID)
 }

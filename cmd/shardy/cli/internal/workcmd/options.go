@@ -49,6 +49,7 @@ type Options struct {
 
 	// These apply only to pipelines.
 	NoReuse  bool
+	repeated bool   // see Repeat
 	failures uint32 // the number of chunks that may fail
 }
 
@@ -87,7 +88,7 @@ func (o *Options) addJobFlags(c *cobra.Command, poolName string) {
 // AddPipelineFlags adds the flags of a command that submits a pipeline. They include those of addJobFlags.
 func (o *Options) AddPipelineFlags(c *cobra.Command, poolName string) {
 	c.Flags().BoolVar(&o.NoReuse, "no-reuse", false,
-		"compute every chunk, even if an earlier run has verified the same one")
+		"compute every chunk, even if an earlier run has verified the same one or is computing it")
 	o.addJobFlags(c, poolName)
 	flaggroup.Add(c, "Submission", "no-reuse")
 }
@@ -197,6 +198,7 @@ func (o *Options) forPackages(runtime *eventv1.JobSpec) Options {
 // Repeat changes the options for a second pipeline of the same command, which reuses the chunks of the first.
 func (o *Options) Repeat() {
 	o.NoReuse = false
+	o.repeated = true
 	if o.requestID != "" {
 		// The second pipeline needs its own ID. A suffix could exceed the limit on its length, so it is a hash.
 		sum := sha256.Sum256([]byte(o.requestID))

@@ -1,15 +1,12 @@
 package workcmd
 
 import (
-	"archive/tar"
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 )
 
 // markerFile marks a directory whose subdirectories were unpacked from archives, and may be replaced.
@@ -28,72 +25,31 @@ func markOutputDir(dir string) error {
 	if len(entries) > 0 {
 		return core.Usagef("--output-files replaces whole subdirectories of %s, which has other content: choose a new or empty directory", dir)
 	}
-	return os.WriteFile(marker, []byte("shardy run --output-files replaces and deletes the subdirectories here.\n"), 0o666)
+	return os.WriteFile(marker, []byte("shardy run --output-files replaces the results in the subdirectories here.\n"), 0o666)
 }
 
-// replaceWithArchive unpacks a tar archive beside dir, and moves the result to dir after removeOld
-// has made room for it.
-func replaceWithArchive(dir string, archive []byte, removeOld func() error) error {
+// taskDirs returns the set for the directories that a run writes in dir.
+func (f *RunFlags) taskDirs(dir string) *taskdir.Set {
+	return &taskdir.Set{Dir: dir, OnlyResults: f.Recorder != nil}
+}
+
+// replaceWithArchive replaces the named directory, once its archive is unpacked. task is as in taskdir.Set.Install.
+func (w *dirWriter) replaceWithArchive(name, task string, archive []byte) error {
+	dir := filepath.Join(w.dir, name)
 	return core.WithTempPath(dir, func(unpacked string) error {
-		if err := unpack(unpacked, archive); err != nil {
+		if err := taskdir.Unpack(unpacked, archive); err != nil {
 			return contentError{fmt.Errorf("%s: %w", dir, err)}
 		}
-		if err := removeOld(); err != nil {
+		if err := w.removeFor(name, unpacked); err != nil {
 			return err
 		}
-		return os.Rename(unpacked, dir)
+		return w.archives.Install(name, unpacked, task)
 	})
 }
 
-// unpack creates dir with the files and directories of a tar archive.
-func unpack(dir string, archive []byte) error {
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		return err
+// reportKept tells the user where their files are, if any had to leave the directories of tasks.
+func reportKept(a *core.App, dirs *taskdir.Set) {
+	if kept := dirs.Kept(); len(kept) > 0 {
+		warn(a, "files that are not recorded as results were moved out of the directories of tasks, to "+firstNames(kept))
 	}
-	return walkArchive(archive, func(h *tar.Header, content io.Reader) error {
-		path := filepath.Join(dir, h.Name)
-		if h.Typeflag == tar.TypeDir {
-			return os.MkdirAll(path, 0o755)
-		}
-		return createFile(path, content)
-	})
-}
-
-// walkArchive calls visit for the files and directories of a tar archive. A program can return any bytes, so other
-// entries, names outside the archive's directory, and files larger than the archive are refused.
-func walkArchive(archive []byte, visit func(h *tar.Header, content io.Reader) error) error {
-	entries, left := tar.NewReader(bytes.NewReader(archive)), int64(len(archive))
-	for {
-		h, err := entries.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("the output is not an archive of files, as --output-files makes it: %w", err)
-		}
-		switch left -= max(h.Size, 0); {
-		case !filepath.IsLocal(h.Name) || left < 0:
-			err = fmt.Errorf("the output has the file %q, which lies outside its directory or is too large", h.Name)
-		case h.Typeflag == tar.TypeDir || h.Typeflag == tar.TypeReg:
-			err = visit(h, entries)
-		default:
-			err = fmt.Errorf("the output has %q, which is neither a file nor a directory", h.Name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// createFile fails if the file exists, as it does for two names that the file system takes for one.
-func createFile(path string, content io.Reader) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, content)
-	return errors.Join(err, f.Close())
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 )
 
 func archiveOf(t testing.TB, headers ...*tar.Header) []byte {
@@ -24,9 +25,14 @@ func archiveOf(t testing.TB, headers ...*tar.Header) []byte {
 	return b.Bytes()
 }
 
+func newArchiveWriter(t *testing.T) *dirWriter {
+	dir := t.TempDir()
+	return &dirWriter{app: new(core.App), dir: dir, archives: &taskdir.Set{Dir: dir}}
+}
+
 func TestBadArchiveLeavesEarlierOutput(t *testing.T) {
-	w := &dirWriter{app: new(core.App), dir: t.TempDir(), archives: true}
-	if err := w.write(t.Context(), "0", archiveOf(t, &tar.Header{Name: "old"})); err != nil {
+	w := newArchiveWriter(t)
+	if err := w.write(t.Context(), "0", "task", archiveOf(t, &tar.Header{Name: "old"})); err != nil {
 		t.Fatal(err)
 	}
 	for name, archive := range map[string][]byte{
@@ -36,25 +42,25 @@ func TestBadArchiveLeavesEarlierOutput(t *testing.T) {
 		"a link":         archiveOf(t, &tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: ".."}),
 		"one name twice": archiveOf(t, &tar.Header{Name: "a"}, &tar.Header{Name: "./a"}),
 	} {
-		err := w.write(t.Context(), "0", archive)
-		top, _ := filepath.Glob(filepath.Join(w.dir, "*"))
-		below, _ := filepath.Glob(filepath.Join(w.dir, "*", "*"))
-		if err == nil || len(top) != 1 || len(below) != 1 || filepath.Base(below[0]) != "old" {
+		err := w.write(t.Context(), "0", "task", archive)
+		top, _ := filepath.Glob(filepath.Join(w.dir, "*")) // The output and the directory of records.
+		below, _ := filepath.Glob(filepath.Join(w.dir, "0", "*"))
+		if err == nil || len(top) != 2 || len(below) != 1 || filepath.Base(below[0]) != "old" {
 			t.Errorf("%s: error %v, files %q and %q", name, err, top, below)
 		}
 	}
 }
 
 func TestArchiveDoesNotReplaceAnInput(t *testing.T) {
-	w := &dirWriter{app: new(core.App), dir: t.TempDir(), archives: true}
+	w := newArchiveWriter(t)
 	input := filepath.Join(w.dir, "0", "input")
-	if err := w.write(t.Context(), "0", archiveOf(t, &tar.Header{Name: "input"})); err != nil {
+	if err := w.write(t.Context(), "0", "task", archiveOf(t, &tar.Header{Name: "input"})); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.app.DeclareInput(input); err != nil {
 		t.Fatal(err)
 	}
-	err := w.write(t.Context(), "0", archiveOf(t, &tar.Header{Name: "new"}))
+	err := w.write(t.Context(), "0", "task", archiveOf(t, &tar.Header{Name: "new"}))
 	if _, statErr := os.Stat(input); err == nil || statErr != nil {
 		t.Errorf("writing: %v; the input: %v", err, statErr)
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -14,10 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -30,8 +27,8 @@ type dirWriter struct {
 	// byOrigin is set. Otherwise it is named by the number of the input's chunk.
 	names    []string
 	byOrigin bool
-	// archives says that each output is a tar archive, which is unpacked into a directory of that name.
-	archives bool
+	// archives is set if each output is a tar archive, which is unpacked into a directory of that name.
+	archives *taskdir.Set
 
 	written map[uint32]writtenOutput // by chunk
 	// unusable holds, by chunk, why its latest result could not be written. A correction may still replace it.
@@ -134,25 +131,7 @@ func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	return w.write(ctx, name, data)
-}
-
-// readResult returns the output of a chunk that has one.
-func readResult(ctx context.Context, api *core.Client, r *operatorv1.ChunkResult) ([]byte, error) {
-	if uint64(len(r.Data)) == r.Output.Size {
-		return r.Data, nil
-	}
-	var data bytes.Buffer
-	_, err := client.Download(ctx, api.Client, &data, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
-		return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: r.Job})
-	}, (*operatorv1.DownloadResultResponse).GetData)
-	if unlessReason(err, "UNDECIDED") != nil {
-		return nil, err
-	}
-	if sum := sha256.Sum256(data.Bytes()); !bytes.Equal(sum[:], r.Output.Sha256) {
-		return nil, contentError{fmt.Errorf("the verdict of job %s has changed: download the output again", r.Job)}
-	}
-	return data.Bytes(), nil
+	return w.write(ctx, name, cmp.Or(r.Origin, name), data)
 }
 
 // downloadInOrder is download for an orchestrator of an earlier release, which sends only the joined
@@ -166,7 +145,7 @@ func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, failure
 	flushUntil := func(chunk uint32) {
 		for ; current < min(chunk, uint32(len(names))) && flushErr == nil; current++ {
 			if data.Len() > 0 || !failures {
-				flushErr = w.write(ctx, names[current], data.Bytes())
+				flushErr = w.write(ctx, names[current], names[current], data.Bytes())
 			} else if flushErr = w.remove(names[current]); flushErr == nil {
 				w.app.AddNotes(names[current] + " has no output: it failed, or its output is empty")
 			}
@@ -181,13 +160,13 @@ func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, failure
 }
 
 // write replaces the named output.
-func (w *dirWriter) write(ctx context.Context, name string, data []byte) error {
+func (w *dirWriter) write(ctx context.Context, name, origin string, data []byte) error {
 	path := filepath.Join(w.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if w.archives {
-		return replaceWithArchive(path, data, func() error { return w.remove(name) })
+	if w.archives != nil {
+		return w.replaceWithArchive(name, origin, data)
 	}
 	out, err := core.OpenFile(ctx, path)
 	if err != nil {
@@ -198,9 +177,15 @@ func (w *dirWriter) write(ctx context.Context, name string, data []byte) error {
 }
 
 // remove deletes the named output, if it exists. It refuses to delete an input of the command.
-func (w *dirWriter) remove(name string) error {
+func (w *dirWriter) remove(name string) error { return w.removeFor(name, "") }
+
+// removeFor is remove for an output whose replacement may have been unpacked at next.
+func (w *dirWriter) removeFor(name, next string) error {
 	if err := w.checkRemovable(name); err != nil {
 		return err
+	}
+	if w.archives != nil {
+		return w.archives.Remove(name, next)
 	}
 	return os.RemoveAll(filepath.Join(w.dir, name))
 }
@@ -210,7 +195,7 @@ func (w *dirWriter) checkRemovable(name string) error {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && !w.archives:
+		case entry.IsDir() && w.archives == nil:
 			return fmt.Errorf("%s is a directory, where an output file belongs", file)
 		case entry.Type().IsRegular():
 			return w.app.CheckNotInput(file)

@@ -19,7 +19,7 @@ func PipelineCommand(a *core.App) *cobra.Command {
 			"stages read the outputs of the previous one. The commands run and infer also submit pipelines.",
 	}
 	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a),
-		pipelineFailures(a), pipelineResume(a), pipelineRecheck(a), pipelineDelete(a))
+		pipelineTable(a), pipelineFailures(a), pipelineResume(a), pipelineRecheck(a), pipelineDelete(a))
 	return c
 }
 

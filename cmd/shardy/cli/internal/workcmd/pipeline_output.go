@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -69,7 +70,11 @@ func (f outputFlags) write(ctx context.Context, s outputSource) error {
 	if err := checkHasFiles(ctx, s); err != nil {
 		return err
 	}
-	w := &dirWriter{app: s.app, api: s.api, dir: f.to, byOrigin: f.files, archives: f.archives}
+	w := &dirWriter{app: s.app, api: s.api, dir: f.to, byOrigin: f.files}
+	if f.archives {
+		w.archives = &taskdir.Set{Dir: w.dir}
+		defer reportKept(s.app, w.archives)
+	}
 	if _, err := w.download(ctx, s.id); err != nil {
 		return err
 	}
@@ -110,6 +115,9 @@ func pipelineOutput(a *core.App) *cobra.Command {
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			if err := output.check(); err != nil {
 				return err
+			}
+			if res, _ := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id}); res.GetPipeline().GetHasTable() {
+				a.Logf("these outputs lack their parameters; for the sweep's table: %s", tableCommand(a, id))
 			}
 			if follow {
 				_, stop := explainPipelineWaits(ctx, a, api, id)

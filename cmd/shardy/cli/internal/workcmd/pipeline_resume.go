@@ -23,6 +23,7 @@ func pipelineResume(a *core.App) *cobra.Command {
 		Use: "resume PIPELINE", Short: "Finish a pipeline that has failed or was cancelled", Args: cobra.ExactArgs(1),
 		Long: "Keep the verified outputs of the pipeline's current stage, compute its other chunks again, and continue with the later\n" +
 			"stages. --fuel, --memory and --max-output change the limits of the current stage. The pipeline keeps its ID.\n" +
+			"A pipeline that has completed without some chunks of its last stage retries those.\n" +
 			"A chunk that runs in segments continues from its last state, unless it has crashed or --memory is changed.",
 		Example: "  shardy pipeline resume 01k9x2 --fuel 1e12 --output counts.txt\n  shardy pipeline resume 01k9x2 --max-failures 10 --detach",
 	}
@@ -96,6 +97,9 @@ func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*ope
 		return nil, errors.Join(err, output.write(ctx, s))
 	case err != nil:
 		return nil, err
+	case output.to == "" && p.HasTable:
+		a.Logf("to write the table: %s", tableCommand(a, s.id))
+		return p, nil
 	case output.to == "":
 		a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s -o FILE", s.id))
 		return p, nil

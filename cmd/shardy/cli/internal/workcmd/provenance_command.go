@@ -87,7 +87,7 @@ func (f *RunFlags) checkPaths(paths ...string) error {
 
 // CheckRecordedOutput refuses an --output that a provenance file cannot describe.
 func (f *RunFlags) CheckRecordedOutput() error {
-	if f.Output == "" || f.Output == "-" {
+	if f.toStdout() {
 		return provenance.Uncheckedf("a provenance file needs an --output with a relative path")
 	}
 	return f.checkPaths(f.Output)

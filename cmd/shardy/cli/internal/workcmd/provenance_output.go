@@ -10,7 +10,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 )
 
 // converter describes the files that "shardy run" writes. table is nil unless the output is one.
@@ -55,7 +56,7 @@ func (f outputFlags) convertToDir(names []string, outputs provenance.Outputs, fi
 		if !f.archives {
 			return files.Copy(path, bytes.NewReader(data))
 		}
-		return walkArchive(data, func(h *tar.Header, content io.Reader) error {
+		return taskdir.Walk(data, func(h *tar.Header, content io.Reader) error {
 			if h.Typeflag == tar.TypeDir {
 				return nil
 			}
@@ -66,15 +67,15 @@ func (f outputFlags) convertToDir(names []string, outputs provenance.Outputs, fi
 
 // convert adds the files that download writes.
 func (o *sweepOutput) convert(outputs provenance.Outputs, files *provenance.Files) error {
-	outcome := func(task int) (sweep.Outcome, error) {
+	outcome := func(task int) (tasktable.Outcome, error) {
 		if claimed := outputs.List[task]; claimed.Failure != "" {
-			return sweep.Outcome{Failure: claimed.Failure, Stderr: claimed.Stderr}, nil
+			return tasktable.Outcome{Failure: claimed.Failure, Stderr: claimed.Stderr}, nil
 		}
 		data, err := outputs.Read(task)
 		if err != nil {
-			return sweep.Outcome{}, err
+			return tasktable.Outcome{}, err
 		}
-		return o.success(task, string(data))
+		return o.table.Success(string(data))
 	}
 	err := files.Write(o.file, func(w io.Writer) error {
 		_, err := o.table.Write(w, outcome)

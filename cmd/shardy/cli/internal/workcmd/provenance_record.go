@@ -11,12 +11,10 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
@@ -27,6 +25,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -68,6 +67,7 @@ var revision = sync.OnceValue(func() string {
 
 // StartRecording sets f.Recorder if --provenance is set. It refuses a command that another machine could not repeat.
 func (f *RunFlags) StartRecording(a *core.App, command CommandRecord) error {
+	f.words = command.words
 	switch {
 	case f.provenance == "" || f.dryRun:
 		return nil
@@ -83,6 +83,9 @@ func (f *RunFlags) StartRecording(a *core.App, command CommandRecord) error {
 	}
 	r := &Recorder{file: f.provenance, joined: f.stageBeforeJoin(), stderr: f.hasTable() && f.lastStage().keepStderr}
 	r.Command = command.words
+	if f.isSweep() {
+		r.SweepRules = provenance.SweepRules
+	}
 	r.Versions = ReleaseVersions()
 	if err := cmp.Or(r.locate(f.Output), f.checkProvenanceOutside(), a.DeclareOutput(r.file+provenance.OutputsSuffix)); err != nil {
 		return err
@@ -252,6 +255,12 @@ func (r *Recorder) describeDeployment(ctx context.Context, api *core.Client) err
 	r.InputLimit = policy.Policy.GetMaxInputBytes()
 	r.OutputLimit = policy.Policy.GetMaxOutputBytes()
 	r.Resumed = res.Pipeline.GetResumptions() > 0
+	if r.Resumed {
+		r.MaxFailures = res.MaxFailures
+	}
+	for _, l := range res.ChangedLimits[max(0, len(res.ChangedLimits)-provenance.MaxLimits):] {
+		r.Limits = append(r.Limits, provenance.Limits{Stage: l.Stage, Fuel: l.FuelLimit, Memory: l.MemoryBytes, MaxOutput: l.MaxOutputBytes})
+	}
 	return nil
 }
 
@@ -312,24 +321,13 @@ var errNoIntermediate = errors.New("an orchestrator of an earlier release does n
 // intermediateResults is like Client.Results for the stage before the first join.
 func (r *Recorder) intermediateResults(ctx context.Context, api *core.Client) iter.Seq2[*operatorv1.ChunkResult, error] {
 	req := &operatorv1.WatchResultsRequest{Id: r.Pipeline, Stage: new(uint32(r.joined))}
-	open := func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
-		return api.WatchResults(ctx, req)
-	}
-	followsJoin := func(res *operatorv1.ChunkResult) bool { return res.InputChunk == nil }
 	return func(yield func(*operatorv1.ChunkResult, error) bool) {
-		for res, err := range client.Stream(ctx, api.Client, open) {
-			if slices.ContainsFunc(res.GetResults(), followsJoin) { // The orchestrator has ignored the stage.
+		for result, err := range watchResults(ctx, api, req) {
+			if err == nil && result.InputChunk == nil { // The orchestrator has ignored the stage.
 				err = errNoIntermediate
 			}
-			if err != nil {
-				yield(nil, err)
+			if !yield(result, err) || err != nil {
 				return
-			}
-			req.Cursor = max(req.Cursor, res.Cursor)
-			for _, result := range res.Results {
-				if !yield(result, nil) {
-					return
-				}
 			}
 		}
 	}
@@ -344,7 +342,7 @@ func (r *Recorder) addFailures(ctx context.Context, api *core.Client, to outcome
 		if c.InputChunk == nil {
 			continue
 		}
-		output := provenance.Output{Failure: cmp.Or(c.Cause, unknownCause)}
+		output := provenance.Output{Failure: cmp.Or(c.Cause, tasktable.UnknownCause)}
 		if r.stderr {
 			output.Stderr, _ = link.SplitErrors(c.Stderr)
 		}
@@ -376,7 +374,7 @@ func (l outcomeList) put(chunk uint32, output provenance.Output, data []byte) er
 // addResults numbers the results by the chunks of the input, unless they follow a join.
 func (l outcomeList) addResults(ctx context.Context, api *core.Client, results iter.Seq2[*operatorv1.ChunkResult, error]) error {
 	for res, err := range results {
-		output := provenance.Output{Failure: unknownCause}
+		output := provenance.Output{Failure: tasktable.UnknownCause}
 		var data []byte
 		if err == nil && res.Output != nil {
 			data, err = readResult(ctx, api, res)

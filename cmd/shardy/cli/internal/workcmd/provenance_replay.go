@@ -22,6 +22,9 @@ type Replay struct {
 	Check func(provenance.Work) error
 }
 
+// hasFirstRules reports whether the flags come from a provenance file without provenance.Run.SweepRules.
+func (f *RunFlags) hasFirstRules() bool { return f.Replay != nil && f.Replay.Recorded.SweepRules == 0 }
+
 // ReplayRun replays "shardy run".
 func ReplayRun(ctx context.Context, a *core.App, r *Replay) error {
 	f := &RunFlags{Replay: r}
@@ -76,6 +79,9 @@ func (r *Replay) Work(ctx context.Context, a *core.App, b *Batch, f *RunFlags) (
 		w.Stages = append(w.Stages, p)
 	}
 	w.MaxFailures = f.failures
+	if b.tasks != nil {
+		w.Tasks = b.tasks.All()
+	}
 	w.Chunks = func(yield func(client.Chunk) bool) {
 		for chunk := range b.submitted(f) {
 			if f.sweep.table != "" { // The origin has the content of a row.
@@ -95,10 +101,14 @@ type batchStage struct {
 	module             []byte
 	shared             *Chunks
 	script             *script
+
+	// These are set if the stage runs a file of the user's.
+	file  string
+	flags *RunFlags
 }
 
 func (b *Batch) stages(f *RunFlags) []*batchStage {
-	first := &batchStage{module: b.Module, shared: &b.SharedData, script: b.script}
+	first := &batchStage{module: b.Module, shared: &b.SharedData, script: b.script, file: b.File, flags: f}
 	first.Fuel = f.Fuel
 	first.MaxOutput = f.MaxOutput
 	all := []*batchStage{first}
@@ -109,6 +119,8 @@ func (b *Batch) stages(f *RunFlags) []*batchStage {
 		if l := w.local; l != nil {
 			s.shared = &l.flags.SharedData
 			s.script = l.script
+			s.file = l.file
+			s.flags = l.flags
 			s.Fuel = l.flags.Fuel
 			s.MaxOutput = l.flags.MaxOutput
 			s.Feed = l.feed

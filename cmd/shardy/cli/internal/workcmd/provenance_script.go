@@ -72,8 +72,8 @@ func (s *script) replay(ctx context.Context, a *core.App, r *Replay, recorded pr
 	if err != nil {
 		return err
 	}
-	s.packages, err = s.disclose(a, site)
-	if err := cmp.Or(err, s.checkPackages(a, runtime.Runtime)); err != nil {
+	s.disclose(a, site)
+	if err := s.checkPackages(a, runtime.Runtime); err != nil {
 		return err
 	}
 	packages := pythonjob.Encode(s.packages)

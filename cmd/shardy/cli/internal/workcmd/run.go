@@ -40,6 +40,7 @@ type RunFlags struct {
 	later                 []*localStage          // the stages after the first
 	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
 
+	words      []string // the flags and arguments that define the work; set by StartRecording
 	provenance string
 	Recorder   *Recorder // set by StartRecording, if there is a provenance file to write
 	Replay     *Replay   // set if the flags come from a provenance file
@@ -60,6 +61,8 @@ The program's arguments follow "--". With --param or --params, the run is a para
 {NAME} stands for each task's value, and the output is a table. With --split files, {file} names each task's file.
 
 When text is split into lines or records, input that is compressed with gzip, zstd or bzip2 is decompressed.
+
+The run continues if this command is interrupted. The same command then waits for it again, and computes nothing twice.
 
 With a --time-limit above 5m, a program or script runs in segments, so that a chunk continues when its workers leave.
 
@@ -246,7 +249,7 @@ func (f *RunFlags) outputFlags() outputFlags {
 // run runs the module, which was read from file, and the later stages of f.
 func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFlags) error {
 	switch {
-	case a.JSON && !f.detach && !f.dryRun && (f.Output == "-" || f.Output == ""):
+	case a.JSON && !f.detach && !f.dryRun && f.toStdout():
 		return core.Usagef("--json uses stdout: specify a file for the output with --output")
 	case f.Input == "-" && f.canary == "-":
 		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
@@ -267,6 +270,9 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	defer f.sweep.close()
 	b, table, err := readRun(ctx, a, api, file, module, f)
 	if err != nil {
+		return err
+	}
+	if err := b.examine(ctx, a, api, f); err != nil {
 		return err
 	}
 	if f.dryRun {
@@ -302,7 +308,7 @@ func readRun(
 	}
 	a.AddNotes(b.notes...)
 	if f.hasTable() {
-		table, err = newSweepOutput(a, f, b.tasks.Grid)
+		table, err = newSweepOutput(a, f, b.tasks.All())
 	}
 	return b, table, err
 }
@@ -311,7 +317,7 @@ func readRun(
 func (c *computation) runToOutput(ctx context.Context, output outputFlags) error {
 	a, f := c.app, c.flags
 	c.output = &output
-	if output.files && f.Output != "-" && f.Output != "" {
+	if output.files && !f.toStdout() {
 		if err := a.DeclareOutputFiles(f.Output, c.batch.Names, f.Input); err != nil {
 			return err
 		}
@@ -368,3 +374,5 @@ func printRun(a *core.App, r RunResult) error {
 	}
 	return a.PrintLine("%s", r.ID)
 }
+
+func (f *RunFlags) toStdout() bool { return f.Output == "-" || f.Output == "" }

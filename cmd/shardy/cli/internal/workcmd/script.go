@@ -33,8 +33,9 @@ type script struct {
 	variant *operatorv1.Program
 
 	// These fields are set by chooseRuntime.
-	runtime  *operatorv1.ResolveRuntimeResponse
-	packages []pythonjob.File
+	runtime          *operatorv1.ResolveRuntimeResponse
+	packages         []pythonjob.File
+	credentials, own []string // of the packages; see pythonjob.Disclosure
 
 	compiled bool // jobs receive the bytecode of the packages
 }
@@ -121,12 +122,25 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 			return err
 		}
 	}
-	s.packages, err = s.disclose(a, site)
-	if err != nil {
-		return err
-	}
+	s.disclose(a, site)
 	s.runtime = res
 	return s.checkPackages(a, res.Runtime)
+}
+
+// disclose chooses the files of the site that may be uploaded.
+func (s *script) disclose(a *core.App, site *pythonjob.Site) {
+	if s.flags.credentials == credentialsSend {
+		s.packages = site.Files()
+		return
+	}
+	d := pythonjob.Disclose(s.Script, site.Files(), site.IsInstalled)
+	s.packages = d.Packages
+	s.credentials = d.Credentials
+	s.own = d.Own
+	if len(d.Withheld) > 0 {
+		warn(a, fmt.Sprintf("jobs do not receive these files, which seem to hold credentials: %s; "+
+			"if the script needs them, set --credentials send", firstNames(d.Withheld)))
+	}
 }
 
 // runtimeWith returns the Python runtime that the orchestrator chooses for the modules, or nil.
@@ -151,6 +165,9 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	f := s.flags
 	if err := s.chooseRuntime(ctx, a, api); err != nil {
 		return nil, err
+	}
+	if len(s.own) > 0 {
+		a.Logf("sending these files of yours, which workers can read: %s", firstNames(s.own))
 	}
 	runtime := s.runtime
 	request := s.request(runtime.Runtime.GetName())

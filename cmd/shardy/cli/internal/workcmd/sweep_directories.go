@@ -3,14 +3,15 @@ package workcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -25,7 +26,7 @@ func (o *sweepOutput) claimDirectory() error {
 	if err := cmp.Or(o.app.DeclareOutput(o.file), outputFlags{to: o.dir, archives: true}.check()); err != nil {
 		return err
 	}
-	w := &dirWriter{app: o.app, dir: o.dir, archives: true}
+	w := &dirWriter{app: o.app, dir: o.dir, archives: o.dirs}
 	old, err := w.leftovers()
 	for i := 0; i < len(old) && err == nil; i++ {
 		err = w.checkRemovable(old[i])
@@ -59,32 +60,47 @@ func (o *sweepOutput) writeDirectories(ctx context.Context) error {
 				return err
 			}
 		}
-		w := &dirWriter{app: o.app, dir: o.dir, archives: true}
-		if err := w.removeOtherNumbers(); err != nil {
-			return err
+		w := &dirWriter{app: o.app, dir: o.dir, archives: o.dirs}
+		old, err := w.leftovers()
+		for i := 0; i < len(old) && err == nil; i++ {
+			err = w.removeFor(old[i], filepath.Join(staging, old[i]))
 		}
-		for task := range o.table.Grid.Len {
-			name := strconv.Itoa(task)
-			err := os.Rename(filepath.Join(staging, name), filepath.Join(o.dir, name))
-			if err != nil && !errors.Is(err, fs.ErrNotExist) { // A failed task has no directory.
-				return err
-			}
+		for task := 0; task < o.table.Tasks.Len && err == nil; task++ {
+			err = o.install(task, staging)
 		}
-		return nil
+		return err
 	})
+}
+
+// install moves the directory of a task out of staging, if it has one.
+func (o *sweepOutput) install(task int, staging string) error {
+	name := strconv.Itoa(task)
+	unpacked := filepath.Join(staging, name)
+	values, err := o.table.Tasks.Values(task)
+	if err != nil || !isDir(unpacked) {
+		return err
+	}
+	for i, value := range values {
+		values[i] = o.table.Tasks.Names[i] + "=" + value
+	}
+	slices.Sort(values)                                   // A task stays the same if its parameters change their order.
+	if err := o.dirs.Remove(name, unpacked); err != nil { // The user may have a file or a link with this name.
+		return err
+	}
+	return o.dirs.Install(name, unpacked, strings.Join(values, " "))
 }
 
 func (o *sweepOutput) unpackAll(ctx context.Context, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	for task := range o.table.Grid.Len {
+	for task := range o.table.Tasks.Len {
 		stored, err := o.store.Get(task)
-		if err == nil && stored[0] == "" {
-			err = unpack(filepath.Join(dir, strconv.Itoa(task)), []byte(stored[1]))
+		if err == nil && stored != nil && stored[0] == "" {
+			err = taskdir.Unpack(filepath.Join(dir, strconv.Itoa(task)), []byte(stored[1]))
 		}
 		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
-			return fmt.Errorf("%s: %w", o.table.Grid.Describe(task), err)
+			return fmt.Errorf("%s: %w", o.describe(task), err)
 		}
 	}
 	return nil
@@ -93,4 +109,9 @@ func (o *sweepOutput) unpackAll(ctx context.Context, dir string) error {
 func isRegular(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && info.Mode().IsRegular()
+}
+
+func isDir(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.IsDir()
 }

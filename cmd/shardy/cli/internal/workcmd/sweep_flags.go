@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -20,8 +21,11 @@ type sweepFlags struct {
 	params, paths, templates []string
 	table, decimal, stdin    string
 	format, parse            string
+	local                    []string
+	plainCells               bool
 
 	dashed   bool         // the arguments followed "--", and so may have placeholders
+	archives bool         // the outputs of a stored table are archives, even if their files are not wanted
 	paramDir string       // the directory of the pipeline file that has set params
 	rows     *sweep.Store // the rows of the table, once it has been read
 }
@@ -42,9 +46,19 @@ func (s *sweepFlags) addFlags(c *cobra.Command) {
 	f.StringArrayVar(&s.templates, "template", nil,
 		"give each task the file NAME, which is FILE with its placeholders replaced, as NAME=FILE (repeatable)")
 	f.StringVar(&s.stdin, "stdin-template", "", "`FILE` that becomes each task's standard input, with its placeholders replaced")
+	f.StringArrayVar(&s.local, "local-column", nil,
+		"`NAME` of a column of --params that only appears in the table: it is not sent, and affects neither reuse nor random numbers (repeatable)")
+	s.addTableFlags(c)
+	flaggroup.Add(c, "Sweep", "param", "params", "decimal", "local-column", "path", "template", "stdin-template", "format", "parse", "plain-cells")
+}
+
+// addTableFlags adds only the flags for the form of the table.
+func (s *sweepFlags) addTableFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.BoolVar(&s.plainCells, "plain-cells", false,
+		"in CSV and TSV, put no apostrophe before a text such as -O2 or =x; do not open such a table in a spreadsheet")
 	f.StringVar(&s.format, "format", "", "format of the table: csv, tsv or jsonl (default: by the extension of --output, or csv)")
 	f.StringVar(&s.parse, "parse", "", "turn outputs into columns: json; csv, with a header; or csv=NAME,NAME, without one")
-	flaggroup.Add(c, "Sweep", "param", "params", "decimal", "path", "template", "stdin-template", "format", "parse")
 }
 
 func (s *sweepFlags) hasParameters() bool { return len(s.params) > 0 || s.table != "" }
@@ -60,7 +74,7 @@ func (f *RunFlags) isSweep() bool {
 // hasTable reports whether the output is a table of the tasks.
 func (f *RunFlags) hasTable() bool {
 	s := &f.sweep
-	asksForTable := s.format+s.parse != "" || sweep.FormatOf(f.Output) != ""
+	asksForTable := s.format+s.parse != "" || tasktable.FormatOf(f.Output) != ""
 	return !f.joinsOutputs() && (s.hasParameters() || f.isSweep() && asksForTable)
 }
 
@@ -97,6 +111,10 @@ func (f *RunFlags) checkSweepFlags() error {
 		return core.Usagef("--path, --template and --stdin-template apply to a sweep: add --param, --params or --split files")
 	case !f.hasTable() && s.format+s.parse != "":
 		return core.Usagef("--format and --parse apply to a table of tasks, which needs --param, --params or --split files, and no --reduce")
+	case !f.hasTable() && s.plainCells:
+		return core.Usagef("--plain-cells applies to a table of tasks, which needs --param, --params or --format, and no --reduce")
+	case len(s.local) > 0 && s.table == "":
+		return core.Usagef("--local-column names a column of --params: add that")
 	case s.decimal != "" && (s.table == "" || s.decimal != "point" && s.decimal != "comma"):
 		return core.Usagef("--decimal %s: want point or comma, together with --params", s.decimal)
 	case f.keepStderr && len(f.later) > 0,
@@ -124,10 +142,10 @@ func (f *RunFlags) tableOutput() (file, dir string) {
 	switch {
 	case !f.lastStage().outputFiles:
 		return f.Output, ""
-	case sweep.FormatOf(f.Output) != "":
+	case tasktable.FormatOf(f.Output) != "":
 		return f.Output, strings.TrimSuffix(f.Output, filepath.Ext(f.Output)) + "-files"
 	}
-	return filepath.Join(f.Output, "results."+cmp.Or(f.sweep.format, string(sweep.CSV))), cmp.Or(f.Output, "-")
+	return filepath.Join(f.Output, "results."+cmp.Or(f.sweep.format, string(tasktable.CSV))), cmp.Or(f.Output, "-")
 }
 
 // outputIsDir reports whether --output names a directory.
@@ -140,14 +158,14 @@ func (f *RunFlags) outputIsDir() bool {
 }
 
 // tableFormat returns the format of the table in the named file.
-func (s *sweepFlags) tableFormat(file string) (sweep.Format, error) {
+func (s *sweepFlags) tableFormat(file string) (tasktable.Format, error) {
 	misleading := []string{".json", ".xlsx", ".xls", ".ods", ".parquet", ".npy", ".gz", ".zst", ".bz2", ".xz"}
-	format := sweep.FormatOf("." + s.format)
+	format := tasktable.FormatOf("." + s.format)
 	switch {
 	case s.format != "" && format == "":
 		return "", core.Usagef("--format %s: want csv, tsv or jsonl", s.format)
 	case s.format == "" && slices.Contains(misleading, strings.ToLower(filepath.Ext(file))):
 		return "", core.Usagef("--output %s: a table is written as .csv, .tsv or .jsonl; --format allows any name", file)
 	}
-	return cmp.Or(format, sweep.FormatOf(file), sweep.CSV), nil
+	return cmp.Or(format, tasktable.FormatOf(file), tasktable.CSV), nil
 }

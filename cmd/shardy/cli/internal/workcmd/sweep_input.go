@@ -63,6 +63,9 @@ func readSweep(ctx context.Context, a *core.App, file string, module []byte, f *
 		return p, err
 	}
 	grid, err := sweep.NewGrid(axes)
+	if err == nil {
+		err = grid.KeepLocal(f.sweep.local)
+	}
 	if err != nil {
 		return p, core.Usage(err)
 	}
@@ -169,9 +172,13 @@ func (r *sweepReader) readTemplate(flag, file, target string) error {
 // readAxes returns the axes of --split files, --params and each --param, and the names of the files.
 func (r *sweepReader) readAxes() (axes []sweep.Axis, files []string, err error) {
 	f := r.flags
+	parse := sweep.ParseParam
+	if f.hasFirstRules() {
+		parse = sweep.ParseFirstParam
+	}
 	var lists []sweep.Axis
 	for _, text := range f.sweep.params {
-		axis, err := sweep.ParseParam(text)
+		axis, err := parse(text)
 		if err != nil {
 			return nil, nil, core.Usagef("--param %s: %w", phrase.Clip(text, 80), err)
 		}
@@ -231,7 +238,7 @@ func (r *sweepReader) readTable(expected []string) (axis sweep.Axis, err error) 
 		return axis, err
 	}
 	r.flags.sweep.rows = store
-	axis, err = sweep.TableAxis(rows, r.flags.sweep.decimal, store)
+	axis, err = sweep.TableAxis(rows, r.flags.sweep.decimal, r.flags.sweep.local, store)
 	if sourceName(name) != "" {
 		axis.Dir, _ = filepath.Split(name)
 	}
@@ -276,7 +283,7 @@ func (r *sweepReader) open(name string) (files []sweep.File, err error) {
 
 // checkOutside refuses an output in an input directory, from which the next run would upload it.
 func (r *sweepReader) checkOutside(dir string) error {
-	if r.flags.Output == "-" || r.flags.Output == "" {
+	if r.flags.toStdout() {
 		return nil
 	}
 	return r.app.DeclareOutputFiles(r.flags.Output, nil, dir)

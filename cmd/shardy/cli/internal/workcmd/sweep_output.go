@@ -1,46 +1,49 @@
 package workcmd
 
 import (
-	"archive/tar"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
-	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/x/tasktable"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// unknownCause describes a failure for which the orchestrator has given no cause.
-const unknownCause = "unknown cause"
 
 // A sweepOutput collects the outcomes of a sweep's tasks while they run, and writes the table and the directories once
 // the pipeline has completed. Corrections thus never leave a wrong row, even in a pipe.
 type sweepOutput struct {
 	app       *core.App
-	table     sweep.Table
+	table     tasktable.Table
 	file, dir string // see RunFlags.tableOutput
-	archives  bool
+	// present says that the table has the outcomes so far, whatever the state of the pipeline.
+	present bool
+	dirs    *taskdir.Set // in dir
 
 	// store holds for each task the cause of its failure, or "", and then its standard error or its output.
-	store     *sweep.Store
-	summary   sweep.Summary
-	allFailed bool
+	store   *sweep.Store
+	summary tasktable.Summary
 }
 
 // newSweepOutput returns the output that the flags describe. It does not touch any file.
-func newSweepOutput(a *core.App, f *RunFlags, grid *sweep.Grid) (o *sweepOutput, err error) {
+func newSweepOutput(a *core.App, f *RunFlags, tasks tasktable.Tasks) (o *sweepOutput, err error) {
 	last := f.lastStage()
-	o = &sweepOutput{app: a, archives: last.outputFiles || last.keepStderr}
+	o = &sweepOutput{app: a}
 	o.file, o.dir = f.tableOutput()
-	o.table = sweep.Table{Grid: grid, Stderr: last.keepStderr}
+	o.table = tasktable.Table{
+		Tasks:      tasks,
+		Stderr:     last.keepStderr,
+		Archives:   last.outputFiles || last.keepStderr || f.sweep.archives,
+		PlainCells: f.sweep.plainCells,
+		FirstRules: f.hasFirstRules(),
+	}
+	o.dirs = f.taskDirs(o.dir)
 	switch o.dir {
 	case "":
 	case "-":
@@ -54,7 +57,7 @@ func newSweepOutput(a *core.App, f *RunFlags, grid *sweep.Grid) (o *sweepOutput,
 	if err != nil {
 		return nil, err
 	}
-	o.table.Parser, err = sweep.NewParser(f.sweep.parse)
+	o.table.Parser, err = tasktable.NewParser(f.sweep.parse)
 	if err := cmp.Or(err, o.table.Validate()); err != nil {
 		return nil, core.Usage(err)
 	}
@@ -80,9 +83,15 @@ func (o *sweepOutput) open() (err error) {
 	return err
 }
 
+func (o *sweepOutput) close() {
+	o.store.Close()
+	reportKept(o.app, o.dirs)
+}
+
+func (o *sweepOutput) describe(task int) string { return sweep.Describe(o.table.Tasks, task) }
+
 // runToTable is run for an output that is a table.
 func (c *computation) runToTable(ctx context.Context, o *sweepOutput) error {
-	c.attachID = cmp.Or(c.flags.requestID, "sweep-"+strings.ToLower(rand.Text()))
 	if c.flags.detach {
 		err := c.run(ctx)
 		if err == nil {
@@ -94,25 +103,36 @@ func (c *computation) runToTable(ctx context.Context, o *sweepOutput) error {
 	if err := o.open(); err != nil {
 		return err
 	}
-	defer o.store.Close()
+	defer o.close()
 	c.download = o.download
 	if err := c.run(ctx); err != nil {
 		// A pipeline without any output fails. Its table lists the causes, but must not replace earlier results.
-		o.allFailed = int(min(c.result.Failed, c.flags.failures)) == o.table.Grid.Len
-		if o.allFailed && !isRegular(o.file) {
+		allFailed := int(min(c.result.Failed, c.flags.failures)) == o.table.Tasks.Len
+		if allFailed && !isRegular(o.file) {
+			o.present = true
 			_, tableErr := o.download(ctx, outputSource{app: c.app, api: c.api, id: c.result.ID})
 			return errors.Join(err, tableErr)
 		}
 		return err
 	}
+	err := o.report()
+	c.result.Notes = c.app.Notes
+	return err
+}
+
+// report tells the user what is unusual about the table that was written. Unparsed outputs are an error.
+func (o *sweepOutput) report() error {
+	if n := o.summary.Escaped; n > 0 {
+		o.app.Logf("the table has an apostrophe in %s that a spreadsheet would take for a formula: --plain-cells omits it",
+			phrase.Count(n, "cell"))
+	}
 	if n := o.summary.Encoded; n > 0 {
-		c.app.AddNotes(fmt.Sprintf("the table has %s that is not UTF-8 text, written as %s followed by base64",
-			"content in "+phrase.Count(n, "cell"), sweep.BinaryPrefix))
-		c.result.Notes = c.app.Notes
+		o.app.AddNotes(fmt.Sprintf("the table has %s that is not UTF-8 text, written as %s followed by base64",
+			"content in "+phrase.Count(n, "cell"), tasktable.BinaryPrefix))
 	}
 	if n := o.summary.Unparsed; n > 0 {
-		return core.Exitf(core.ExitFailed, "--parse cannot read %s, which the table has in the column \"output\"; the first is that of %s",
-			phrase.Count(n, "output"), o.summary.FirstUnparsed)
+		return core.Exitf(core.ExitFailed, "--parse cannot read %s, which the table has in the column \"output\"; the first is that of %s: %w",
+			phrase.Count(n, "output"), o.describe(o.summary.FirstUnparsed), o.summary.ParseError)
 	}
 	return nil
 }
@@ -122,8 +142,10 @@ func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64
 	err = o.collect(ctx, s)
 	_, changed := errors.AsType[contentError](err)
 	for again := changed; again || core.Reason(err) == reasonCorrected; again = false {
-		if err := awaitEnd(ctx, s.api, s.id); err != nil {
-			return 0, err
+		if !o.present {
+			if err := awaitEnd(ctx, s.api, s.id); err != nil {
+				return 0, err
+			}
 		}
 		err = o.collect(ctx, s)
 	}
@@ -143,7 +165,7 @@ func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64
 
 // collect fills the store. It returns a contentError if an outcome has changed while it was read.
 func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
-	known := make([]bool, o.table.Grid.Len)
+	known := make([]bool, o.table.Tasks.Len)
 	o.store.Reset(len(known))
 	put := func(task *uint32, texts ...string) error {
 		if task == nil || int64(*task) >= int64(len(known)) {
@@ -152,7 +174,11 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 		known[*task] = texts != nil
 		return o.store.Put(int(*task), texts...)
 	}
-	for r, err := range s.api.Results(ctx, s.id) {
+	results := s.api.Results(ctx, s.id)
+	if o.present {
+		results = watchResults(ctx, s.api, &operatorv1.WatchResultsRequest{Id: s.id, NoWait: true})
+	}
+	for r, err := range results {
 		var texts []string
 		if err == nil && r.Output != nil {
 			var data []byte
@@ -166,56 +192,35 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 			return err
 		}
 	}
-	p, err := s.api.Wait(ctx, s.id, nil)
-	if err != nil && (!o.allFailed || p == nil) {
-		return err
-	}
-	if p.Failed > 0 {
-		for c, err := range s.api.FailedChunks(ctx, s.id) {
-			if err != nil {
-				return err
-			}
-			stderr, _ := link.SplitErrors(c.Stderr)
-			if err := put(c.InputChunk, cmp.Or(c.Cause, unknownCause), stderr); err != nil {
-				return err
-			}
+	if !o.present {
+		if _, err := s.api.Wait(ctx, s.id, nil); err != nil {
+			return err
 		}
 	}
-	if task := slices.Index(known, false); task >= 0 {
-		return contentError{fmt.Errorf("the outcome of %s has changed: run the command again", o.table.Grid.Describe(task))}
+	for c, err := range s.api.FailedChunks(ctx, s.id) {
+		if err != nil {
+			return err
+		}
+		failed := tasktable.Failed(c)
+		if err := put(c.InputChunk, failed.Failure, failed.Stderr); err != nil {
+			return err
+		}
+	}
+	if task := slices.Index(known, false); task >= 0 && !o.present {
+		return contentError{fmt.Errorf("the outcome of %s has changed: run the command again", o.describe(task))}
 	}
 	return nil
 }
 
-func (o *sweepOutput) outcome(task int) (outcome sweep.Outcome, err error) {
+func (o *sweepOutput) outcome(task int) (outcome tasktable.Outcome, err error) {
 	stored, err := o.store.Get(task)
 	switch {
 	case err != nil:
 		return outcome, err
+	case stored == nil:
+		return tasktable.Outcome{Unfinished: true}, nil
 	case stored[0] != "":
-		return sweep.Outcome{Failure: stored[0], Stderr: stored[1]}, nil
+		return tasktable.Outcome{Failure: stored[0], Stderr: stored[1]}, nil
 	}
-	return o.success(task, stored[1])
-}
-
-// success returns the outcome of a task that has an output.
-func (o *sweepOutput) success(task int, output string) (outcome sweep.Outcome, err error) {
-	if !o.archives {
-		return sweep.Outcome{Stdout: output}, nil
-	}
-	streams := map[string]*string{"stdout": &outcome.Stdout, "stderr": &outcome.Stderr}
-	for archive := tar.NewReader(strings.NewReader(output)); ; {
-		member, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return outcome, nil
-		}
-		if err == nil && streams[member.Name] != nil {
-			var data []byte
-			data, err = io.ReadAll(io.LimitReader(archive, int64(len(output))))
-			*streams[member.Name] = string(data)
-		}
-		if err != nil {
-			return outcome, fmt.Errorf("the output of %s is not an archive: %w", o.table.Grid.Describe(task), err)
-		}
-	}
+	return o.table.Success(stored[1])
 }

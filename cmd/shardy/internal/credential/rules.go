@@ -1,4 +1,6 @@
-package pythonjob
+// Package credential finds what looks like a key or a password in the things that a run sends to workers. Its results
+// name a credential and its place, and never have its value.
+package credential
 
 import (
 	"bytes"
@@ -20,7 +22,9 @@ var (
 		regexp.MustCompile(`gh[opsur]_[^\W_]{30,}`),
 		regexp.MustCompile(`github_pat_\w{30,}`),
 		regexp.MustCompile(`glpat-[\w-]{20,}`),
-		regexp.MustCompile(`A([KS]IA[A-Z0-9]{16}|Iza[\w-]{35})`),
+		regexp.MustCompile(`AKIA[A-Z0-9]{16}`),
+		regexp.MustCompile(`ASIA[A-Z0-9]{16}`),
+		regexp.MustCompile(`AIza[\w-]{35}`),
 		regexp.MustCompile(`xox[abprs]-\d[\w-]{16}`),
 		regexp.MustCompile(`hf_[^\W_]{34}`),
 	}
@@ -69,53 +73,7 @@ var (
 		`^(<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|[x*.]+|(?i:none|null|true|false)` +
 			`|.*[:?] |[A-Za-z ]+:|(?i:.*(password|passphrase|secret| key| token)[:?]))$`,
 	)
-
-	// Code may read a file that it does not name if it lists a directory, finds its own one, or passes anything but
-	// one literal to a function that opens files.
-	computesPaths = regexp.MustCompile(`(glob|iterdir|listdir|scandir|walk|joinpath|path\.join|chdir)\(` +
-		`|__file__|__path__|resources|pkgutil` +
-		`|(open|Path|\bread(_\w+)?|\bload_\w+|loadtxt|_file|dotenv_values)\(\s*([^\s\d"')]|["'][^"']*["']\s*[^\s,)])`)
 )
-
-// A Disclosure says what a script and its packages reveal to workers. It never holds the value of a credential.
-type Disclosure struct {
-	Packages    []File   // the files to send
-	Own         []string // the names of those that are not installed
-	Withheld    []string // the names of the data files that have a credential, and that no source refers to
-	Credentials []string // the places of the credentials that remain, such as "API_KEY in app/settings.py"
-}
-
-// Disclose examines a script and its packages. installed reports whether a file belongs to an installed package, whose
-// documentation often has invented passwords. Such a file is only searched for keys, and is never withheld.
-func Disclose(script Script, packages []File, installed func(name string) bool) (d Disclosure) {
-	// The sources are kept by wheel, because a wheel finds no files but its own unless the user's code names them.
-	settings := strings.Join(slices.Concat(script.Args, script.Env), "\n")
-	sources := map[string][]byte{"": slices.Concat(script.Data, []byte(settings))}
-	for _, f := range packages {
-		if path.Ext(f.Name) == ".py" && !installed(f.Name) {
-			sources[f.Wheel] = append(sources[f.Wheel], f.Data...)
-		}
-	}
-	d.add(sourceCredential(script.Data), script.Name)
-	d.add(dataCredential(argumentSettings(script.Args)), "the arguments")
-	d.add(dataCredential([]byte(strings.Join(script.Env, "\n"))), "the environment")
-	for _, f := range packages {
-		if installed(f.Name) {
-			d.add(keyIn(f.Data), f.Name)
-			d.Packages = append(d.Packages, f)
-			continue
-		}
-		what := f.Credential()
-		if what != "" && !mayBeRead(f.Name, sources[""]) && !mayBeRead(f.Name, sources[f.Wheel]) {
-			d.Withheld = append(d.Withheld, f.Name)
-			continue
-		}
-		d.add(what, f.Name)
-		d.Packages = append(d.Packages, f)
-		d.Own = append(d.Own, f.Name)
-	}
-	return d
-}
 
 // argumentSettings returns the arguments on separate lines, and also "--flag=value" for a flag and the word after it.
 func argumentSettings(args []string) []byte {
@@ -129,46 +87,25 @@ func argumentSettings(args []string) []byte {
 	return []byte(strings.Join(lines, "\n"))
 }
 
-func (d *Disclosure) add(what, where string) {
-	if what != "" {
-		d.Credentials = append(d.Credentials, what+" in "+where)
-	}
-}
-
-// mayBeRead errs towards true, because a script may take a missing file for an optional one and print a wrong result.
-func mayBeRead(file string, sources []byte) bool {
-	if path.Ext(file) == ".py" || strings.HasSuffix(path.Dir(file), "-info") { // Python itself reads these.
-		return true
-	}
-	parts := []string{regexp.QuoteMeta(stem(file))}
-	if ext := path.Ext(file); ext != "" {
-		parts = append(parts, `(["'}*]|%s)`+regexp.QuoteMeta(ext)) // as in f"{name}.ini"
-	}
-	for directory := range strings.SplitSeq(path.Dir(file), "/") {
-		parts = append(parts, `["'/]`+regexp.QuoteMeta(directory)+`(/?["']|/[\w-]*[{%])`)
-	}
-	mentioned, err := regexp.Match(strings.Join(parts, "|"), sources) // It fails for a name that is not UTF-8.
-	return err != nil || mentioned || computesPaths.Match(sources)
-}
-
 func stem(file string) string { return strings.TrimSuffix(path.Base(file), path.Ext(file)) }
 
-// Credential names the credentials that the file seems to have, without their values. It returns "" if it has none.
-func (f File) Credential() string {
-	switch path.Ext(f.Name) {
+// InFile names the credentials that a file seems to have, without their values. It returns "" if it has none.
+func InFile(name string, data []byte) string {
+	switch path.Ext(name) {
 	case ".py":
-		return sourceCredential(f.Data)
+		return InSource(data)
 	case ".p12", ".pfx", ".jks", ".keystore":
 		return "a key"
 	}
-	word := bytes.TrimSpace(f.Data)
-	if len(word) <= maxSettingsBytes && !bytes.ContainsAny(word, " \n\"'") && looksSecret(stem(f.Name), string(word)) {
+	word := bytes.TrimSpace(data)
+	if len(word) <= maxSettingsBytes && !bytes.ContainsAny(word, " \n\"'") && looksSecret(stem(name), string(word)) {
 		return "a key or a password" // The file is named like api_key.txt.
 	}
-	return dataCredential(f.Data)
+	return inData(data)
 }
 
-func sourceCredential(source []byte) string {
+// InSource is [InFile] for Python code.
+func InSource(source []byte) string {
 	var names []string
 	for _, m := range sourceSetting.FindAllStringSubmatch(string(source), -1) {
 		if name := m[1] + m[2] + m[3]; looksSecret(name, m[4]) {
@@ -208,11 +145,18 @@ func secretGroups(source string) (names []string) {
 	return names
 }
 
-func dataCredential(data []byte) string {
-	if len(data) > maxSettingsBytes {
+func inData(data []byte) string {
+	if len(data) > maxSettingsBytes || !mayNameSecret(data) {
 		return describeCredentials(nil, data)
 	}
 	return describeCredentials(append(secretSettings(string(data)), secretGroups(string(data))...), data)
+}
+
+// mayNameSecret is a fast test that every text passes in which strongName or weakName can match.
+func mayNameSecret(data []byte) bool {
+	text := strings.ToLower(string(data))
+	return slices.ContainsFunc([]string{"pass", "pw", "secret", "key", "token", "auth", "cred", "dsn", "cookie"},
+		func(word string) bool { return strings.Contains(text, word) })
 }
 
 // secretSettings returns the names of the credentials in a text such as JSON, YAML or NAME=VALUE. A value may contain
@@ -260,10 +204,11 @@ func describeCredentials(names []string, data []byte) string {
 	if webToken.Match(data) {
 		return "a token"
 	}
-	return keyIn(data)
+	return KeyIn(data)
 }
 
-func keyIn(data []byte) string {
+// KeyIn is like [InFile], but looks only for the known formats of keys.
+func KeyIn(data []byte) string {
 	for _, format := range keyFormats {
 		for _, at := range format.FindAllIndex(data, -1) {
 			before := data[max(at[0]-1, 0):at[0]]

@@ -1,0 +1,235 @@
+package workcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// This file has the commands with which a user continues after failed chunks. None of them may discard progress. A new
+// run reuses verified chunks only if the memory is the same, and never has the states of long chunks or the limits of a
+// resumption. The advice is therefore to resume the pipeline, wherever that is possible.
+
+// firstRepeating returns a chunk that would fail again under the same limits, or nil.
+func (r failureReport) firstRepeating(failed []*operatorv1.FailedChunk) *operatorv1.FailedChunk {
+	for _, c := range failed {
+		if c.Stage == r.pipeline.Stage && c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
+			return c
+		}
+	}
+	return nil
+}
+
+// resumeCommand returns the command that resumes a pipeline whose chunks have run out of fuel, or "" for any other.
+func (r failureReport) resumeCommand(ctx context.Context) string {
+	p := r.pipeline
+	if !p.Resumable || p.Failed == 0 {
+		return ""
+	}
+	res, _ := r.api.ListFailedChunks(ctx, &operatorv1.ListFailedChunksRequest{Id: p.Id, PageSize: maxReportedFailures}) // The hint is optional.
+	limit := r.higherLimit(ctx, r.firstRepeating(res.GetChunks()))
+	if limit.flag == "" {
+		return ""
+	}
+	return CommandLine(r.app, "pipeline resume %s%s", p.Id, shellText(limit.String()))
+}
+
+func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.FailedChunk) {
+	a, p := r.app, r.pipeline
+	repeating := r.firstRepeating(failed)
+	if repeating != nil {
+		if r.explanation(repeating) != "" && r.typed != nil {
+			return // The explanation has the remedy.
+		}
+		if r.explanation(repeating) != "" {
+			a.Logf("correct the input or see --max-failures, and run %s; verified chunks are reused", r.again)
+			return
+		}
+		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
+	}
+	limit := r.higherLimit(ctx, repeating)
+	failedHere := p.Failed // That includes the earlier stages.
+	for _, c := range failed {
+		if c.Stage < p.Stage {
+			failedHere--
+		}
+	}
+	if r.output != nil && p.Settled > failedHere && (p.Resumable || p.MoreChunks) && !r.output.toDir() {
+		a.Logf("to download the verified outputs: %s", CommandLine(a, "pipeline output %s --partial%s", p.Id, r.output.arguments()))
+	}
+	if limit.segmented && p.Resumable && limit.flag == "--time-limit" {
+		a.Logf("a resumption with a higher limit continues each chunk from its last state")
+	}
+	r.printRemedy(repeating, limit, p.Chunks > failedHere)
+}
+
+// printRemedy ends printSteps. repeating is the result of firstRepeating, and others says that not all chunks have failed.
+func (r failureReport) printRemedy(repeating *operatorv1.FailedChunk, limit raisedLimit, others bool) {
+	a, p := r.app, r.pipeline
+	switch {
+	case limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks && r.mayOmit(repeating):
+		a.Logf("more memory would restart all unfinished chunks, so the command for it is printed once they have ended")
+		a.Logf("to compute the other chunks first: %s", r.omitCommand())
+	case limit.flag != "":
+		r.printWithLimit("to compute the rest", limit)
+	case repeating == nil && r.canResume():
+		a.Logf("to compute the rest: %s", r.resumeWith(""))
+	case repeating == nil:
+	case r.tasks > 0 && others && p.Resumable:
+		a.Logf("to get a table with rows for the failed tasks: %s", r.omitCommand())
+	case r.tasks > 0 && others:
+		a.Logf("to get a table with rows for the failed tasks: %s", r.typed.with(a, "--max-failures", fmt.Sprint(r.tasks)))
+	case r.tasks == 0:
+		if others && r.mayOmit(repeating) {
+			a.Logf("to omit the failed chunks, and keep the progress of the others: %s", r.omitCommand())
+		}
+		a.Logf("after you have mended the input, run %s; verified chunks are reused", r.again)
+	}
+}
+
+// printHigherLimit prints the command that computes the chunks which a completed pipeline has omitted at a limit.
+func (r failureReport) printHigherLimit(ctx context.Context, failed []*operatorv1.FailedChunk) {
+	i := slices.IndexFunc(failed, func(c *operatorv1.FailedChunk) bool {
+		return c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL || lacksMemory(c) && (c.Stage == 0 || c.Stage == r.pipeline.Stage)
+	})
+	if i < 0 {
+		return
+	}
+	if limit := r.higherLimit(ctx, failed[i]); limit.flag != "" {
+		r.printWithLimit("to run with a higher limit", limit)
+	}
+}
+
+// printWithLimit prints the command that continues with a higher limit. If only a new run can, it says what that repeats.
+func (r failureReport) printWithLimit(purpose string, limit raisedLimit) {
+	a, p := r.app, r.pipeline
+	// A new run is better if it gains segments and loses nothing, because a resumption cannot add them.
+	gainsSegments := limit.long && !limit.segmented && r.typed != nil && !limit.otherMemory
+	switch {
+	case r.canResume() && limit.stage == p.Stage && !gainsSegments:
+		a.Logf("%s: %s", purpose, r.resumeWith(limit.String()))
+		return
+	case r.typed != nil:
+		a.Logf("%s: %s", purpose, r.typed.with(a, limit.flag, limit.value))
+	default:
+		a.Logf("add%s and run %s", limit, r.again)
+	}
+	if limit.flag == "--memory" {
+		a.Logf("  that computes all chunks again, because this stage cannot be resumed")
+	} else if limit.segmented {
+		a.Logf("  that reuses the verified chunks, but restarts the others, because this stage cannot be resumed")
+	}
+}
+
+// canResume reports whether a command can resume the pipeline and then write its output.
+func (r failureReport) canResume() bool {
+	return r.pipeline.Resumable && (r.output != nil || r.attach != "")
+}
+
+func (r failureReport) mayOmit(c *operatorv1.FailedChunk) bool {
+	return r.canResume() && c.InputChunk != nil
+}
+
+// omitCommand returns the command that lets the pipeline complete without its failed chunks. A table marks them, so it
+// may have any number.
+func (r failureReport) omitCommand() string {
+	return r.resumeWith(fmt.Sprint(" --max-failures ", max(int(r.pipeline.Failed), r.tasks)))
+}
+
+// resumeWith returns the command that resumes the pipeline with some flags, which have a leading space, and writes its
+// output. Only the original command can write local columns and a provenance file.
+func (r failureReport) resumeWith(flags string) string {
+	command := CommandLine(r.app, "pipeline resume %s%s", r.pipeline.Id, shellText(flags))
+	if r.attach != "" {
+		return command + " --detach && " + r.attach
+	}
+	return command + string(r.output.arguments())
+}
+
+// A raisedLimit is a flag with a higher value than a failed chunk had.
+type raisedLimit struct {
+	flag, value string
+	long        bool // it is a time limit that implies segments
+	segmented   bool // the chunk has run in segments
+	stage       uint32
+	otherMemory bool // a resumption has changed the memory of some stage
+}
+
+// String returns the flag and its value with a leading space, or "" for the zero value.
+func (l raisedLimit) String() string {
+	if l.flag == "" {
+		return ""
+	}
+	return " " + l.flag + " " + l.value
+}
+
+// higherLimit returns the flag that raises the limit at which a chunk has failed.
+// It returns the zero value if the chunk is nil or has another cause, or if the policy allows no more.
+func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChunk) raisedLimit {
+	if c == nil {
+		return raisedLimit{}
+	}
+	deployed, policyErr := r.api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+	job, jobErr := r.api.GetJob(ctx, &operatorv1.GetJobRequest{Id: c.Job})
+	if policyErr != nil || jobErr != nil {
+		return raisedLimit{}
+	}
+	spec := job.Job.GetSpec()
+	segmented := segment.Chained(spec)
+	raise := func(flag string, had, factor, most uint64) raisedLimit {
+		format := func(n uint64) string { return fmt.Sprint(n) }
+		if flag == "--fuel" && (r.inTime || segmented) {
+			flag = "--time-limit"
+			format = fuelAsTime
+		}
+		if had >= most {
+			r.app.Logf("%s cannot be raised above %s here: use smaller chunks", flag, format(most))
+			return raisedLimit{}
+		}
+		value := min(factor*had, most)
+		return raisedLimit{
+			flag:        flag,
+			value:       format(value),
+			long:        flag == "--time-limit" && value > maxWholeFuel,
+			segmented:   segmented,
+			stage:       c.Stage,
+			otherMemory: r.hasOtherMemory(ctx),
+		}
+	}
+	switch {
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL && segmented:
+		const longestSegment = policy.MaxFuel / 2 / segment.MaxSegments // for which a chunk may have all its segments
+		return raise("--fuel", c.FuelLimit, 10, min(spec.SegmentFuel, longestSegment)*segment.MaxSegments)
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
+		return raise("--fuel", c.FuelLimit, 10, deployed.Policy.GetMaxFuel())
+	case r.output == nil && r.typed == nil: // The command has derived the other limits itself.
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && spec.GetOutput().GetMaxBytes() > 0:
+		return raise("--max-output", spec.Output.MaxBytes, 16, deployed.Policy.GetMaxOutputBytes())
+	case lacksMemory(c):
+		had := max(spec.GetMinMemoryBytes()>>20, defaultMemoryMiB)
+		if had > usualMaxMemoryMiB {
+			return raise("--memory", had, 2, link.MaxMemory>>20)
+		}
+		if had == usualMaxMemoryMiB {
+			r.app.Logf("--memory above %d needs an orchestrator with --module-memory; otherwise use smaller chunks", had)
+			return raisedLimit{}
+		}
+		return raise("--memory", had, 4, usualMaxMemoryMiB)
+	}
+	return raisedLimit{}
+}
+
+// hasOtherMemory reports whether a resumption may have changed the memory of a stage.
+func (r failureReport) hasOtherMemory(ctx context.Context) bool {
+	if r.pipeline.Resumptions == 0 {
+		return false
+	}
+	res, err := r.api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: r.pipeline.Id})
+	return err != nil || slices.ContainsFunc(res.ChangedLimits, func(l *operatorv1.StageLimits) bool { return l.MemoryBytes > 0 })
+}

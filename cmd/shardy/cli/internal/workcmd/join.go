@@ -1,0 +1,119 @@
+package workcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"connectrpc.com/connect"
+	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// A request says how a computation's pipeline relates to those of other commands.
+type request struct {
+	id     string
+	shared bool // a command with the same work gets the same ID while the pipeline runs
+	joined bool // another command has submitted the pipeline
+	// earlierRelease says that the orchestrator neither finds runs nor stores tables.
+	earlierRelease bool
+}
+
+// outlives reports whether a pipeline must continue although this command has failed to complete its input. Another
+// command may be feeding it, and would meet only the faults of the input itself.
+func (r request) outlives(ctx context.Context, cause error) bool {
+	interrupted := ctx.Err() != nil || readerHasLeft(cause) || core.ExitCode(cause) == core.ExitUnavailable
+	return r.joined || r.shared && interrupted
+}
+
+// chooseRequest returns the request for a spec, which joins the tenant's equal running pipeline if there is one.
+func (c *computation) chooseRequest(ctx context.Context, spec *eventv1.PipelineSpec) (request, error) {
+	own := request{id: c.api.RequestID(spec.RequestId)}
+	// A key serves only to find a candidate, which the orchestrator then compares in full, so a fast hash is enough.
+	h := xxhash.New()
+	shares := spec.RequestId == "" && !spec.NoReuse && c.isIdentifiable()
+	if shares {
+		if err := c.identify(ctx, h, spec); err != nil {
+			return own, err
+		}
+	} else if !c.flags.hasTable() {
+		return own, nil
+	}
+	res, err := c.api.FindRun(ctx, &operatorv1.FindRunRequest{Tenant: spec.Tenant, Key: h.Sum(nil)})
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		own.earlierRelease = true
+		return own, nil
+	}
+	if err != nil || !shares {
+		return own, err
+	}
+	return request{id: res.RequestId, shared: true, joined: res.Running}, nil
+}
+
+// isRereadable reports whether the chunks can be read again without decompressing or converting anything.
+func (p *Chunks) isRereadable() bool { return p.pipe == nil && p.Load == nil }
+
+// isIdentifiable reports whether the whole input is known before it is uploaded, which that of a long pipe is not.
+func (c *computation) isIdentifiable() bool {
+	input := c.flags.Input
+	return c.batch.isRereadable() || c.flags.words != nil && sourceName(input) != "" && (isRegular(input) || isDir(input))
+}
+
+// identify writes all that defines the work to h.
+func (c *computation) identify(ctx context.Context, h io.Writer, spec *eventv1.PipelineSpec) error {
+	defer c.app.Waiting("the input to be compared with running pipelines")()
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(spec)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(h, "%x\n", encoded)
+	if !c.batch.isRereadable() {
+		return c.identifySources(ctx, h)
+	}
+	for chunk := range c.batch.submitted(c.flags) {
+		data, err := chunk.Read()
+		if err := cmp.Or(context.Cause(ctx), err); err != nil {
+			return err
+		}
+		fmt.Fprintln(h, chunk.Origin, len(data))
+		h.Write(data)
+	}
+	return nil
+}
+
+// identifySources writes the command and the files from which the chunks derive to h.
+func (c *computation) identifySources(ctx context.Context, h io.Writer) error {
+	fmt.Fprintf(h, "%q %v %v %v\n", c.flags.words, c.flags.repeated, c.batch.Sizes, c.batch.largest())
+	for _, name := range c.app.Files.InputNames() {
+		if !isRegular(name) {
+			continue
+		}
+		file, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		stop := context.AfterFunc(ctx, func() { file.Close() })
+		size, err := io.Copy(h, file)
+		stop()
+		if err := cmp.Or(context.Cause(ctx), err, file.Close()); err != nil {
+			return err
+		}
+		fmt.Fprintln(h, name, size)
+	}
+	return nil
+}
+
+// attachCommand returns the command that waits for this pipeline and writes its files, even after the pipeline has
+// ended. It returns "" if "pipeline output" can write them.
+func (c *computation) attachCommand() string {
+	if !c.flags.hasTable() && (c.flags.Recorder == nil || c.flags.typed.file == "") {
+		return ""
+	}
+	return c.flags.typed.line(c.app, []string{"detach", "request-id", "timeout"}, "--request-id", c.request.id)
+}
