@@ -44,7 +44,7 @@ const (
 // PipelineRunServiceClient is a client for the shardy.operator.v1.PipelineRunService service.
 type PipelineRunServiceClient interface {
 	// FindRun returns the request ID with which to submit some work: that of the tenant's latest pipeline with the same
-	// key if that is running, and otherwise an unused one. Clients that ask at the same time receive the same ID.
+	// key if that can continue, and otherwise an unused one. Clients that ask at the same time receive the same ID.
 	FindRun(context.Context, *v1.FindRunRequest) (*v1.FindRunResponse, error)
 	// GetTable returns one part of the description of a sweep's table. WatchResults has the outputs for its rows.
 	GetTable(context.Context, *v1.GetTableRequest) (*v1.GetTableResponse, error)
@@ -106,7 +106,7 @@ func (c *pipelineRunServiceClient) GetTable(ctx context.Context, req *v1.GetTabl
 // service.
 type PipelineRunServiceHandler interface {
 	// FindRun returns the request ID with which to submit some work: that of the tenant's latest pipeline with the same
-	// key if that is running, and otherwise an unused one. Clients that ask at the same time receive the same ID.
+	// key if that can continue, and otherwise an unused one. Clients that ask at the same time receive the same ID.
 	FindRun(context.Context, *v1.FindRunRequest) (*v1.FindRunResponse, error)
 	// GetTable returns one part of the description of a sweep's table. WatchResults has the outputs for its rows.
 	GetTable(context.Context, *v1.GetTableRequest) (*v1.GetTableResponse, error)
