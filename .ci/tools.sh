@@ -15,6 +15,10 @@ debian() {
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
   done
   [ ${#missing[@]} -gt 0 ] || return 0
+  if [ "$EUID" -ne 0 ] || ! command -v apt-get >/dev/null; then
+    echo "this suite needs packages of Debian 12; run as root: apt-get install ${missing[*]}"
+    return 1
+  fi
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
 }
@@ -36,7 +40,11 @@ from_go() { GOBIN=$prefix/bin with_large_heap go install "$1"; }
 from_npm() { npm install --silent --no-fund --no-audit --global --prefix "$prefix" "$1"; }
 
 from_conda() {
-  command -v micromamba >/dev/null || { echo "micromamba is missing: it installs $*"; return 1; }
+  if ! command -v micromamba >/dev/null; then
+    echo "this suite needs micromamba on PATH, which Debian does not package, to install: $*"
+    echo "it is a single program; see https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
+    return 1
+  fi
   micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$@" >/dev/null
 }
 
@@ -88,20 +96,21 @@ install_linters() {
   on_path from_npm typescript@7.1.2
 }
 
+install_apidiff() { on_path from_go golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f; }
 install_buf() { on_path from_npm @bufbuild/buf@1.75.0; }
 install_build_systems() { debian llvm-19 xz-utils g++ zlib1g-dev make cmake autoconf automake ed; }
 install_chromium() { debian chromium fonts-liberation; }
 install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }
 install_nginx() { program nginx nginx-light; }
-install_pebble() { program pebble; } # a certificate authority for tests
+install_pebble() { on_path from_go github.com/letsencrypt/pebble/v2/cmd/...@v2.10.1; } # a certificate authority for tests
 install_promtool() { on_path unpack_debian prometheus; }
 install_rust() { debian rustc libstd-rust-dev-wasm32 lld-14; }
 install_seaweedfs() { on_path from_conda seaweedfs=4.18; } # an S3 server
 install_wine() { debian wine wine64; }
 
 install_empty_host() {
-  cached debian_root systemd,ca-certificates,curl,pebble,procps
+  cached debian_root systemd,libpam-systemd,dbus,ca-certificates,curl,pebble,procps
   export EMPTY_HOST=$prefix
 }
 

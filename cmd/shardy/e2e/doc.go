@@ -10,7 +10,7 @@
 //   - federation: several operators that share one ledger.
 //   - tab: browser tabs as workers.
 //   - windows: the binary for Windows, under Wine.
-//   - released: data directories written by a released version.
+//   - released: the stored data and the Python API of released versions.
 //   - site: the support code that the other packages share.
 //
 // The -short flag skips all of these tests and builds no binary. A normal run includes the quick

@@ -1,0 +1,19 @@
+package main
+
+import (
+	_ "embed"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/surfacetest"
+)
+
+// surface lists every released command and flag, one per line.
+//
+//go:embed testdata/surface.txt
+var surface string
+
+// TestReleasedCommandsAndFlagsStillExist checks that no released command or flag has been moved or
+// removed.
+func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
+	surfacetest.Check(t, newRoot(), surface)
+}
