@@ -108,6 +108,9 @@ func logServeCommand() *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, log.Close()) }()
+			if err := deployment.CheckArchives(dir); err != nil {
+				logger.Error("cannot erase archived content", "error", err)
+			}
 			served := events.Log(log)
 			if plain {
 				served = struct {

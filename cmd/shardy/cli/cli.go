@@ -134,7 +134,8 @@ func run(
 ) int {
 	root, a := newRoot(in, out, errOut, env, extra)
 	root.SetArgs(args)
-	err := root.ExecuteContext(ctx)
+	command, err := root.ExecuteContextC(ctx)
+	repairOwners(a, command)
 	if err == nil {
 		return core.ExitOK
 	}

@@ -34,6 +34,10 @@ func (s *storage) openLog(ctx context.Context) (events.Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("event log: %w", err)
 	}
+	s.archiveErr = deployment.CheckArchives(LogDir(s.cfg.DataDir))
+	if s.archiveErr != nil {
+		s.cfg.Logger.Error("cannot erase archived content", "error", s.archiveErr)
+	}
 	return log, nil
 }
 

@@ -32,6 +32,8 @@ type storage struct {
 	beginning events.Position       // precedes all events of the deployment
 	restored  *transparency.Restore // the log's last restore, or nil; it cannot change while the log is served
 	origins   []string              // the origins of the checkpoints after each restore, oldest first
+
+	archiveErr error // not nil if an archive of the local log was not writable at the start
 }
 
 // open opens the data directory, the log and the blob store. The caller must call bind before it appends to the log.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/fileowner"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/logcopy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
@@ -94,7 +95,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 		return Restored{}, err
 	}
 	for _, dir := range r.localDirs {
-		if err := handOver(dir, cfg.Copy.Dir); err != nil {
+		if err := fileowner.HandOver(dir, cfg.Copy.Dir); err != nil {
 			return Restored{}, fmt.Errorf("give %s to the owner of the data directory: %w", dir, err)
 		}
 	}

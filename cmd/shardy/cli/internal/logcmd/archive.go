@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 )
 
 // archiveResult is the --json output of "log archive".
@@ -45,7 +45,7 @@ func logArchive(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			res := archiveResult{uint64(until), uint64(head), filepath.Join(LogDir(dir), "archive")}
+			res := archiveResult{uint64(until), uint64(head), deployment.ArchiveDir(LogDir(dir))}
 			if a.JSON {
 				return a.PrintJSON(res)
 			}
