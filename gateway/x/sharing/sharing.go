@@ -24,6 +24,7 @@ type Set struct {
 	mu          sync.Mutex // guards the fields below, and those of all members and calls
 	scheduler   fairshare.Scheduler
 	members     []*Member
+	weight      serviceWeight
 	planned     time.Time
 	timer       *time.Timer // nil unless a plan is scheduled
 	suspendedAt time.Time
@@ -56,7 +57,7 @@ type call struct {
 
 // NewSet returns a set that runs one call per core. Processes start when they are needed.
 func NewSet(cores int) *Set {
-	s := new(Set)
+	s := &Set{weight: findServiceWeight("/")}
 	s.SetCores(cores)
 	return s
 }
@@ -162,6 +163,7 @@ func (s *Set) change(edit func()) {
 		m.grow()
 		m.publish()
 	}
+	s.weight.setUrgent(slices.ContainsFunc(s.members, (*Member).runsUrgentCall))
 	if expires && s.timer == nil {
 		s.timer = time.AfterFunc(fairshare.Tick, func() { s.change(func() { s.timer = nil }) })
 	}

@@ -14,9 +14,12 @@ import (
 // do for wrong settings.
 //
 // Linux compares nice values only within a control group, so the unit has the lowest weight. A weight counts only
-// among siblings, which in the default slice are the user's applications.
+// among siblings, which in the default slice are the user's applications. Package sharing raises it for benchmarks.
+//
+// The limit on starts is off, because repeated runs of "service install" count towards it too.
 const unitFormat = `[Unit]
 Description=Shardy worker
+StartLimitIntervalSec=0
 
 [Service]
 Type=exec
@@ -39,7 +42,8 @@ func systemd(u User) Service {
 	return Service{
 		File: file,
 		Advice: "Read its log with: journalctl --user -u " + name + "\n" +
-			"To run it from boot, without a login: loginctl enable-linger",
+			"To run it from boot, without a login: loginctl enable-linger\n" +
+			"To make it give way to SSH sessions and other users too, install it with --only-idle.",
 		define: defineUnit,
 		parse:  parseUnit,
 		probe:  []string{"systemctl", "--user", "show", "--property=Version"},
