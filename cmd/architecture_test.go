@@ -71,7 +71,7 @@ var importers = map[string][]string{
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/shirou/gopsutil":        {"cmd/internal/guest/machine"},
 	"github.com/aws":                    {"events/blobs"},
-	"golang.org/x/crypto/acme":          {"cmd/shardy/internal/autotls"},
+	"github.com/mholt/acmez":            {"cmd/shardy/internal/autotls"},
 	"filippo.io/age":                    {"cmd/shardy/internal/backup"},
 	"github.com/sugarme":                {"cmd/shardy/internal/tokenize"},
 	"github.com/dlclark/regexp2":        {"cmd/shardy/internal/tokenize"},

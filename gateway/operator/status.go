@@ -88,6 +88,7 @@ func (svc *systemService) restrictStatus(
 	res.WaitingSlots = 0
 	res.InFlight = 0
 	res.Counters = nil
+	res.CertificateWarning = "" // The cause can name private addresses.
 	if svc.counts == nil {
 		return nil
 	}

@@ -55,6 +55,7 @@ type overviewView struct {
 	Mismatches   table
 	DeadLetters  table
 	Note         string // notice about the state of the process
+	Warnings     []string
 }
 
 // recentRows is the number of rows in the short lists of summary pages.
@@ -137,6 +138,7 @@ func (pg *overviewPages) addStatistics(ctx context.Context, q *pageRequest, v *o
 		statistic{"Slots waiting", formatCount(f.WaitingSlots), withQuery(linkJobs(), "state", "open"), toneWaiting},
 		statistic{"In flight", formatCount(f.InFlight), withQuery(linkJobs(), "state", "open"), toneRunning},
 	)
+	v.Warnings = f.Warnings
 	switch {
 	case f.Draining:
 		v.Note = "The process is shutting down and dispatches no new work."

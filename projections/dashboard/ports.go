@@ -136,6 +136,7 @@ type Figures struct {
 	Sessions     int           // worker sessions
 	Recovering   int64         // jobs and pipelines that remain to be recovered after startup
 	Draining     bool          // whether the process is shutting down
+	Warnings     []string      // faults that need an operator, such as an expired certificate
 }
 
 // TierFigures counts the connected workers of one tier.

@@ -23,12 +23,29 @@ func (o *Orchestrator) dashboardStats(ctx context.Context) (dashboard.Figures, e
 	}
 	f := dashboard.Figures{
 		WaitingSlots: stats.Dispatch.WaitingSlots, InFlight: stats.Dispatch.InFlight, Sessions: o.gateway.Stats().Sessions,
-		Recovering: stats.Recovering, Draining: o.draining.Load(),
+		Recovering: stats.Recovering, Draining: o.draining.Load(), Warnings: o.warnings(),
 	}
 	for _, t := range stats.Dispatch.Tiers {
 		f.Tiers = append(f.Tiers, dashboard.TierFigures{Tier: t.Tier, Connected: t.Workers, Idle: t.Idle})
 	}
 	return f, nil
+}
+
+// warnings returns the faults of this process that only an operator can remove.
+func (o *Orchestrator) warnings() (all []string) {
+	if text := o.certificateWarning(); text != "" {
+		all = append(all, text)
+	}
+	if err := o.storage.disk.Err(); err != nil {
+		all = append(all, err.Error())
+	}
+	if err := o.storage.archiveErr; err != nil {
+		all = append(all, err.Error())
+	}
+	if err := o.views.tree.Err(); err != nil {
+		all = append(all, "no checkpoints are signed: "+err.Error())
+	}
+	return all
 }
 
 // diagnostics returns the sections of the diagnostics page that describe this process's in-memory

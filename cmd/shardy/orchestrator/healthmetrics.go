@@ -99,7 +99,7 @@ func (o *Orchestrator) storeMetrics(stats host.Stats) []metrics.Figure {
 	check := o.storage.monitor.Err()
 	failures := o.storage.blobs.Failures()
 	all = append(all,
-		gauge("ready", "1 while /readyz succeeds.", boolValue(check == nil && o.hostReady(stats) == nil)),
+		gauge("ready", "1 while /readyz succeeds.", boolValue(check == nil && o.hostReady(stats) == nil && o.domainReady() == nil)),
 		gauge("blob_store_unavailable", "1 while the blob store cannot be used.",
 			boolValue(errors.Is(check, blobs.ErrUnavailable))))
 	for kind, n := range map[string]uint64{"read": failures.Reads, "write": failures.Writes, "corrupt": failures.Corrupt} {

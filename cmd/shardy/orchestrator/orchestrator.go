@@ -306,7 +306,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Ticket:       o.gateway.Honours,
 		MirrorTicket: o.gateway.HonoursMirror,
 		Status:       o.status,
-		Ready:        o.ready,
+		Ready:        o.readyForClients,
 		Address:      o.gateway.AddressOf,
 		Expect:       o.gateway.Expect,
 		Rules:        o.host.Rules,

@@ -56,6 +56,7 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if err := o.storage.disk.Err(); err != nil {
 		res.DiskFull = err.Error()
 	}
+	res.CertificateWarning = o.certificateWarning()
 	if o.views.tree != nil {
 		if err := o.views.tree.Err(); err != nil {
 			res.CheckpointError = strings.ToValidUTF8(err.Error(), "?") // It can contain a path.
@@ -130,6 +131,14 @@ func (o *Orchestrator) ready(ctx context.Context) error {
 		return err
 	}
 	return o.hostReady(stats)
+}
+
+// readyForClients is like ready, but also requires that clients can connect. Backups continue without that.
+func (o *Orchestrator) readyForClients(ctx context.Context) error {
+	if err := o.ready(ctx); err != nil {
+		return err
+	}
+	return o.domainReady()
 }
 
 // hostReady is the part of ready that concerns the actor host, and the disk space that it needs.

@@ -1,8 +1,12 @@
 package single
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -26,13 +30,24 @@ const testDomain = "shardy.example"
 type domainSite struct {
 	*site.Site
 	plain, secure, authority, dns string // addresses
+	management                    string // the address at which the authority is controlled
+	token                         string // an admin's
 	roots                         *x509.CertPool
 	client                        *http.Transport // trusts roots
 }
 
+// checkPebble recognises the releases with renewal information by a flag that earlier ones lack.
+func checkPebble() error {
+	help, _ := exec.Command("pebble-challtestsrv", "-help").CombinedOutput()
+	if !strings.Contains(string(help), "-dnsserver") {
+		return errors.New("the installed Pebble is too old; .ci/tools.sh names a suitable version")
+	}
+	return nil
+}
+
 func newDomainSite(t *testing.T) *domainSite {
 	soaktest.SkipShort(t)
-	soaktest.NeedExtra(t, soaktest.Programs("pebble", "pebble-challtestsrv", "openssl"))
+	soaktest.NeedExtra(t, soaktest.Programs("pebble", "pebble-challtestsrv", "openssl"), checkPebble())
 	d := &domainSite{Site: site.New(t, site.QuickPolicy()), roots: x509.NewCertPool()}
 	for _, address := range []*string{&d.plain, &d.secure, &d.authority, &d.dns} {
 		*address = site.FreeAddress(t)
@@ -46,14 +61,14 @@ func newDomainSite(t *testing.T) *domainSite {
 	t.Setenv("SSL_CERT_FILE", filepath.Join(d.LogDir, "ca.pem"))
 	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
 
-	d.background("pebble-challtestsrv -http01= -https01= -tlsalpn01= -defaultIPv6= -dns01 " + d.dns +
+	d.background("pebble-challtestsrv -http01= -https01= -tlsalpn01= -doh= -defaultIPv6= -dnsserver " + d.dns +
 		" -management " + site.FreeAddress(t))
 	d.Poll("the DNS server listens", func() bool {
 		conn, err := net.Dial("tcp", d.dns)
 		return err == nil && conn.Close() == nil
 	})
 	tokens := filepath.Join(d.LogDir, "tokens.json")
-	d.RunJSON(0, "token", "create", "root", "--role", "admin", "--file", tokens)
+	d.token = strings.TrimSpace(d.MustRun("token", "create", "root", "--role", "admin", "--file", tokens).Out)
 	d.Flags = append(d.Flags, "--tokens", tokens, "--domain", testDomain, "--acme-directory", "https://"+d.authority+"/dir",
 		"--http-listen", d.plain, "--https-listen", d.secure)
 	return d
@@ -68,6 +83,10 @@ func (d *domainSite) command(line string) *exec.Cmd {
 
 func (d *domainSite) background(line string) (stop func()) {
 	cmd := d.command(line)
+	output, err := os.Create(filepath.Join(d.LogDir, cmd.Args[0]+".log"))
+	d.Must(err)
+	defer output.Close()
+	cmd.Stdout = output
 	d.Must(cmd.Start())
 	stop = sync.OnceFunc(func() {
 		_ = cmd.Process.Kill()
@@ -79,14 +98,14 @@ func (d *domainSite) background(line string) (stop func()) {
 
 // startAuthority starts Pebble with a new root and no accounts. It sends its challenges to the address challenged.
 func (d *domainSite) startAuthority(lifetime time.Duration, challenged string) (stop func()) {
-	management := site.FreeAddress(d.T)
+	d.management = site.FreeAddress(d.T)
 	_, port, _ := net.SplitHostPort(challenged)
 	config := d.WriteFile("pebble.json", fmt.Appendf(nil, `{"pebble": {"listenAddress": %q, "managementListenAddress": %q,
-		"certificate": "ca.pem", "privateKey": "ca.key", "httpPort": %s, "certificateValidityPeriod": %d}}`,
-		d.authority, management, port, lifetime/time.Second))
+		"certificate": "ca.pem", "privateKey": "ca.key", "httpPort": %s, "profiles": {"default": {"validityPeriod": %d}}}}`,
+		d.authority, d.management, port, lifetime/time.Second))
 	stop = d.background("pebble -config " + config + " -dnsserver " + d.dns)
 	d.Poll("Pebble serves its root", func() bool {
-		_, root := d.request("GET", "https://"+management+"/roots/0")
+		_, root := d.request("GET", "https://"+d.management+"/roots/0")
 		return d.roots.AppendCertsFromPEM([]byte(root))
 	})
 	return stop
@@ -160,7 +179,7 @@ func TestDomainRenewsCertificate(t *testing.T) {
 	first := d.awaitCertificate(nil)
 	second := d.awaitCertificate(first)
 	left := first.NotAfter.Sub(second.NotBefore)
-	if left <= 0 || left > first.NotAfter.Sub(first.NotBefore)/2 {
+	if left <= 0 || left > first.NotAfter.Sub(first.NotBefore)/2+time.Second { // Certificates have whole seconds.
 		t.Errorf("the certificate was renewed %s before its end", left)
 	}
 
@@ -169,8 +188,77 @@ func TestDomainRenewsCertificate(t *testing.T) {
 	if !d.awaitCertificate(nil).Equal(second) {
 		t.Error("the failed renewal has replaced the certificate")
 	}
+	d.checkWarning("was not renewed: cannot register with the authority")
+
+	d.Poll("/readyz reports the expiry", func() bool {
+		res, body := d.request("GET", d.URL()+"/readyz")
+		return res.StatusCode == http.StatusServiceUnavailable && strings.Contains(body, "certificate expired")
+	})
+	d.checkWarning("certificate expired at")
 	d.startAuthority(time.Hour, d.plain)
 	d.awaitCertificate(second)
+	d.Poll("the warning ends", func() bool { return !strings.Contains(d.MustRun("status", "--token", d.token).Out, "certificate") })
+}
+
+// checkWarning checks that the status and the dashboard's overview have the text.
+func (d *domainSite) checkWarning(text string) {
+	d.Helper()
+	if out := d.MustRun("status", "--token", d.token).Out; !strings.Contains(out, text) {
+		d.Errorf("the status lacks %q:\n%s", text, out)
+	}
+	res, err := logIn(d.Site, d.client, d.URL(), d.token).Get(d.URL())
+	d.Must(err)
+	defer res.Body.Close()
+	page, err := io.ReadAll(res.Body)
+	if !strings.Contains(string(page), text) {
+		d.Errorf("the overview lacks %q: %s, %v", text, res.Status, err)
+	}
+}
+
+// recall makes the authority advise the immediate renewal of a certificate.
+func (d *domainSite) recall(c *x509.Certificate) {
+	body, err := json.Marshal(map[string]string{
+		"Certificate": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})),
+		"ARIResponse": `{"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}}`,
+	})
+	d.Must(err)
+	res, err := (&http.Client{Transport: d.client}).Post("https://"+d.management+"/set-renewal-info/", "application/json", bytes.NewReader(body))
+	d.Must(err)
+	d.Must(res.Body.Close())
+}
+
+func TestDomainRenewsEarlyOnAdvice(t *testing.T) {
+	d := newDomainSite(t)
+	d.startAuthority(90*24*time.Hour, d.plain)
+	d.Start()
+	first := d.awaitCertificate(nil)
+	d.Stop()
+	d.recall(first)
+	d.Start()
+	second := d.awaitCertificate(first)
+	d.awaitLogged("pebble", "is a replacement of")
+
+	// A new account may not name the certificate as its predecessor.
+	d.Stop()
+	d.recall(second)
+	d.Must(os.Remove(filepath.Join(d.Dir, "acme.key")))
+	d.Start()
+	d.awaitCertificate(second)
+}
+
+func TestStatusWarnsBeforeCertificateFileExpires(t *testing.T) {
+	soaktest.SkipShort(t)
+	soaktest.Need(t, soaktest.Programs("openssl"))
+	d := &domainSite{Site: site.New(t, site.QuickPolicy())}
+	d.Must(d.command("openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -days 1 -keyout a.key -out a.pem " +
+		"-addext subjectAltName=IP:127.0.0.1").Run())
+	file := filepath.Join(d.LogDir, "a.pem")
+	d.Flags = append(d.Flags, "--tls-cert", file, "--tls-key", filepath.Join(d.LogDir, "a.key"))
+	d.Start()
+	r := site.Command(t, []string{"SSL_CERT_FILE=" + file}, "status", "--address", "https://"+d.Addr)
+	if !strings.Contains(r.Out, "--tls-cert expires at") {
+		t.Errorf("the status has no warning: %+v", r)
+	}
 }
 
 func TestDomainExplainsFailedChallenge(t *testing.T) {

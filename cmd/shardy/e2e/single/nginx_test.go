@@ -215,22 +215,28 @@ func (p *proxied) checkJobStream() {
 	}
 }
 
-// checkDashboard logs in as a browser does, and reads the first update of a live page.
-func (p *proxied) checkDashboard() {
+// logIn returns a client that has logged in to the dashboard as a browser does.
+func logIn(s *site.Site, transport http.RoundTripper, origin, token string) *http.Client {
 	jar, err := cookiejar.New(nil)
-	p.Must(err)
-	browser := &http.Client{Transport: p.anonymous.Transport, Jar: jar}
-	login, err := http.NewRequestWithContext(p.Context(), http.MethodPost, p.url+"/login", strings.NewReader(url.Values{"token": {p.token}}.Encode()))
-	p.Must(err)
-	login.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Origin": {p.url}}
+	s.Must(err)
+	browser := &http.Client{Transport: transport, Jar: jar}
+	login, err := http.NewRequestWithContext(s.Context(), http.MethodPost, origin+"/login", strings.NewReader(url.Values{"token": {token}}.Encode()))
+	s.Must(err)
+	login.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Origin": {origin}}
 	res, err := browser.Do(login)
-	p.Must(err)
-	p.Must(res.Body.Close())
+	s.Must(err)
+	s.Must(res.Body.Close())
+	return browser
+}
+
+// checkDashboard reads the first update of a live page.
+func (p *proxied) checkDashboard() {
+	browser := logIn(p.Site, p.anonymous.Transport, p.url, p.token)
 	live, err := browser.Get(p.url + "/live/jobs")
 	p.Must(err)
 	defer live.Body.Close()
 	if _, err := bufio.NewReader(live.Body).ReadString('\n'); err != nil || !strings.HasPrefix(live.Header.Get("Content-Type"), "text/event-stream") {
-		p.Errorf("the live page after the login (%s): %s, %v", res.Status, live.Status, err)
+		p.Errorf("the live page after the login: %s, %v", live.Status, err)
 	}
 }
 

@@ -1,8 +1,10 @@
 // Package autotls serves HTTPS for one domain, with a certificate that it obtains and renews through ACME.
 //
 // The certificate is ordered in the background, never by a client's handshake, and is stored in a directory. The server
-// therefore starts and keeps serving while the authority is unavailable. The package uses package acme directly,
-// because autocert reports neither a failed renewal nor the reason for a failed challenge.
+// therefore starts and keeps serving while the authority is unavailable.
+//
+// The protocol is left to acmez, the library below CertMagic. CertMagic itself has a fixed schedule of retries, which
+// ignores Retry-After, never slows to one a day, and gives up on a first certificate after 30 days.
 package autotls
 
 import (
@@ -10,13 +12,11 @@ import (
 	"net"
 	"net/url"
 	"regexp"
-
-	"golang.org/x/crypto/acme"
 )
 
 // These are the defaults of the flags for Config's fields.
 const (
-	DefaultDirectory   = acme.LetsEncryptURL
+	DefaultDirectory   = "https://acme-v02.api.letsencrypt.org/directory"
 	DefaultHTTPListen  = ":80"
 	DefaultHTTPSListen = ":443"
 )

@@ -10,17 +10,16 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/crypto/acme"
+	"github.com/mholt/acmez/v3"
+	"github.com/mholt/acmez/v3/acme"
 )
 
 const (
 	orderTimeout   = 2 * time.Minute
 	requestTimeout = 30 * time.Second
-	requestRetries = 5
 )
 
 // errCounted marks a failure after a challenge or an issuance has begun. Authorities allow only a few of those.
@@ -31,115 +30,107 @@ var errIssued = errors.New("the new certificate is unsuitable")
 
 // An issuer orders certificates, one at a time.
 type issuer struct {
-	name      string
-	client    *acme.Client
-	challenge atomic.Pointer[challenge] // nil unless one is pending
+	name       string
+	directory  string
+	accountKey *ecdsa.PrivateKey
+	transport  http.RoundTripper
+	challenge  atomic.Pointer[acme.Challenge] // nil unless one is pending
 }
-
-// A challenge is the response that the authority expects on port 80.
-type challenge struct{ path, body string }
 
 func newIssuer(cfg Config, accountSecret []byte) (*issuer, error) {
 	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), accountSecret)
 	if err != nil {
 		return nil, fmt.Errorf("the ACME account's key: %w", err)
 	}
-	client := &acme.Client{
-		Key:          key,
-		DirectoryURL: cfg.Directory,
-		UserAgent:    "shardy",
-		HTTPClient:   &http.Client{Timeout: requestTimeout},
-		RetryBackoff: requestBackoff,
+	return &issuer{name: cfg.Name, directory: cfg.Directory, accountKey: key, transport: http.DefaultTransport}, nil
+}
+
+// newClient returns a client for one order or query.
+func (i *issuer) newClient() *acme.Client {
+	return &acme.Client{
+		Directory:  i.directory,
+		UserAgent:  "shardy",
+		HTTPClient: &http.Client{Timeout: requestTimeout, Transport: &pausingTransport{next: i.transport}},
 	}
-	return &issuer{name: cfg.Name, client: client}, nil
 }
 
-// requestBackoff ends the library's retries early. By default they last until the order times out, which delays the
-// report of the cause. If the authority asks for a pause, retryDelay observes it.
-func requestBackoff(n int, _ *http.Request, res *http.Response) time.Duration {
-	if n > requestRetries || res.StatusCode == http.StatusTooManyRequests || requestedDelay(res.Header) > 0 {
-		return -1
-	}
-	return time.Duration(n) * 200 * time.Millisecond
-}
-
-// requestedDelay returns the pause that a Retry-After header asks for, or 0. The library parses that header only for
-// a rate limit, but an overloaded authority sends it with other errors too.
-func requestedDelay(header http.Header) time.Duration {
-	delay, _ := acme.RateLimit(&acme.Error{ProblemType: "urn:ietf:params:acme:error:rateLimited", Header: header})
-	return delay
-}
-
-// order returns a new private key and its certificate chain, as PEM.
-func (i *issuer) order(ctx context.Context) ([]byte, error) {
+// order returns a new private key and its certificate chain, as PEM. If replaces is not nil, the order names it as its
+// predecessor, which exempts it from the limits of Let's Encrypt.
+func (i *issuer) order(ctx context.Context, replaces *x509.Certificate) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	_, err := i.client.Register(ctx, &acme.Account{}, acme.AcceptTOS)
-	if err != nil && !errors.Is(err, acme.ErrAccountAlreadyExists) {
+	a := &attempt{issuer: i}
+	client := acmez.Client{Client: i.newClient(), ChallengeSolvers: map[string]acmez.Solver{acme.ChallengeTypeHTTP01: a}}
+	// If the key already has an account, the authority returns that one.
+	account, err := client.NewAccount(ctx, acme.Account{PrivateKey: i.accountKey, TermsOfServiceAgreed: true})
+	if err != nil {
 		return nil, fmt.Errorf("cannot register with the authority: %w", err)
 	}
-	order, err := i.client.AuthorizeOrder(ctx, acme.DomainIDs(i.name))
-	if err != nil {
+	params := acmez.OrderParameters{
+		Account:     account,
+		Identifiers: []acme.Identifier{{Type: "dns", Value: i.name}},
+		CSR:         a,
+		Replaces:    replaces,
+	}
+	chains, err := client.ObtainCertificate(ctx, params)
+	if err != nil && a.stage == placing && replaces != nil {
+		// The authority refuses a predecessor that another account has ordered, as after a move to a new host.
+		params.Replaces = nil
+		chains, err = client.ObtainCertificate(ctx, params)
+	}
+	switch {
+	case err == nil && len(chains) == 0:
+		return nil, fmt.Errorf("%w: the authority has sent no chain", errIssued)
+	case err == nil:
+		return append(a.keyPEM, chains[0].ChainPEM...), nil
+	case a.stage == placing:
 		return nil, fmt.Errorf("cannot place an order: %w", err)
+	case a.stage == validating:
+		return nil, fmt.Errorf("%w; check that %s points at this host and that port 80 is open: %w", errCounted, i.name, err)
 	}
-	for _, url := range order.AuthzURLs {
-		if err := i.authorize(ctx, url); err != nil {
-			return nil, fmt.Errorf("%w; check that %s points at this host and that port 80 is open: %w", errCounted, i.name, err)
-		}
-	}
-	bundle, err := i.finalize(ctx, order)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errCounted, err)
-	}
-	return bundle, nil
+	return nil, fmt.Errorf("%w: %w", errCounted, err)
 }
 
-func (i *issuer) authorize(ctx context.Context, url string) error {
-	authorization, err := i.client.GetAuthorization(ctx, url)
-	if err != nil || authorization.Status == acme.StatusValid {
-		return err
-	}
-	n := slices.IndexFunc(authorization.Challenges, func(c *acme.Challenge) bool { return c.Type == "http-01" })
-	if n < 0 {
-		return errors.New("the authority offers no http-01 challenge")
-	}
-	offered := authorization.Challenges[n]
-	body, err := i.client.HTTP01ChallengeResponse(offered.Token)
-	if err != nil {
-		return err
-	}
-	i.challenge.Store(&challenge{path: i.client.HTTP01ChallengePath(offered.Token), body: body})
-	defer i.challenge.Store(nil)
-	if _, err := i.client.Accept(ctx, offered); err != nil {
-		return err
-	}
-	_, err = i.client.WaitAuthorization(ctx, url)
-	return err
+// A stage says how far an order has come. An order skips validating if the account has recently passed a challenge.
+type stage int
+
+const (
+	placing stage = iota
+	validating
+	finalizing
+)
+
+// An attempt supplies the challenge's response and the key for one order. The library calls it on one goroutine.
+type attempt struct {
+	issuer *issuer
+	stage  stage
+	keyPEM []byte
 }
 
-func (i *issuer) finalize(ctx context.Context, order *acme.Order) ([]byte, error) {
-	if _, err := i.client.WaitOrder(ctx, order.URI); err != nil {
-		return nil, err
-	}
+// Present implements acmez.Solver.
+func (a *attempt) Present(_ context.Context, challenge acme.Challenge) error {
+	a.stage = validating
+	a.issuer.challenge.Store(&challenge)
+	return nil
+}
+
+// CleanUp implements acmez.Solver.
+func (a *attempt) CleanUp(context.Context, acme.Challenge) error {
+	a.issuer.challenge.Store(nil)
+	return nil
+}
+
+// CSR implements acmez.CSRSource.
+func (a *attempt) CSR(context.Context, []acme.Identifier) (*x509.CertificateRequest, error) {
+	a.stage = finalizing
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	encodedKey, err := x509.MarshalPKCS8PrivateKey(key)
+	encoded, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, err
 	}
-	request, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{i.name}}, key)
-	if err != nil {
-		return nil, err
-	}
-	chain, _, err := i.client.CreateCertFromOrder(ctx, order, request, true)
-	if err != nil {
-		return nil, err
-	}
-	bundle := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encodedKey})
-	for _, certificate := range chain {
-		bundle = append(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
-	}
-	return bundle, nil
+	a.keyPEM = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded})
+	return acmez.NewCSR(key, []string{a.issuer.name})
 }

@@ -9,44 +9,16 @@ import (
 	"io/fs"
 	"time"
 
-	"golang.org/x/crypto/acme"
+	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/durable"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-const (
-	// Let's Encrypt allows five failed challenges an hour, and five certificates a week for one name.
-	challengeInterval = 15 * time.Minute
-	issuanceInterval  = 36 * time.Hour
-
-	// checkInterval is the time between looks at the wall clock, because timers stop while the machine is suspended.
-	// It is also the time between attempts to store a certificate.
-	checkInterval = time.Minute
-)
-
-// renewalTime returns the time at which a third of the certificate's lifetime remains.
-func renewalTime(leaf *x509.Certificate) time.Time {
-	return leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 3)
-}
-
-// retryDelay returns the pause after a failed order, given the number of failures before it.
-func retryDelay(err error, failures int) time.Duration {
-	if errors.Is(err, errIssued) {
-		return issuanceInterval
-	}
-	first := time.Second
-	if errors.Is(err, errCounted) {
-		first = challengeInterval
-	}
-	delay := backoff.Delay(first, time.Hour, failures)
-	if problem, ok := errors.AsType[*acme.Error](err); ok {
-		delay = max(delay, min(requestedDelay(problem.Header), issuanceInterval))
-	}
-	return delay
-}
+// checkInterval is the time between looks at the wall clock, because timers stop while the machine is suspended. It is
+// also the time between attempts to store a certificate.
+const checkInterval = time.Minute
 
 // load puts the stored certificate in force, if there is one.
 func (s *Server) load() {
@@ -72,28 +44,47 @@ func (s *Server) store() {
 
 // keepRenewed orders a certificate whenever one is due, until ctx ends.
 func (s *Server) keepRenewed(ctx context.Context) {
-	for failures := 0; ctx.Err() == nil; {
-		if c := s.Certificate(); c != nil && time.Now().Before(renewalTime(c.Leaf)) {
-			_ = ctxtime.Sleep(ctx, min(time.Until(renewalTime(c.Leaf)), checkInterval))
+	var plan schedule
+	for ctx.Err() == nil {
+		leaf := s.leaf()
+		if leaf != nil && time.Now().Before(leaf.NotAfter) && !time.Now().Before(plan.nextAdvice) {
+			plan.noteAdvice(s.askAdvice(ctx, leaf), time.Now())
+		}
+		if wait := time.Until(plan.due(leaf)); wait > 0 {
+			_ = ctxtime.Sleep(ctx, min(wait, checkInterval))
 			s.store()
 			continue
 		}
-		err := s.renew(ctx)
+		err := s.renew(ctx, plan.advice)
+		if s.leaf() != leaf {
+			// The first request waits, so that an authority that calls every certificate due causes no flood of orders.
+			plan = schedule{nextAdvice: time.Now().Add(adviceInterval)}
+		}
 		if err == nil || ctx.Err() != nil {
 			s.failure.Store(nil)
-			failures = 0
 			continue
 		}
-		delay := retryDelay(err, failures)
-		failures++
+		delay := plan.noteFailure(err, time.Now())
 		s.failure.Store(&err)
 		s.logger.Error("cannot obtain a certificate", "error", err, "retry_in", delay.String())
-		_ = ctxtime.Sleep(ctx, delay)
 	}
 }
 
-func (s *Server) renew(ctx context.Context) error {
-	bundle, err := s.issuer.order(ctx)
+// askAdvice returns the authority's renewal information for a certificate, or the zero value.
+func (s *Server) askAdvice(ctx context.Context, leaf *x509.Certificate) acme.RenewalInfo {
+	advice, err := s.issuer.newClient().GetRenewalInfo(ctx, leaf)
+	if err != nil && !errors.Is(err, acme.ErrUnsupported) && ctx.Err() == nil {
+		s.logger.Warn("cannot ask the authority when to renew the certificate", "error", err)
+	}
+	return advice
+}
+
+func (s *Server) renew(ctx context.Context, advice acme.RenewalInfo) error {
+	var replaces *x509.Certificate
+	if advice.HasWindow() { // Only an authority that gives advice knows about predecessors.
+		replaces = s.leaf()
+	}
+	bundle, err := s.issuer.order(ctx, replaces)
 	if err != nil {
 		return err
 	}
@@ -112,7 +103,7 @@ func (s *Server) install(bundle []byte) error {
 	s.unstored = bundle
 	s.store()
 	s.certificate.Store(&pair)
-	if time.Now().After(renewalTime(pair.Leaf)) {
+	if time.Now().After(renewalTime(pair.Leaf, time.Time{})) {
 		return fmt.Errorf("%w: it is already due for renewal; check this host's clock", errIssued)
 	}
 	s.logger.Info("obtained a certificate", "expires", pair.Leaf.NotAfter)

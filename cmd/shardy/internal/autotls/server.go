@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -87,6 +88,42 @@ func (s *Server) Close() {
 // Certificate returns the current certificate, or nil if none has been obtained.
 func (s *Server) Certificate() *tls.Certificate { return s.certificate.Load() }
 
+func (s *Server) leaf() *x509.Certificate {
+	if c := s.Certificate(); c != nil {
+		return c.Leaf
+	}
+	return nil
+}
+
+// ErrExpired is the beginning of the error of CheckExpiry.
+var ErrExpired = errors.New("the domain's certificate expired")
+
+// CheckExpiry returns an error if the current certificate has expired. Anyone may see its text.
+func (s *Server) CheckExpiry() error {
+	if leaf := s.leaf(); leaf != nil && time.Now().After(leaf.NotAfter) {
+		return fmt.Errorf("%w at %s", ErrExpired, leaf.NotAfter.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// Warning returns an error if there is no valid certificate, or if the latest order has failed. It gives the cause, and
+// is meant for operators.
+func (s *Server) Warning() error {
+	leaf := s.leaf()
+	state := s.CheckExpiry()
+	if leaf == nil {
+		state = errors.New("the domain has no certificate yet")
+	}
+	failure := s.failure.Load()
+	if failure == nil {
+		return state
+	}
+	if state == nil {
+		state = fmt.Errorf("the domain's certificate expires at %s, and was not renewed", leaf.NotAfter.UTC().Format(time.RFC3339))
+	}
+	return fmt.Errorf("%w: %w", state, *failure)
+}
+
 // Serve runs secure on the HTTPS port, redirects the HTTP port, and keeps the certificate current. It returns nil when
 // ctx ends, and an error if a listener fails.
 func (s *Server) Serve(ctx context.Context, secure *http.Server) error {
@@ -133,8 +170,8 @@ func (s *Server) servePlain(w http.ResponseWriter, r *http.Request) {
 	certificate := s.Certificate()
 	failure := s.failure.Load()
 	switch {
-	case pending != nil && r.URL.Path == pending.path:
-		_, _ = io.WriteString(w, pending.body) // The authority reports a lost response.
+	case pending != nil && r.URL.Path == pending.HTTP01ResourcePath():
+		_, _ = io.WriteString(w, pending.KeyAuthorization) // The authority reports a lost response.
 	case r.Method != http.MethodGet && r.Method != http.MethodHead, r.Header.Get("Authorization") != "",
 		!strings.HasPrefix(r.URL.Path, "/"):
 		// An API client would follow a redirect silently, and keep sending its token unencrypted.
@@ -169,6 +206,6 @@ func Probe(ctx context.Context, address string) (bool, error) {
 	if res.StatusCode != http.StatusBadGateway {
 		return res.StatusCode == http.StatusPermanentRedirect, nil
 	}
-	cause, err := io.ReadAll(io.LimitReader(res.Body, 4<<10))
+	cause, err := io.ReadAll(io.LimitReader(res.Body, maxCauseBytes))
 	return false, errors.Join(errors.New(strings.TrimSpace(string(cause))), err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -69,7 +70,7 @@ func share(name string) error {
 // Apply writes the configuration, restarts the service, waits until it is ready, and enables it at boot. If the
 // orchestrator exits instead, the configuration and the service return to their previous state.
 func (c *Config) Apply(ctx context.Context) error {
-	wasRunning, err := isRunning(ctx)
+	previous, err := subState(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (c *Config) Apply(ctx context.Context) error {
 	err = await(ctx, "ready", c.isReady)
 	if errors.Is(err, errExited) {
 		action := "stop"
-		if wasRunning {
+		if previous == running || previous == awaitingRestart {
 			action = "restart"
 		}
 		return errors.Join(fmt.Errorf("the settings were not changed, because %w", err), install(ctx, c.before, action))
@@ -124,31 +125,38 @@ func install(ctx context.Context, content []byte, action string) error {
 // isReady needs an answer on both unencrypted ports. Another program may hold one of them, and would answer while the
 // orchestrator is still on its way to failing.
 func (c *Config) isReady(ctx context.Context) (bool, error) {
-	return status(ctx, c.Listen) == http.StatusOK && status(ctx, c.HTTPListen) != 0, nil
+	code, cause := status(ctx, c.Listen)
+	// AwaitCertificate deals with an expired certificate, which the orchestrator names only if it is otherwise ready.
+	if code != http.StatusOK && !strings.HasPrefix(cause, autotls.ErrExpired.Error()) {
+		return false, nil
+	}
+	code, _ = status(ctx, c.HTTPListen)
+	return code != 0, nil
 }
 
-// status returns the status code of /readyz at an address, or 0 if there is no response.
-func status(ctx context.Context, address string) int {
+// status returns the status code and the body of /readyz at an address, or 0 if there is no response.
+func status(ctx context.Context, address string) (int, string) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/readyz", nil)
 	if err != nil {
-		return 0
+		return 0, ""
 	}
 	res, err := (&http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: 5 * time.Second}).RoundTrip(req)
 	if err != nil {
-		return 0
+		return 0, ""
 	}
 	defer res.Body.Close()
-	return res.StatusCode
+	body, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // The caller asks again.
+	return res.StatusCode, string(body)
 }
 
 // await polls a condition for as long as the service runs.
 func await(ctx context.Context, state string, reached func(context.Context) (bool, error)) error {
 	for start := time.Now(); time.Since(start) < startTimeout; {
-		running, err := isRunning(ctx)
+		current, err := subState(ctx)
 		if err != nil {
 			return err
 		}
-		if !running {
+		if current != running {
 			return fmt.Errorf("%w: %s (see \"journalctl -u shardy\")", errExited, lastOutput(ctx))
 		}
 		if done, err := reached(ctx); done || err != nil {
@@ -161,9 +169,14 @@ func await(ctx context.Context, state string, reached func(context.Context) (boo
 	return fmt.Errorf("the orchestrator is not %s after %s; see \"journalctl -u shardy\"", state, startTimeout)
 }
 
-func isRunning(ctx context.Context) (bool, error) {
-	state, err := run(ctx, "systemctl", "show", "--value", "--property=SubState", unit)
-	return state == "running", err
+// These are values of subState.
+const (
+	running         = "running"
+	awaitingRestart = "auto-restart"
+)
+
+func subState(ctx context.Context) (string, error) {
+	return run(ctx, "systemctl", "show", "--value", "--property=SubState", unit)
 }
 
 // lastOutput returns the orchestrator's last error message, if the journal is available.
