@@ -14,6 +14,19 @@ fails() {
   grep -qF -- "$1" message
 }
 
+# eventually COMMAND... repeats the command until it succeeds, for up to three minutes.
+eventually() {
+  local - end=$((SECONDS + 180))
+  set +x
+  until "$@" >attempt 2>&1; do
+    [ "$SECONDS" -lt "$end" ] || { cat attempt; return 1; }
+    sleep 0.5
+  done
+}
+
+# commands_of FILE HEADING prints the first block of commands below a heading of the manual.
+commands_of() { awk -v heading="## $2" '$0 == heading { found = 1 } inside && /^```/ { exit } inside; found && /^```sh/ { inside = 1 }' "$1"; }
+
 certificate() { curl -fsS -o page -w '%{certs}' "$url/healthz" | grep '^Serial'; }
 
 # A hosts file and Pebble take the places of DNS and Let's Encrypt.
@@ -24,13 +37,14 @@ start_authority() {
   echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
     "certificate": "ca.pem", "privateKey": "ca.key", "httpPort": 80, "tlsPort": 443}}' >pebble.json
   PEBBLE_VA_NOSLEEP=1 pebble -config pebble.json >pebble.log &
+  authority=$!
   curl -fs --retry 10 --retry-connrefused --cacert ca.pem -o root.pem https://127.0.0.1:15000/roots/0
   cat ca.pem root.pem >>/etc/ssl/certs/ca-certificates.crt
   systemctl set-environment SHARDY_ACME_DIRECTORY=https://127.0.0.1:14000/dir
 }
 
 follow_manual() {
-  awk '/^```sh/ { inside = 1; next } /^```/ { exit } inside' deploy.md >commands.sh
+  commands_of deploy.md 'Start a public project' >commands.sh
   test "$(wc -l <commands.sh)" -le 4
   time bash -ex commands.sh
   systemctl is-enabled shardy
@@ -41,16 +55,30 @@ follow_manual() {
   prints $((1 << 30)) shardy tenant describe '*' --json # The disk has 4 GiB.
 }
 
+as_volunteer() { runuser -u volunteer -- env -C /home/volunteer XDG_RUNTIME_DIR=/run/user/2000 "$@"; }
+
+# One worker comes from /join, and the other is a user's service. A result needs both.
 run_job() {
-  local archive name workers=()
+  local archive
   archive=$(curl -fsS "$url/join" | grep -o '/join/download/[^"&]*linux[^"&]*gz' | sed -n 1p)
   curl -fsS "$url$archive" | tar -xz shardy-worker
-  for name in a b; do
-    HOME=/tmp/$name ./shardy-worker --server "$url" --sandboxes 1 &
-    workers+=($!)
-  done
+  HOME=/tmp/worker ./shardy-worker --server "$url" --sandboxes 1 &
+  useradd --create-home --uid 2000 volunteer
+  systemctl start dbus systemd-logind
+  loginctl enable-linger volunteer
+  systemctl start user@2000
+  as_volunteer shardy-worker service install --server "$url" --sandboxes 1
   prints '664,579 primes' shardy --address "$url" example run primes
-  kill "${workers[@]}"
+  kill $!
+}
+
+restart_worker() {
+  for _ in $(seq 7); do as_volunteer systemctl --user restart shardy-worker; done
+  as_volunteer systemctl --user kill --signal KILL shardy-worker
+  eventually prints NRestarts=1 as_volunteer systemctl --user show -p NRestarts shardy-worker
+  eventually as_volunteer shardy-worker status
+  as_volunteer shardy-worker service uninstall
+  if pgrep -u volunteer shardy; then return 1; fi
 }
 
 state() {
@@ -79,17 +107,92 @@ repeat_and_reinstall() {
   prints 'We count primes.' curl -fsS "$url"
 }
 
+# outlasts_start_limit UNIT checks that systemd has restarted a unit more often than it would by default.
+outlasts_start_limit() { test "$(systemctl show --value -p NRestarts "$1")" -gt 6; }
+
+archive_events() {
+  mkdir /archive
+  mount -t tmpfs -o mode=755 tmpfs /archive
+  commands_of event-log.md 'Archive old events' | sed s/90d/1ms/ >archive.sh
+  for _ in first again; do
+    bash -ex archive.sh
+    eventually curl -fsS "$url/readyz"
+  done
+}
+
+# The disk returns while the service is failing, and a deletion must then be able to change the archive.
+lose_archive_disk() {
+  systemctl stop shardy
+  mkdir /media/disk
+  mount --bind /archive /media/disk
+  umount /archive
+  systemctl start shardy
+  eventually outlasts_start_limit shardy
+  mount --bind /media/disk /archive
+  eventually curl -fsS "$url/readyz"
+  sha256sum /archive/shardy/*/*.seg >segments
+  shardy pipeline delete "$(shardy pipeline list | awk 'NR == 2 { print $1 }')" --reason test --yes --timeout 3m
+  fails 'did NOT match' sha256sum --check segments
+
+  mount -o remount,bind,ro /archive
+  systemctl restart shardy
+  eventually prints "add it to the unit's ReadWritePaths" journalctl -u shardy
+  mount -o remount,bind,rw /archive
+}
+
+# setup must get as far as the authority's reason, although /readyz fails.
+expire_certificate() {
+  local file=(/var/lib/shardy/acme-*.pem)
+  openssl x509 -in "${file[0]}" -key "${file[0]}" -days -1 >expired.pem
+  openssl pkey -in "${file[0]}" >>expired.pem
+  cat expired.pem >"${file[0]}"
+  kill "$authority"
+  fails 'cannot register with the authority' shardy setup
+  prints 'certificate expired' curl -sS http://127.0.0.1:7420/readyz
+  prints 'certificate expired' shardy status
+}
+
+# The units of a cluster start before their secrets exist.
+start_cluster() {
+  local dir
+  systemctl stop shardy
+  mv /var/lib/shardy /var/lib/single
+  echo "127.0.0.1 $HOSTNAME" >>/etc/hosts
+  ln -s /usr/bin/shardy /usr/local/bin
+  cp shardy.service shardy-log.service /etc/systemd/system
+  systemctl unset-environment SHARDY_ACME_DIRECTORY
+  systemctl daemon-reload
+  systemctl start shardy shardy-log
+  eventually outlasts_start_limit shardy
+  eventually outlasts_start_limit shardy-log
+  ./secrets.sh 127.0.0.1
+  chown -R shardy: secrets
+  for dir in /var/lib/shardy{,-log}; do cp -a secrets "$dir"; done
+  eventually curl -fsS http://127.0.0.1:7420/readyz
+}
+
 occupy_port() {
   sed -i '1a "https-listen": "127.0.0.1:14000",' /etc/shardy/serve.json
   cp /etc/shardy/serve.json before
   fails 'stop any other web server' shardy setup --name Other
   cmp before /etc/shardy/serve.json
+
+  # A failed setup does not stop a service that is waiting for its next attempt.
+  eventually prints auto-restart systemctl show -p SubState shardy
+  fails 'stop any other web server' shardy setup
+  sed -i /https-listen/d /etc/shardy/serve.json
+  eventually curl -fsS "$url/readyz"
 }
 
 start_authority
 follow_manual
 run_job
+restart_worker
+archive_events
 repeat_and_reinstall
 fails 'as root' runuser -u nobody shardy setup
+lose_archive_disk
 occupy_port
+expire_certificate
+start_cluster
 touch passed

@@ -7,6 +7,7 @@ set -eu
 umask 077
 mkdir secrets
 cd secrets
+echo '*' > .gitignore # This also holds after a rename, and in any other repository.
 
 key='-newkey rsa:3072 -nodes' # EventStoreDB accepts only RSA keys.
 openssl req -x509 $key -days 3650 -subj "/CN=shardy" -keyout ca.key -out ca.crt 2> /dev/null
