@@ -17,6 +17,9 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 // decideV1 handles a command under rules versions 1 to 4.
 func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) { return s.decide(cmd, 1) }
 
+// decideV5 handles a command under rules versions 5 to 7.
+func decideV5(s State, cmd *eventv1.Command) (actors.Decision, error) { return s.decide(cmd, 5) }
+
 func (s State) decide(cmd *eventv1.Command, rules uint32) (actors.Decision, error) {
 	if s.Deleted != nil {
 		return s.decideDeleted(cmd)
@@ -46,7 +49,7 @@ func (s State) decide(cmd *eventv1.Command, rules uint32) (actors.Decision, erro
 	case *eventv1.Command_CancelPipeline:
 		return s.cancel(k.CancelPipeline)
 	case *eventv1.Command_ResumePipeline:
-		return s.resume(k.ResumePipeline)
+		return s.resume(k.ResumePipeline, rules)
 	case *eventv1.Command_DeleteContent:
 		return s.deleteContent(k.DeleteContent)
 	case *eventv1.Command_ReopenPipeline:

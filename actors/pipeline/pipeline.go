@@ -140,7 +140,7 @@ var EntityType = actors.EntityType[State]{
 	Name:        actors.PipelineType,
 	Declaration: declaration,
 	Zero:        func(id string) State { return State{ID: id} },
-	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: Decide},
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 8: Decide},
 	Evolve:      Evolve,
 	React:       React,
 	Done:        Done,

@@ -50,7 +50,7 @@ func (s *State) CheckResumable() error {
 
 // resume continues the pipeline and retries the failed chunks of its stage. If the pipeline has
 // been resumed since the caller read it, the command is a repetition and does nothing.
-func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
+func (s State) resume(c *eventv1.ResumePipeline, rules uint32) (actors.Decision, error) {
 	if c.Resumptions < s.Resumptions {
 		return actors.Decision{}, nil
 	}
@@ -62,6 +62,9 @@ func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
 	}
 	if err := s.CheckResumable(); err != nil {
 		return actors.Decision{}, err
+	}
+	if s.Phase == Completed && rules < 8 {
+		return actors.Decision{}, fmt.Errorf("%w: it has completed; repeat this once all members of the cluster are upgraded", ErrNotResumable)
 	}
 	if earlier := s.Failures - s.Results.table.Failed; c.MaxFailures < earlier {
 		return actors.Decision{}, malformed("max_failures %d: %d chunks of earlier stages have failed, and cannot be retried", c.MaxFailures, earlier)
@@ -99,7 +102,8 @@ func (s State) applyResumed(f *eventv1.PipelineResumed) State {
 		s.Work = withTemplate(s.Work, f.Template)
 		s.position.amend(s.Work)
 	}
-	if s.Phase == Completed && s.checks.Stages() > 0 {
+	// A retry does not wait for a sample as large as that of the whole run, which could take as long as that run.
+	if s.Phase == Completed && !f.Retries && s.checks.Stages() > 0 {
 		s.checks.KeepSize()
 	}
 	s.Phase = Running

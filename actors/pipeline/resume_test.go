@@ -201,3 +201,11 @@ func TestEndedPipelineCancelsARequeuedJobThatArrivesWithAnOutcome(t *testing.T) 
 	s = submitted(t, p).When(settle(0, verified(0), dead(1))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
 	s.When(settle(0, corrected(0, 7), open(1, 2))).Effects(cancel)
 }
+
+func TestCompletedPipelineRetriesOnlyOmittedChunks(t *testing.T) {
+	p := resumable(2, stage(each))
+	p.MaxFailures = 1
+	resume := &eventv1.ResumePipeline{MaxFailures: 1}
+	submitted(t, p).When(settle(0, verified(0), verified(1))).When(resume).Refuses(pipeline.ErrNotResumable)
+	submitted(t, p).When(settle(0, verified(0), dead(1))).When(resume).ThenTypes("PipelineResumed")
+}

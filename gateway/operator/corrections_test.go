@@ -210,3 +210,11 @@ func TestResultsOfAnEarlierStage(t *testing.T) {
 	_, err = results(3)
 	wantText(t, fmt.Sprint(err), "must be at most 2")
 }
+
+func TestDownloadDoesNotContinuePastAHoleThatWasFilled(t *testing.T) {
+	s, p := startScripted(t, 1, 3)
+	s.Record(s.Settled(0, 0, "", "b", "c"), &eventv1.PipelineCompleted{})
+	s.Record(&eventv1.PipelineResumed{Retries: true}, s.Settled(0, 0, "a"), &eventv1.PipelineCompleted{})
+	wantCorrected(t, p.follow(&operatorv1.DownloadOutputRequest{From: 1}).end(), "chunk 0")
+	p.wantOutput("", "abc")
+}

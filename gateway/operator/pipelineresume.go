@@ -143,12 +143,7 @@ func (v *pipelineView) amend(f *eventv1.PipelineResumed) {
 	if f.Template == nil {
 		return
 	}
-	limits := &operatorv1.StageLimits{FuelLimit: f.Template.FuelLimit, MaxOutputBytes: f.Template.Output.GetMaxBytes()}
-	for _, stage := range v.earlier {
-		if !stage.repeats {
-			limits.Stage++
-		}
-	}
+	limits := &operatorv1.StageLimits{Stage: v.specIndex(), FuelLimit: f.Template.FuelLimit, MaxOutputBytes: f.Template.Output.GetMaxBytes()}
 	v.amendments = append(v.amendments, amendment{limits: limits, module: f.Template.Module})
 }
 

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/x/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -18,7 +19,7 @@ import (
 var pipelineRunServiceDecl = service{
 	name: op.PipelineRunServiceName,
 	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
-		return op.NewPipelineRunServiceHandler(pipelineRunService{outcomes: a.pipelineOutcomeService}, opts)
+		return op.NewPipelineRunServiceHandler(pipelineRunService{outcomes: a.pipelineOutcomeService, pools: a.pipelineService.poolResolver}, opts)
 	},
 	procedures: map[string]procedure{
 		op.PipelineRunServiceFindRunProcedure:  {roles: access.Submitters},
@@ -30,7 +31,10 @@ var pipelineRunServiceDecl = service{
 }
 
 // pipelineRunService lets a client use a pipeline that another client has submitted.
-type pipelineRunService struct{ outcomes *pipelineOutcomeService }
+type pipelineRunService struct {
+	outcomes *pipelineOutcomeService
+	pools    *poolResolver
+}
 
 // FindRun needs no index and no lock. The pipelines with one key have request IDs with consecutive numbers, and
 // submissions with equal request IDs give one pipeline, on any member.
@@ -51,16 +55,24 @@ func (svc pipelineRunService) FindRun(ctx context.Context, req *operatorv1.FindR
 	if err != nil {
 		return nil, err
 	}
-	if last > 0 {
-		v, err := svc.outcomes.entities.readPipeline(ctx, c, repeatableID("pipeline", tenant, requestID(last)))
-		if err != nil {
-			return nil, err
-		}
-		if v.running() {
-			return &operatorv1.FindRunResponse{RequestId: requestID(last), Running: true}, nil
-		}
+	fresh := &operatorv1.FindRunResponse{RequestId: requestID(last + 1)}
+	if last == 0 {
+		return fresh, nil
 	}
-	return &operatorv1.FindRunResponse{RequestId: requestID(last + 1)}, nil
+	v, err := svc.outcomes.entities.readPipeline(ctx, c, repeatableID("pipeline", tenant, requestID(last)))
+	if err != nil {
+		return nil, err
+	}
+	switch settings, err := svc.pools.tenants.Lookup(ctx, tenant); {
+	case err != nil:
+		return nil, err
+	case settings.Pool != "" && settings.Pool != v.p.Pool: // The tenant was restricted since, and must send it no more input.
+	case v.running():
+		return &operatorv1.FindRunResponse{RequestId: requestID(last), Running: true}, nil
+	case v.stopped() && v.p.Resumable && segment.Chained(templateOf(v.spec, int(v.specIndex()))):
+		return &operatorv1.FindRunResponse{RequestId: requestID(last), Stopped: v.p.Id}, nil
+	}
+	return fresh, nil
 }
 
 // lastUsed returns the last of the used numbers, which are consecutive from 1, or 0. It takes logarithmic time.

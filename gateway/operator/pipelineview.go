@@ -27,8 +27,8 @@ type pipelineView struct {
 	stageView                       // the current stage
 	earlier   []stageView           // the stages before it, to which the pipeline may return
 	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
-	// those corrected in the last stage, and those whose output changed while the pipeline was stopped. If the last stage
-	// is discarded, chunk 0 stands for all of it.
+	// those corrected in the last stage or retried after its end, and those whose output changed while the pipeline was
+	// stopped. If the last stage is discarded, chunk 0 stands for all of it.
 	corrected []uint32
 	discarded discard // the latest one
 	sample    sampleView
@@ -184,7 +184,8 @@ func (v *pipelineView) change(c chunkstate.Change) {
 	v.counts.Replace(old, r)
 	v.p.Settled = v.counts.Settled
 	v.p.Failed = earlierFailures + v.counts.Failed
-	if corrected && v.inLastStage() || v.stopped() && (corrected || r.Verified) {
+	retried := c.Kind == chunkstate.Reopened && v.p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED
+	if retried || corrected && v.inLastStage() || v.stopped() && (corrected || r.Verified) {
 		v.corrected = append(v.corrected, c.Chunk)
 	}
 	if c.TakesVerdict() {
@@ -239,6 +240,16 @@ func (v *pipelineView) currentJob(stage, chunk uint32) string {
 		return at.IDs.Resolve(stage, chunk, r.Job)
 	}
 	return at.IDs.Resolve(stage, chunk, at.Responsible(chunkstate.Ref{Stage: stage, Chunk: chunk}, r).Job)
+}
+
+// specIndex returns the index of the current stage in the spec, where all levels of a reduction are one stage.
+func (v *pipelineView) specIndex() (index uint32) {
+	for _, stage := range v.earlier {
+		if !stage.repeats {
+			index++
+		}
+	}
+	return index
 }
 
 func (v *pipelineView) inLastStage() bool { return v.p.Stage+1 == v.p.Stages }

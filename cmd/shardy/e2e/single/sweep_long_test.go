@@ -120,6 +120,9 @@ func (u sweepUser) checkOwnFiles() {
 	// An earlier release has left no records.
 	u.shell(0, "rm -r own-files/.shardy-written; "+sweep("w,x"), "0/saved:w\n1/saved:x\nshardy-kept/1/note:0\nshardy-kept/2/saved:z\n")
 
+	const shared = solve + "--param a=1..60 --output-files -o both.csv -- save {a}"
+	u.shell(0, shared+" & "+shared+"; wait $!; ls both-files | wc -l; wc -l <both.csv", "60\n61\n")
+
 	plain := func(text string) string {
 		return solve + "--input in --split files --output-files -o plain --arg save --arg " + text + "; cd plain; grep -r . * | sort"
 	}
@@ -140,5 +143,6 @@ func (u sweepUser) checkProgressIsKept() {
 	u.shell(0, "shardy verify p.json >&2", "", "--memory 256", "confirmed them all")
 
 	failed := u.shell(1, solve+"--param m=none,/dev/null --time-limit 1h -- cat {m}", "")
+	u.shell(1, solve+"--param m=none,/dev/null --time-limit 1h -- cat {m}", "", "resuming pipeline "+u.idIn(failed))
 	u.shell(0, advice(failed, "for the failed tasks"), "m,status,output\nnone,failed: exit status 3,\n/dev/null,ok,\n", u.idIn(failed))
 }

@@ -62,7 +62,7 @@ func (v *verifier) applyLimits() (err error) {
 		v.work.MaxFailures = v.claim.MaxFailures
 		v.note("the pipeline was resumed with --max-failures %d", v.work.MaxFailures)
 	}
-	unrecorded := v.claim.Resumed && len(v.claim.Limits) == 0 && v.claim.MaxFailures == 0
+	unrecorded := v.claim.Resumed && len(v.claim.Limits) == 0 // An earlier release wrote the file, or a job was edited.
 	if lowered || unrecorded {
 		v.resumed = "the pipeline was resumed, perhaps with other limits"
 		v.otherLimit = v.resumed
@@ -105,8 +105,13 @@ func (v *verifier) compute(ctx context.Context, boxes pool, chunk []byte, n int,
 		return res.Status == sandbox.OK && sha256.Sum256(res.Output) == claimed.SHA256
 	}
 	res, err := boxes.run(ctx, chunk, v.work.Stages[:n]...)
-	if err != nil || len(v.earlier) == 0 || !claimed.SHA256.valid() || isClaimed(res) {
+	switch {
+	case err != nil || len(v.earlier) == 0:
 		return res, err
+	case claimed.Failure != "" && res.Status != sandbox.OK && !slices.Equal(v.work.Stages[:n], v.commanded[:n]):
+		return boxes.run(ctx, chunk, v.commanded[:n]...) // The file's author must not cause a failure by choosing the memory.
+	case !claimed.SHA256.valid() || isClaimed(res):
+		return res, nil
 	}
 	for _, a := range v.earlier {
 		stages, err := a.of(v.commanded[:n])
@@ -114,6 +119,7 @@ func (v *verifier) compute(ctx context.Context, boxes pool, chunk []byte, n int,
 			return res, err
 		}
 		if other, err := boxes.run(ctx, chunk, stages...); err != nil || isClaimed(other) {
+			v.varied.Add(1)
 			return other, err
 		}
 	}

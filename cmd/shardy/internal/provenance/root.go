@@ -126,15 +126,19 @@ func levelsUp(name string) (n int) {
 	return n
 }
 
-// NeededRoot returns the root that contains the statement's files, relative to the command's directory, which must be the
-// current one. It returns "" if the directory of the provenance file does.
-func (s *Statement) NeededRoot() string {
+// NeededRoot returns the root that contains the statement's files and the targets of some further links. It is relative
+// to the command's directory, which must be the current one. It is "" if the directory of the provenance file will do.
+func (s *Statement) NeededRoot(links []string) string {
 	here, _ := os.Getwd() // Without it, no root is suggested.
 	here, _ = filepath.EvalSymlinks(here)
 	r := Root{dir: here, working: here}
 	levels := 0
+	names := slices.Clone(links)
 	for _, f := range slices.Concat(s.Inputs, s.Subject) {
-		for r.Confine(f.Name) != nil && filepath.Dir(r.dir) != r.dir {
+		names = append(names, f.Name)
+	}
+	for _, name := range names {
+		for r.Confine(name) != nil && filepath.Dir(r.dir) != r.dir {
 			r.dir = filepath.Dir(r.dir)
 			levels++
 		}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -67,6 +68,7 @@ type verifier struct {
 	// These are set by applyLimits.
 	commanded []*Program // the stages with the command's memory
 	earlier   []variant
+	varied    atomic.Int32 // the number of chunks whose output only an earlier variant has
 }
 
 func (v *verifier) note(format string, args ...any) {
@@ -93,6 +95,9 @@ func Verify(ctx context.Context, s *Statement, w Work, o Options) (Report, error
 	}
 	if v.report.Omitted > 0 {
 		v.report.Unchecked = append(v.report.Unchecked, "the recorded causes and standard error of the omitted chunks")
+	}
+	if n := int(v.varied.Load()); n > 0 {
+		v.note("the program's output depends on its memory: %s matched only with less memory or without segments", phrase.Count(n, "chunk"))
 	}
 	if s.enveloped {
 		v.report.Unchecked = append(v.report.Unchecked, "the signatures of the envelope")

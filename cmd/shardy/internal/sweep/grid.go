@@ -32,7 +32,8 @@ type Axis struct {
 	Len    int
 	Values func(i int) ([]string, error) // must be safe for concurrent use
 	// Dir is the directory of the file that has the values, with a final separator, or "".
-	Dir string
+	Dir     string
+	IsTable bool // the axis is that of --params
 }
 
 // A Grid is the product of its axes. The last axis varies fastest.
@@ -87,13 +88,16 @@ func (g *Grid) Values(task int) ([]string, error) {
 // KeepLocal keeps the named parameters on this machine. They are only in the result of [Grid.All].
 func (g *Grid) KeepLocal(names []string) error {
 	for _, name := range names {
-		i := slices.Index(g.Names, name)
-		if i < 0 {
-			return fmt.Errorf("--local-column %s: want one of %s", name, phrase.Clip(strings.Join(g.Names, ", "), 300))
+		if !g.isColumn(name) {
+			return fmt.Errorf("--local-column %s: want the name of a column of --params", name)
 		}
-		g.local[i] = true
+		g.local[slices.Index(g.Names, name)] = true
 	}
 	return nil
+}
+
+func (g *Grid) isColumn(name string) bool {
+	return slices.ContainsFunc(g.axes, func(a Axis) bool { return a.IsTable && slices.Contains(a.Names, name) })
 }
 
 // withoutLocal returns those of the texts whose parameters are sent. The first text belongs to the given parameter.

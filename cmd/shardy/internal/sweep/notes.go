@@ -27,11 +27,15 @@ func (p *Plan) noteUnused() {
 			unused = append(unused, name)
 		}
 	}
-	if len(unused) > 0 {
-		p.note("no placeholder uses {%s}, but workers receive such a value in a variable, as in %s, and it affects reuse and "+
-			"random numbers: --local-column %s keeps it on this machine",
-			phrase.Clip(strings.Join(unused, "}, {"), 300), VariablePrefix+unused[0], quoting.Shell(unused[0]))
+	if len(unused) == 0 {
+		return
 	}
+	remedy := ""
+	if i := slices.IndexFunc(unused, p.isColumn); i >= 0 {
+		remedy = "; --local-column " + quoting.Shell(unused[i]) + " keeps that column on this machine"
+	}
+	p.note("no placeholder uses {%s}, but workers receive such a value in a variable, as in %s, and it affects reuse and random numbers%s",
+		phrase.Clip(strings.Join(unused, "}, {"), 300), VariablePrefix+unused[0], remedy)
 }
 
 // formattedNumber matches a number with separators of thousands, a typographic minus, a currency or a per cent sign.

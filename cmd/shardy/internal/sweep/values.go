@@ -171,7 +171,7 @@ var (
 // TableAxis copies the rows of a table to an empty store, because the user may edit the file while the tasks run.
 // decimal is the value of --decimal, which does not apply to the local columns.
 func TableAxis(rows *dataset.Rows, decimal string, local []string, store *Store) (Axis, error) {
-	axis := Axis{Values: store.Get}
+	axis := Axis{Values: store.Get, IsTable: true}
 	for i, name := range rows.Columns {
 		axis.Names = append(axis.Names, cmp.Or(name, fmt.Sprint("column", i+1)))
 	}

@@ -73,7 +73,7 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 func (r failureReport) printRemedy(repeating *operatorv1.FailedChunk, limit raisedLimit, others bool) {
 	a, p := r.app, r.pipeline
 	switch {
-	case limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks && r.mayOmit(repeating):
+	case limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks && p.Stage+1 == p.Stages && r.mayOmit(repeating):
 		a.Logf("more memory would restart all unfinished chunks, so the command for it is printed once they have ended")
 		a.Logf("to compute the other chunks first: %s", r.omitCommand())
 	case limit.flag != "":
@@ -109,12 +109,18 @@ func (r failureReport) printHigherLimit(ctx context.Context, failed []*operatorv
 // printWithLimit prints the command that continues with a higher limit. If only a new run can, it says what that repeats.
 func (r failureReport) printWithLimit(purpose string, limit raisedLimit) {
 	a, p := r.app, r.pipeline
-	// A new run is better if it gains segments and loses nothing, because a resumption cannot add them.
-	gainsSegments := limit.long && !limit.segmented && r.typed != nil && !limit.otherMemory
+	// A new run is better if it gains segments and loses nothing, because a resumption cannot add them. An
+	// orchestrator that has stored the table also reuses the verdicts from before the segments.
+	gainsSegments := limit.long && !limit.segmented && r.impliesSegments && p.HasTable && p.Resumptions == 0
 	switch {
 	case r.canResume() && limit.stage == p.Stage && !gainsSegments:
 		a.Logf("%s: %s", purpose, r.resumeWith(limit.String()))
+		if limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks {
+			a.Logf("  with other memory, the unfinished chunks of this stage start again")
+		}
 		return
+	case r.impliesSegments && limit.long && !limit.segmented && !p.HasTable:
+		a.Logf("%s: %s", purpose, r.typed.with(a, limit.flag, limit.value, "--segment", "0"))
 	case r.typed != nil:
 		a.Logf("%s: %s", purpose, r.typed.with(a, limit.flag, limit.value))
 	default:
@@ -158,7 +164,6 @@ type raisedLimit struct {
 	long        bool // it is a time limit that implies segments
 	segmented   bool // the chunk has run in segments
 	stage       uint32
-	otherMemory bool // a resumption has changed the memory of some stage
 }
 
 // String returns the flag and its value with a leading space, or "" for the zero value.
@@ -194,12 +199,11 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 		}
 		value := min(factor*had, most)
 		return raisedLimit{
-			flag:        flag,
-			value:       format(value),
-			long:        flag == "--time-limit" && value > maxWholeFuel,
-			segmented:   segmented,
-			stage:       c.Stage,
-			otherMemory: r.hasOtherMemory(ctx),
+			flag:      flag,
+			value:     format(value),
+			long:      flag == "--time-limit" && value > maxWholeFuel,
+			segmented: segmented,
+			stage:     c.Stage,
 		}
 	}
 	switch {
@@ -223,13 +227,4 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 		return raise("--memory", had, 4, usualMaxMemoryMiB)
 	}
 	return raisedLimit{}
-}
-
-// hasOtherMemory reports whether a resumption may have changed the memory of a stage.
-func (r failureReport) hasOtherMemory(ctx context.Context) bool {
-	if r.pipeline.Resumptions == 0 {
-		return false
-	}
-	res, err := r.api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: r.pipeline.Id})
-	return err != nil || slices.ContainsFunc(res.ChangedLimits, func(l *operatorv1.StageLimits) bool { return l.MemoryBytes > 0 })
 }

@@ -11,9 +11,9 @@ import (
 func TestAdviceKeepsProgress(t *testing.T) {
 	const omit = "shardy pipeline resume p --max-failures 8 --detach && ATTACH"
 	for name, c := range map[string]struct {
-		limit   raisedLimit
-		settled uint32
-		want    string
+		limit                raisedLimit
+		settled, resumptions uint32
+		want                 string
 	}{
 		"a crash":                           {want: omit},
 		"memory, while long tasks are open": {limit: raisedLimit{flag: "--memory", value: "256", segmented: true}, want: omit},
@@ -24,17 +24,20 @@ func TestAdviceKeepsProgress(t *testing.T) {
 			limit: raisedLimit{flag: "--time-limit", value: "10h", long: true, segmented: true}, want: "resume p --time-limit 10h",
 		},
 		"time that needs segments": {limit: raisedLimit{flag: "--time-limit", value: "10m", long: true}, want: "run a --time-limit 10m\n"},
-		"the same after more memory": {
-			limit: raisedLimit{flag: "--time-limit", value: "10m", long: true, otherMemory: true}, want: "resume p --time-limit 10m",
+		"the same after a resumption": {
+			limit: raisedLimit{flag: "--time-limit", value: "10m", long: true}, resumptions: 1, want: "resume p --time-limit 10m",
 		},
 	} {
 		var messages strings.Builder
 		r := failureReport{
-			app:      &core.App{Err: &messages},
-			pipeline: &operatorv1.Pipeline{Id: "p", Resumable: true, Failed: 1, Chunks: 8, Settled: c.settled},
-			typed:    &typedRun{file: "a"},
-			tasks:    8,
-			attach:   "ATTACH",
+			app: &core.App{Err: &messages},
+			pipeline: &operatorv1.Pipeline{
+				Id: "p", Resumable: true, HasTable: true, Stages: 1, Failed: 1, Chunks: 8, Settled: c.settled, Resumptions: c.resumptions,
+			},
+			impliesSegments: true,
+			typed:           &typedRun{file: "a"},
+			tasks:           8,
+			attach:          "ATTACH",
 		}
 		r.printRemedy(&operatorv1.FailedChunk{InputChunk: new(uint32)}, c.limit, true)
 		if !strings.Contains(messages.String(), c.want) {

@@ -91,7 +91,7 @@ func (c *computation) run(ctx context.Context) error {
 		err = c.await(ctx)
 	}
 	if core.Reason(err) == reasonRestored {
-		reportRestored(a, c.result.ID)
+		reportRestored(a, c.result.ID, c.request.shared || c.flags.requestID != "")
 	} else if err != nil && !c.input.Complete() {
 		c.abandonInput(ctx, err)
 	}
@@ -413,6 +413,7 @@ func (c *computation) explain(ctx context.Context, err error) {
 			}
 			report.attach = c.attachCommand()
 			report.inTime = c.flags.timed || c.flags.isSweep() && !c.flags.Changed("fuel")
+			report.impliesSegments = c.batch.program && c.flags.segment.text == ""
 			report.programs = localPrograms(c.batch, c.flags)
 		}
 		report.print(ctx)

@@ -61,6 +61,8 @@ type failureReport struct {
 	tasks  int    // 0 unless the output is a table
 	attach string // see computation.attachCommand
 	inTime bool   // suggest --time-limit instead of --fuel
+	// impliesSegments says that the command would run in segments with a long --time-limit.
+	impliesSegments bool
 }
 
 // print describes the first failed chunks and, unless the pipeline has completed, the next steps.

@@ -53,7 +53,12 @@ func (c *computation) chooseRequest(ctx context.Context, spec *eventv1.PipelineS
 	if err != nil || !shares {
 		return own, err
 	}
-	return request{id: res.RequestId, shared: true, joined: res.Running}, nil
+	if res.Stopped != "" {
+		c.app.Logf("resuming pipeline %s, which has the same work, so that its chunks keep their progress; --no-reuse starts again", res.Stopped)
+		_, err = c.api.ResumePipeline(ctx, &operatorv1.ResumePipelineRequest{Id: res.Stopped})
+	}
+	// Another command may just have resumed it.
+	return request{id: res.RequestId, shared: true, joined: res.Running}, unlessReason(err, "PIPELINE_NOT_RESUMABLE")
 }
 
 // isRereadable reports whether the chunks can be read again without decompressing or converting anything.

@@ -2,8 +2,11 @@ package workcmd
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
@@ -15,15 +18,16 @@ const markerFile = ".shardy-outputs"
 // markOutputDir marks an empty directory, and refuses one that has other content and no mark.
 func markOutputDir(dir string) error {
 	marker := filepath.Join(dir, markerFile)
-	if _, err := os.Stat(marker); err == nil {
-		return nil
-	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
+	if isRegular(marker) { // It is looked for last, because an equal command may be marking the directory.
+		return nil
+	}
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), ".shardy-") })
 	if len(entries) > 0 {
-		return core.Usagef("--output-files replaces whole subdirectories of %s, which has other content: choose a new or empty directory", dir)
+		return core.Usagef("--output-files writes into the subdirectories of %s, which has other content: choose a new or empty directory", dir)
 	}
 	return os.WriteFile(marker, []byte("shardy run --output-files replaces the results in the subdirectories here.\n"), 0o666)
 }

@@ -166,7 +166,7 @@ func (w *dirWriter) write(ctx context.Context, name, origin string, data []byte)
 		return err
 	}
 	if w.archives != nil {
-		return w.replaceWithArchive(name, origin, data)
+		return w.archives.Locked(ctx, func() error { return w.replaceWithArchive(name, origin, data) })
 	}
 	out, err := core.OpenFile(ctx, path)
 	if err != nil {

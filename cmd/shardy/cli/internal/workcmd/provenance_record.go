@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -37,6 +38,8 @@ type Recorder struct {
 	chunks []*provenance.Sum // each is set when its chunk is read
 	joined int               // see RunFlags.stageBeforeJoin
 	stderr bool              // the output shows the standard error of failed tasks
+	links  []string          // the symbolic links among the inputs, including those that were left out
+	lost   int               // the number of omitted chunks on which the program itself has not failed
 }
 
 // AddProvenanceFlag adds --provenance.
@@ -95,7 +98,16 @@ func (f *RunFlags) StartRecording(a *core.App, command CommandRecord) error {
 	}
 	a.In = emptyStdin{a.In}
 	a.OnlyFiles = true
+	a.Files.Confine = r.noteLink
 	f.Recorder = r
+	return nil
+}
+
+// noteLink sees the paths that "shardy verify" will confine, and refuses none.
+func (r *Recorder) noteLink(name string) error {
+	if _, err := os.Readlink(name); err == nil {
+		r.links = append(r.links, name)
+	}
 	return nil
 }
 
@@ -235,8 +247,12 @@ func (r *Recorder) Finish(ctx context.Context, a *core.App, api *core.Client, id
 	if err := r.write(ctx, a, api, convert); err != nil {
 		return fmt.Errorf("the output is complete, but %s was not written: %w; the same command reuses the verified chunks", r.file, err)
 	}
+	if r.lost > 0 {
+		warn(a, fmt.Sprintf("the output omits %s for which workers gave no verdict, and shardy verify accepts only omissions that fail: "+
+			"repeat the command, which computes those again", phrase.Count(r.lost, "chunk")))
+	}
 	words := []string{r.file}
-	if root := r.NeededRoot(); root != "" {
+	if root := r.NeededRoot(r.links); root != "" {
 		words = append(words, "--root", root)
 	}
 	a.Logf("to check the output on any machine: shardy verify %s", shellWords(words))
@@ -343,6 +359,9 @@ func (r *Recorder) addFailures(ctx context.Context, api *core.Client, to outcome
 			continue
 		}
 		output := provenance.Output{Failure: cmp.Or(c.Cause, tasktable.UnknownCause)}
+		if c.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
+			r.lost++
+		}
 		if r.stderr {
 			output.Stderr, _ = link.SplitErrors(c.Stderr)
 		}

@@ -50,6 +50,11 @@ func ReplayRun(ctx context.Context, a *core.App, r *Replay) error {
 	if err != nil {
 		return err
 	}
+	if table != nil {
+		if err := f.checkPaths(table.dir); err != nil {
+			return err
+		}
+	}
 	work, err := r.Work(ctx, a, &b, f)
 	if err != nil {
 		return err

@@ -206,10 +206,13 @@ func waitLine(lines []string) string {
 // reasonRestored is the orchestrator's reason for refusing the calls of a command that began before a restore.
 const reasonRestored = "RESTORED"
 
-// reportRestored tells the user how to continue after a restore has ended the wait for a pipeline.
-func reportRestored(a *core.App, id string) {
+// reportRestored tells the user how to continue after a restore has ended the wait for a pipeline. joins says that
+// the same command would continue that pipeline.
+func reportRestored(a *core.App, id string, joins bool) {
 	a.Logf("the backup may lack pipeline %s or a part of its input: repeat the command, which reuses the verified chunks", id)
-	a.Logf("  unless it has a --request-id, first run:  %s", CommandLine(a, "pipeline cancel %s", id))
+	if !joins {
+		a.Logf("  first run:  %s", CommandLine(a, "pipeline cancel %s", id))
+	}
 }
 
 // reportStillRunning tells a user who stopped waiting that the pipeline continues, and how to

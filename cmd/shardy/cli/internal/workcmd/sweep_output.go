@@ -152,15 +152,25 @@ func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64
 	if err != nil {
 		return 0, err
 	}
+	if o.dir == "" {
+		err = o.write(ctx)
+	} else {
+		err = o.dirs.Locked(ctx, func() error { return o.write(ctx) })
+	}
+	return o.summary.Bytes, err
+}
+
+// write writes the table and the directories from the store.
+func (o *sweepOutput) write(ctx context.Context) error {
 	out, err := o.app.OpenOutput(ctx, o.file)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	o.summary, err = o.table.Write(out, o.outcome)
 	if err == nil && o.dir != "" {
 		err = o.writeDirectories(ctx)
 	}
-	return o.summary.Bytes, out.Finish(err)
+	return out.Finish(err)
 }
 
 // collect fills the store. It returns a contentError if an outcome has changed while it was read.
