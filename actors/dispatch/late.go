@@ -4,7 +4,33 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/quorum"
 )
+
+// A lostSlot is a slot with a worker that has lost it, and may still be computing it.
+type lostSlot struct {
+	number uint32
+	holder identity
+}
+
+// rememberHolder notes the worker that has lost a released slot.
+func (j *job) rememberHolder(sl *slot) {
+	h := j.mutableHistory()
+	h.lost = append(h.lost, lostSlot{number: sl.number, holder: sl.holder})
+	h.lost = slices.Delete(h.lost, 0, max(len(h.lost)-maxExcluded, 0))
+}
+
+// slotLostBy returns the waiting slot that the worker, its owner or its network has lost most recently, or nil. If the
+// worker received another slot of the job, BeginLateResult would have to refuse the result of the lost attempt.
+func (j *job) slotLostBy(w *worker) *slot {
+	for _, l := range slices.Backward(j.history().lost) {
+		b := exclusions{keys: []string{l.holder.key}, groups: slices.Collect(quorum.GroupParts(l.holder.group))}
+		if sl := j.findSlot(l.number); sl.state == slotWaiting && b.excludes(w, false) {
+			return sl
+		}
+	}
+	return nil
+}
 
 // BeginLateResult reports whether a worker that has lost a slot may still return its result, because
 // it is independent of the workers of the job's other slots. If so, those slots exclude it from now on,

@@ -96,10 +96,18 @@ func (m *Matcher) placeNext(j *job, q *queue, b *exclusions, head uint64) (p Pla
 	return m.placeFirst(j, q, b, s, head)
 }
 
-// place assigns the first waiting slot of a job to one of the candidates, which the seed selects.
+// place assigns a waiting slot of a job to one of the candidates, which the seed of the first such slot selects.
 func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker) {
 	m.backlog.leaveFlow(j)
-	return m.placeSlot(j, j.waitingSlot(), list, head)
+	first := j.waitingSlot()
+	if len(j.history().lost) > 0 {
+		w := list[Pick(m.random.seed(head, j.id, first.number, first.placed), len(list))]
+		if own := j.slotLostBy(w); own != nil && own != first {
+			// That slot has another seed, which must select the same worker.
+			return m.placeSlot(j, own, []*worker{w}, head)
+		}
+	}
+	return m.placeSlot(j, first, list, head)
 }
 
 // placeSlot is like place for a given waiting slot of a dequeued job.

@@ -218,6 +218,7 @@ type jobHistory struct {
 	excluded []string   // keys of workers that lost a slot, most recent last
 	excused  []string   // see Matcher.Excuse
 	givenUp  []string   // keys of workers for which a slot was reserved in vain
+	lost     []lostSlot // most recent last
 	reserved int        // number of slots in the state slotReserved, which job.waiting does not count
 	// strandedSinceUs is when the job was first found to have no eligible worker; valid if
 	// strandedSweep equals abandonment.sweep.
@@ -347,6 +348,9 @@ func (m *Matcher) Seek(s actors.Seek) {
 		}
 		// A released slot that is requested again was lost, not returned. Its last holder is no
 		// longer excluded, unless the request excludes it.
+		if sl.state == slotReleased {
+			j.rememberHolder(sl)
+		}
 		sl.state = slotWaiting
 		sl.lease = nil
 		m.backlog.addWaiting(j, 1)

@@ -33,13 +33,7 @@ func runLateScene(t *testing.T, test func(*testing.T, *lateScene)) {
 		id := s.submit(1)
 		s.connect(0, "home")
 		s.lapsed = <-s.tasks
-		s.host.WorkerGone(key(0))
-		s.host.Tell(actors.SlotAddress(id, 0), story.Command(0, &eventv1.StripSlot{
-			Token:     s.lapsed.Token,
-			Reason:    eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
-			Departure: new(eventv1.Departure),
-		}), nil)
-		synctest.Wait()
+		s.lose(s.lapsed)
 
 		test(t, s)
 
@@ -52,6 +46,17 @@ func runLateScene(t *testing.T, test func(*testing.T, *lateScene)) {
 			t.Errorf("the dispatcher has kept the job: %+v, %v", stats.Dispatch, err)
 		}
 	})
+}
+
+// lose ends an attempt because its worker has left.
+func (s *lateScene) lose(task actors.Task) {
+	s.host.WorkerGone(task.Worker)
+	s.host.Tell(actors.SlotAddress(task.Job, task.Slot), story.Command(0, &eventv1.StripSlot{
+		Token:     task.Token,
+		Reason:    eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
+		Departure: new(eventv1.Departure),
+	}), nil)
+	synctest.Wait()
 }
 
 func (s *lateScene) connect(n int, group string) {
@@ -116,4 +121,24 @@ func TestLateResultIsRefusedIfItsNetworkHasTheOtherSlot(t *testing.T) {
 		s.returnLate(assignment.ErrStaleToken)
 		s.finish(first, "right")
 	})
+}
+
+func TestLostSlotReturnsToItsNetwork(t *testing.T) {
+	for name, returning := range map[string]int{"the same worker": 2, "its neighbour": 3} {
+		t.Run(name, func(t *testing.T) {
+			runLateScene(t, func(t *testing.T, s *lateScene) {
+				s.connect(1, "office")
+				s.connect(2, "school")
+				s.lose(<-s.tasks)
+				s.lose(<-s.tasks)
+				s.connect(returning, "school")
+				task := <-s.tasks
+				if task.Slot != 1 {
+					t.Fatalf("the network that has lost slot 1 received slot %d", task.Slot)
+				}
+				s.returnLate(nil)
+				s.finish(task, "right")
+			})
+		})
+	}
 }

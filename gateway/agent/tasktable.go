@@ -27,6 +27,7 @@ type taskTable struct {
 	wake     sync.Cond            // uses mu; signalled when a runner may have work, or closed changes
 	byToken  map[uint64]*heldTask // guarded by mu
 	queue    []*heldTask          // tasks waiting to run, oldest first; guarded by mu
+	resumed  map[string]*heldTask // those of byToken from earlier sessions, by job; guarded by mu
 	outputs  int                  // total size of the outputs in byToken; guarded by mu
 	session  *session             // nil while disconnected; guarded by mu
 	draining bool                 // new tasks are refused; guarded by mu
@@ -55,8 +56,11 @@ type Stats struct {
 	Held                                                int    // tasks that the agent holds now
 }
 
-// heldTask is one task in the table. assign never changes, and input is released after the run.
+// heldTask is one task in the table. Its input is released after the run.
 type heldTask struct {
+	// first is the assignment with which the task arrived, and never changes. assign differs from it after a call of
+	// continueAs, and is guarded by taskTable.mu.
+	first  *workerv1.TaskAssign
 	assign *workerv1.TaskAssign
 	input  []byte
 	// arrived and started are the times at which the task joined and left the queue.
@@ -95,7 +99,10 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 	if tt.closed || tt.draining {
 		return false
 	}
-	it := &heldTask{assign: m, input: input, arrived: time.Now()}
+	if tt.continueAs(m) {
+		return true
+	}
+	it := &heldTask{first: m, assign: m, input: input, arrived: time.Now()}
 	it.limitFrom = it.arrived
 	tt.byToken[m.GetToken()] = it
 	tt.heldBytes += taskBytes(m)
@@ -165,7 +172,7 @@ func (tt *taskTable) canStart() bool {
 
 // run runs a task. began is the time at which its module was ready.
 func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began time.Time, _ error) {
-	m := it.assign
+	m := it.first
 	t := Task{
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: it.input,
 		FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
@@ -227,10 +234,13 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 	var result *workerv1.TaskResult
 	var out sentResult
 	if err == nil {
-		result, out, err = tt.signResult(it, r)
+		result, out, err = tt.signResult(it, it.first, r)
 	}
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
+	if err == nil && it.assign != it.first { // This is rare, so the first signature is made without the lock.
+		result, out, err = tt.signResult(it, it.assign, r)
+	}
 	it.stop()
 	it.stop = nil
 	tt.running--
@@ -272,9 +282,11 @@ func (tt *taskTable) report(s *session, it *heldTask) {
 	}
 }
 
-// signResult returns the signed message for a result.
-func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, sentResult, error) {
-	m, a := it.assign, tt.agent
+// signResult returns the signed message for the result of the assignment m.
+func (tt *taskTable) signResult(
+	it *heldTask, m *workerv1.TaskAssign, r Result,
+) (*workerv1.TaskResult, sentResult, error) {
+	a := tt.agent
 	statement := attest.Statement{
 		Job:    m.GetJob(),
 		Slot:   m.GetSlot(),
@@ -368,6 +380,7 @@ func (tt *taskTable) remove(token uint64) {
 		return
 	}
 	delete(tt.byToken, token)
+	delete(tt.resumed, it.assign.GetJob())
 	tt.heldBytes -= taskBytes(it.assign)
 	it.cancelled = true
 	if tt.outputs > maxSpareBytes {
@@ -423,7 +436,9 @@ func (tt *taskTable) attach(s *session) {
 	tt.session = s
 	tt.draining = false
 	s.requestPaceCheck()
+	tt.resumed = make(map[string]*heldTask)
 	for _, it := range tt.byToken {
+		tt.resumed[it.assign.GetJob()] = it
 		it.queued = false
 		it.sentAt = time.Time{}
 		tt.report(s, it)

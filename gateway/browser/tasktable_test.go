@@ -150,3 +150,32 @@ func TestWaitingTasksLowerCredits(t *testing.T) {
 		}
 	}
 }
+
+// reassignScript starts task 1, reconnects, and receives the same job as task 2. It returns the number of runs and the
+// tokens of the results.
+const reassignScript = `
+import { TaskTable } from "./tasktable";
+globalThis.reassign = async () => {
+  const sum = new Uint8Array(32), run = Promise.withResolvers(), returned = Promise.withResolvers();
+  let runs = 0;
+  const pool = { run: () => (runs++, { result: run.promise }) };
+  const table = new TaskTable({ sign: async () => new Uint8Array(64) }, { module() {}, shared() {} }, pool, { accepts: () => false }, () => {
+    if (table.counts.returned) returned.resolve();
+  });
+  const add = (token, slot) => table.add({ token, job: "job", slot, module: sum, inputSum: sum, fuel: 1n, shape: [], shared: [] }, sum, 0);
+  add(1n, 0);
+  table.attach({ send() {}, adjustCredits() {} }, table.held, { sha256: sum, size: 0 });
+  add(2n, 1);
+  run.resolve({ status: 1, fuel: 1n, output: sum });
+  await returned.promise;
+  return runs + " run for " + [...table.sent.keys()];
+};
+`
+
+func TestTabContinuesItsRunInAnotherSlot(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	if got := browsertest.Say[string](openScript(t, reassignScript), "reassign()"); got != "1 run for 2" {
+		t.Errorf("got %s, want 1 run for 2", got)
+	}
+}

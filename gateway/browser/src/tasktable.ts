@@ -17,7 +17,7 @@ export interface Sender {
 }
 
 export interface Task {
-  readonly assign: Assign;
+  assign: Assign; // see continueAs
   readonly since: number;
   state: "waiting" | "running" | "returned";
   gpu?: boolean; // whether the task runs on the GPU
@@ -35,6 +35,10 @@ interface SentResult { job: string; slot: number; checksum: string; recorded: bo
 
 const maxUnreceipted = 4096; // limit on results remembered until their receipt arrives
 
+/** computation returns a text that is equal for the assignments of a job that must have the same result. */
+const computation = (a: Assign): string =>
+  [a.job, a.fuel, a.maxOutput, hex(a.module), hex(a.inputSum), ...a.shared.map((s) => hex(s.sha256))].join(" ");
+
 export class TaskTable {
   readonly tasks = new Map<bigint, Task>();
   readonly counts = { returned: 0, recorded: 0, refused: 0, late: 0, failed: 0, fuel: 0n };
@@ -42,6 +46,7 @@ export class TaskTable {
   readonly meter = new WorkloadMeter();
   // The tasks that wait for a download, a thread or the GPU, with their times of arrival, oldest first.
   private readonly waiting = new Map<Task, number>();
+  private readonly resumed = new Set<Task>(); // the unfinished tasks of earlier connections
   private lastStart = 0; // when a run last started
   private sender?: Sender;
 
@@ -77,6 +82,7 @@ export class TaskTable {
       this.report(old);
       return;
     }
+    if (this.continueAs(assign)) return;
     const task: Task = { assign, since: Date.now(), state: "waiting" };
     this.tasks.set(assign.token, task);
     this.meter.received(input.length, download);
@@ -85,8 +91,22 @@ export class TaskTable {
     void this.execute(task, input);
   }
 
+  /**
+   * continueAs gives a new assignment to an unfinished task that computes the same, and reports whether there is one.
+   * A worker that has lost its slot during a sleep may receive a slot of the same job when it returns.
+   */
+  private continueAs(assign: Assign): boolean {
+    const task = [...this.resumed].find((t) => t.assign.job === assign.job);
+    if (!task || computation(task.assign) !== computation(assign)) return false;
+    this.sender?.send(outgoing.failed(task.assign.token, "the task continues as a later attempt"));
+    this.tasks.delete(task.assign.token);
+    task.assign = assign;
+    this.tasks.set(assign.token, task);
+    return true;
+  }
+
   private async execute(task: Task, input: Bytes): Promise<void> {
-    const a = task.assign, isCurrent = () => this.tasks.get(a.token) === task;
+    const a = task.assign, isCurrent = () => this.tasks.get(task.assign.token) === task;
     const arrived = performance.now();
     let started = arrived;
     this.waiting.set(task, arrived);
@@ -118,7 +138,11 @@ export class TaskTable {
         result = await runOn(this.pool);
       }
       const took = performance.now() - started;
-      const signed = await this.signResult(a, result, Math.floor(started - arrived));
+      let signed: SignedResult, signedFor: Assign;
+      do { // The assignment can change while the result is being signed.
+        signedFor = task.assign;
+        signed = await this.signResult(signedFor, result, Math.floor(started - arrived));
+      } while (signedFor !== task.assign);
       if (!isCurrent()) return;
       task.result = signed;
       task.state = "returned";
@@ -132,6 +156,8 @@ export class TaskTable {
       if (e instanceof Stopped || !isCurrent()) return;
       task.failure = String(e);
       this.counts.failed++;
+    } finally {
+      this.resumed.delete(task);
     }
     this.report(task);
     this.onChange();
@@ -219,6 +245,7 @@ export class TaskTable {
       const task = this.tasks.get(token);
       if (!task) continue;
       this.tasks.delete(token);
+      this.resumed.delete(task);
       if (this.waiting.delete(task)) task.stop?.();
       else started.push(task);
     }
@@ -236,6 +263,7 @@ export class TaskTable {
     this.drop(this.held.filter((token) => !keep.has(token)));
     this.sender = sender;
     const open = [...this.tasks.values()];
+    for (const t of open) if (!t.result && t.failure === undefined) this.resumed.add(t);
     const acks = open.filter((t) => !t.result).map((t) => t.assign.token);
     if (acks.length) sender.send(outgoing.ack(acks));
     const broken = open.find((t) => t.result && bytesEqual(t.result.sum, partial.sha256));
