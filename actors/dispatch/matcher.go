@@ -63,7 +63,7 @@
 // A late task that is queued is taken back if its worker has stalled or two thirds of the groups have a free core,
 // at most three times per slot. A running one gets a spare if half of the groups have a credit that no waiting slot
 // can use, at most twice per slot. A worker's rest lasts ten times the task's limit, and doubles with each stall up
-// to an hour.
+// to an hour. A task that only a download keeps from timing out is late too, and needs no free credit (overdue.go).
 //
 // # The bound on collusion
 //

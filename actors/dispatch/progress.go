@@ -46,6 +46,7 @@ type task struct {
 	usage      *usage
 	prev, next *task
 	sinceUs    int64 // when it started or, while it is queued, when it was placed
+	dueUs      int64 // its original deadline if a download has extended that, and otherwise 0
 	started    bool
 	restored   bool   // it was placed before a restart, so its run time is unknown
 	asked      bool   // Stragglers has reported it in its current state

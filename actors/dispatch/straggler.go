@@ -72,7 +72,8 @@ type load struct {
 	groups       int
 	withCredit   int
 	withFreeCore int
-	credits      int // free credits that the check has not used yet
+	credits      int       // free credits that the check has not used yet
+	undelayed    []*worker // see noteUndelayed
 }
 
 // Stragglers returns the commands that deal with late tasks: TakeBackSlot for a slot whose task has
@@ -211,7 +212,11 @@ func (c *stragglerCheck) appendLate(late []lateTask, p *progress) []lateTask {
 	stalled := false
 	for _, first := range [...]*task{p.running.first, p.queued.first} {
 		for t := first; c.mayBeLate(t); t = t.next {
-			if x, ok := c.judge(t); ok {
+			x, ok := c.judge(t)
+			if !ok {
+				x, ok = c.judgeOverdue(t)
+			}
+			if ok {
 				stalled = stalled || t.stalled(c.nowUs)
 				x.stalled = stalled
 				late = append(late, x)
@@ -313,6 +318,8 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 	q := c.index.queue(requirementOf(j))
 	l := c.loadOf(q)
 	switch {
+	case t.overdue(c.nowUs):
+		ok = c.canReplace(t, l)
 	case t.started:
 		halfHaveCredit := 2*l.withCredit >= l.groups
 		ok = halfHaveCredit && c.reserve(t, q, l)
@@ -363,6 +370,7 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 	for _, p := range q.buckets {
 		for _, g := range p.all {
 			all[g.id] = true
+			l.noteUndelayed(g)
 			for _, w := range g.idle {
 				l.credits += int(w.freeCredits())
 				withCredit[g.id] = true

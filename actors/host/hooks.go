@@ -115,14 +115,27 @@ func (slotHooks) afterEffect(e *entityActor, effect actors.Effect) {
 	}
 }
 
-// reportDownload tells the dispatcher if the slot's worker is downloading. A gateway reports
-// transfers only to its own member. Other members can tell from the deadline, which a download keeps more
-// than the task's time limit away.
+// minDownloadLeadUs tells the extensions for downloads from those for uploads. The former leave a task its time limit
+// plus at least 15 seconds, and the latter 15 seconds in all.
+const minDownloadLeadUs = 10_000_000
+
+// reportDownload tells the dispatcher if the slot's worker is downloading. That shows in the deadline, which a download
+// keeps more than the task's time limit away.
 func reportDownload(h *Host, s *assignment.State) {
-	if !h.clustered() || s.Phase != assignment.Running || s.ExtendedUs == 0 {
+	if s.Phase != assignment.Running || s.ExtendedUs == 0 {
 		return
 	}
 	worker := s.Worker
-	forUs := s.ExecutionDeadlineUs - h.wallUs() - int64(s.ExecutionTimeoutMs)*1000
-	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Downloading(worker, forUs) }))
+	slot := dispatch.Slot{Job: s.Job, Number: s.Slot}
+	leftUs := s.ExecutionDeadlineUs - h.wallUs()
+	leadUs := leftUs - int64(s.ExecutionTimeoutMs)*1000
+	originalUs := leftUs - s.ExtendedUs
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) {
+		if h.clustered() { // A gateway reports transfers only to its own member.
+			m.Downloading(worker, leadUs)
+		}
+		if leadUs >= minDownloadLeadUs {
+			m.Extended(slot, originalUs)
+		}
+	}))
 }

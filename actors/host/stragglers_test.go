@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -162,6 +163,62 @@ func TestRestOfTheOnlyBorrowedWorkerEndsEarly(t *testing.T) {
 		u.waitVerified(ids)
 		if d := time.Since(begin); d > 2*time.Minute { // The rest would last five minutes.
 			t.Errorf("the jobs took %v after the stall", d)
+		}
+	})
+}
+
+// claimDownload acknowledges a task, and extends its deadline as a gateway does during a long download.
+func (f *fixture) claimDownload(task actors.Task) {
+	f.ack(task)
+	extend := &eventv1.ExtendDeadline{Token: task.Token, TimeoutMs: 2 * task.ExecutionTimeoutMs}
+	f.host.Tell(actors.SlotAddress(task.Job, task.Slot), story.Command(0, extend), nil)
+}
+
+// Both workers of a single job claim a download, so no run time shows that they are late.
+func TestClaimedDownloadDelaysAJobOnlyUntilItsTimeout(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		f := newFixture(t, memlog.New(), nil)
+		defer f.closeInBubble()
+		tasks := make(chan actors.Task, 8)
+		f.onDeliver = func(task actors.Task) { tasks <- task }
+		f.host.Start(t.Context(), Open{})
+		f.addSmallWorkers(4)
+		f.submit(1)
+		first := <-tasks
+		begin := time.Now()
+		f.claimDownload(first)
+		f.claimDownload(<-tasks)
+		timeout := time.Duration(first.ExecutionTimeoutMs) * time.Millisecond
+		for range 2 {
+			f.finish(<-tasks, "right")
+			if waited := time.Since(begin); waited < timeout || waited > timeout+2*time.Second {
+				t.Errorf("another worker received the job after %s, want %s", waited, timeout)
+			}
+		}
+		f.expectDecided(1, time.Second)
+	})
+}
+
+func TestTasksStayWhileEveryWorkerDownloads(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		f := newFixture(t, memlog.New(), nil)
+		defer f.closeInBubble()
+		f.onDeliver = func(task actors.Task) {
+			f.claimDownload(task)
+			timeout := time.Duration(task.ExecutionTimeoutMs) * time.Millisecond
+			time.AfterFunc(timeout+time.Minute+time.Millisecond, func() { f.finish(task, "right") })
+		}
+		f.host.Start(t.Context(), Open{})
+		for i := range 4 {
+			w := anyWorker(i)
+			w.Credits = 1
+			f.host.WorkerReady(w)
+		}
+		f.expectDecided(len(f.submitChunks(2)), 3*time.Hour)
+		if n := countEvents(t, f.log, "SpareOpened"); n != 0 {
+			t.Errorf("%d spares were opened", n)
 		}
 	})
 }
