@@ -214,7 +214,7 @@ func (m *Matcher) explainWait(j *job) string {
 		{n: t.memory, text: "with too little memory"},
 		{n: t.chunk, text: "with a chunk size limit below the input's size"},
 		{n: t.shared, text: "without support for shared data"},
-		{n: t.outdated, text: "in need of an upgrade (their release may compute this module wrongly on ARM64)"},
+		{n: t.outdated, text: "in need of an upgrade (their release may compute this module wrongly)"},
 		{n: t.quarantined, text: "quarantined"},
 		{n: t.draining, text: "draining"},
 		{n: t.paused, text: "asking for no tasks (paused by the owner, or objecting to the pay)"},

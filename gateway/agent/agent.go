@@ -294,7 +294,7 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 	setDefault(&p.Cores, uint32(a.cfg.Runners))
 	setDefault(&p.Arch, runtime.GOARCH)
 	setDefault(&p.Os, runtime.GOOS)
-	setDefault(&p.Engine, miscompile.Engine(p.Arch))
+	setDefault(&p.Engine, miscompile.Engine)
 	setDefault(&p.Agent, a.cfg.Version)
 	p.SharedData = true
 	if !a.gpuRunner.selfTest(ctx) {

@@ -1,21 +1,29 @@
-// Package miscompile identifies the ARM64 workers of earlier releases, which compute wrong remainders. They are honest,
-// so they are not punished. They receive only the modules that wasm.Portable accepts.
+// Package miscompile identifies the workers of earlier releases, whose engine computes some instructions wrongly. They
+// are honest, so they are not punished. They receive only the modules that wasm.Portable accepts.
 package miscompile
 
-import eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+import (
+	"regexp"
 
-const affectedArch = "arm64"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Engine is the engine in the profile of a worker whose sandbox makes modules portable itself.
+const Engine = "wazero+portable"
+
+// Some x86 releases have such a sandbox, but do not report Engine. They are recognised by the time of their commit,
+// which a Go pseudo-version contains.
+const portableSince = "20261231000010"
+
+var pseudoVersion = regexp.MustCompile(`^shardy/v.*[-.](\d{14})-[0-9a-f]{12}`)
 
 // Affects reports whether a worker may miscompile a module that is not portable. Earlier releases report wazero even
 // if they use wasmtime.
 func Affects(p *eventv1.Profile) bool {
-	return p.GetArch() == affectedArch && (p.GetEngine() == "wazero" || p.GetEngine() == "wazero/1.12.0")
-}
-
-// Engine returns the engine in the profile of a worker of this release, whose sandbox makes modules portable itself.
-func Engine(arch string) string {
-	if arch == affectedArch {
-		return "wazero+portable"
+	compiles := p.GetArch() == "arm64" || p.GetArch() == "amd64" // On other CPUs, wazero interprets.
+	if !compiles || p.GetEngine() != "wazero" && p.GetEngine() != "wazero/1.12.0" {
+		return false
 	}
-	return "wazero"
+	version := pseudoVersion.FindStringSubmatch(p.GetAgent())
+	return version == nil || version[1] < portableSince
 }
