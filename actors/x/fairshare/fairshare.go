@@ -7,7 +7,7 @@
 //   - A free core goes to the operator that has used the least time for its share, so the shares hold over several
 //     tasks. An operator without work saves nothing up.
 //   - An operator is asked only for the tasks that can start soon; see Operator.Limit.
-//   - Every operator has a sandbox, so its oldest call is never restarted.
+//   - Every operator has a sandbox, and a call that has started never loses its own.
 package fairshare
 
 import (
@@ -55,7 +55,7 @@ const (
 // A Call is a request for a core. The caller sets Kind, and Plan sets the other fields.
 type Call struct {
 	Kind
-	Started   bool // it has a sandbox; if Plan clears this, the call must be aborted
+	Started   bool // it has a sandbox
 	Runs      bool // it has a core
 	Preferred bool // it is urgent, and within its operator's budget
 
@@ -68,7 +68,8 @@ type Call struct {
 type Operator struct {
 	Queued    bool // it has tasks that are not calls yet
 	Receiving bool // the input of one of its tasks is arriving
-	// Disconnected means that the operator may never collect the results. It soon gets only cores that no other wants.
+	// Disconnected means that the operator may never collect the results. Its calls soon start only on cores that no
+	// other wants.
 	Disconnected bool
 
 	Sandboxes int  // includes idle ones
@@ -78,6 +79,7 @@ type Operator struct {
 	share    int
 	calls    []*Call // oldest first
 	started  int     // the calls that have a sandbox
+	overlong int     // those of them that have used up their turn
 	cores    int     // the calls that run
 	reserved int     // the cores that wait for its next tasks
 	promised int     // the value of reserved in the last plan
@@ -97,7 +99,10 @@ type Operator struct {
 // A Scheduler has one sandbox for each core, and one more for each operator after the first. For each change, call
 // Advance, make the change, and call Plan.
 type Scheduler struct {
-	Cores     int  // at least 1
+	Cores int // at least 1
+	// Spare is the number of further sandboxes that fit into the memory. They replace those of calls that have used up
+	// their turn. Without one, such a call keeps running, because no other could start on its core.
+	Spare     int
 	Suspended bool // no call makes progress
 	operators []*Operator
 	free      int // the cores that the plan has not assigned

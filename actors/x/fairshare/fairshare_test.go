@@ -122,7 +122,7 @@ func checkShares(t *testing.T, cores int, projects []project) {
 
 func TestPlansStayWithinTheCoresAndSandboxes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := &Scheduler{Cores: rapid.IntRange(1, 6).Draw(t, "cores")}
+		s := &Scheduler{Cores: rapid.IntRange(1, 6).Draw(t, "cores"), Spare: rapid.IntRange(0, 6).Draw(t, "spare")}
 		for range rapid.IntRange(1, 5).Draw(t, "operators") {
 			s.Join(rapid.IntRange(1, MaxShare).Draw(t, "share"))
 		}
@@ -253,5 +253,30 @@ func TestMissedTurnLeavesACoreIdleForALimitedTime(t *testing.T) {
 	}
 	if idle != maxAnswerTimeout || late.slow {
 		t.Errorf("the core was reserved for %s, want %s; operator: %+v", idle, maxAnswerTimeout, late)
+	}
+}
+
+func TestOutageInterruptsNoTask(t *testing.T) {
+	s := &Scheduler{Cores: 4}
+	other, offline := s.Join(1), s.Join(1)
+	for _, o := range []*Operator{offline, other} {
+		for range s.Cores {
+			s.Add(o, new(Call))
+		}
+		s.Plan()
+	}
+	offline.Disconnected = true
+	for range time.Minute / Tick {
+		s.Advance(Tick)
+		s.Plan()
+		if offline.cores != s.Cores {
+			t.Fatalf("%d tasks run after an outage of %s", offline.cores, offline.offline)
+		}
+	}
+	s.Add(offline, new(Call))
+	s.Remove(offline, offline.calls[0])
+	s.Plan()
+	if other.cores != 1 {
+		t.Error("the free core did not go to the connected operator")
 	}
 }

@@ -11,12 +11,14 @@ func (s *Scheduler) Plan() (expires bool) {
 	s.free = s.Cores
 	for _, o := range s.operators {
 		o.beginPlan()
+	}
+	for _, o := range s.operators {
 		// When the cores are reduced, started calls keep their sandboxes until they end.
 		o.Sandboxes = max(o.Sandboxes+min(s.freeSandboxes(), 0), o.started, 1)
 	}
 	s.runAll(func(_ *Operator, c *Call) bool { return c.Preferred && c.Started })
 	s.runAll(func(_ *Operator, c *Call) bool { return c.Preferred })
-	s.runAll((*Operator).keepsCore)
+	s.runAll(func(_ *Operator, c *Call) bool { return c.Started && c.Kind == Task && c.ran < MaxTurn })
 	s.keepReservations()
 	s.divideFreeCores()
 	s.runAll(func(o *Operator, _ *Call) bool { return o.absent() })
@@ -31,6 +33,7 @@ func (s *Scheduler) Plan() (expires bool) {
 
 func (o *Operator) beginPlan() {
 	o.cores = 0
+	o.overlong = 0
 	o.promised = o.reserved
 	o.reserved = 0
 	o.run = cmp.Or(o.meanRun, Soon)
@@ -40,11 +43,10 @@ func (o *Operator) beginPlan() {
 		if c.Kind == Task {
 			o.run = max(o.run, c.age)
 		}
+		if c.ran >= MaxTurn || c.Kind == Urgent && c.ran >= urgentBurst {
+			o.overlong++
+		}
 	}
-}
-
-func (o *Operator) keepsCore(c *Call) bool {
-	return c.Started && c.Kind == Task && c.ran < MaxTurn && !o.absent()
 }
 
 // runAll gives the free cores to the selected calls.
@@ -128,19 +130,18 @@ func (s *Scheduler) rank(o *Operator) float64 {
 
 func (s *Scheduler) freeSandboxes() int {
 	free := s.Cores + len(s.operators) - 1
+	replaced := 0
 	for _, o := range s.operators {
 		free -= o.Sandboxes
+		replaced += min(o.overlong, max(o.started-1, 0)) // An operator's first sandbox is never available to others.
 	}
-	return free
+	return free + min(replaced, s.Spare)
 }
 
-// addSandbox gives an operator a new sandbox, an idle one, or that of a call which has lost its right to a core.
+// addSandbox gives an operator a new sandbox or an idle one, and reports whether there is any.
 func (s *Scheduler) addSandbox(to *Operator) bool {
 	if s.freeSandboxes() <= 0 {
 		i := slices.IndexFunc(s.operators, func(o *Operator) bool { return o.Sandboxes > max(o.started, 1) })
-		if i < 0 && !to.absent() {
-			i = slices.IndexFunc(s.operators, func(o *Operator) bool { return o != to && o.evictFor(to) })
-		}
 		if i < 0 {
 			return false
 		}
@@ -152,23 +153,6 @@ func (s *Scheduler) addSandbox(to *Operator) bool {
 	}
 	to.Sandboxes++
 	return true
-}
-
-// evictFor takes the sandbox from the newest call that must yield to another operator, and reports whether there is one.
-func (o *Operator) evictFor(to *Operator) bool {
-	// By this test of Adams's method of apportionment, the sandbox will not be due to o again.
-	beyondShare := (o.started-1)*to.share > to.started*o.share
-	if o.started < 2 || !beyondShare && !o.absent() {
-		return false
-	}
-	for _, c := range slices.Backward(o.calls) {
-		if c.Started && !c.Runs && !c.Preferred && !o.keepsCore(c) {
-			*c = Call{Kind: c.Kind}
-			o.started--
-			return true
-		}
-	}
-	return false
 }
 
 // coresWithRunFrom counts the cores of the operators whose tasks take at least the given time.

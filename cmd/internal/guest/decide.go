@@ -37,13 +37,21 @@ func (s Settings) MaxOperators() int {
 
 // cores returns the number of tasks that may run at once. Each operator after the first has an additional sandbox.
 // Operators beyond MaxOperators do not count, because the worker is leaving them.
-func (s Settings) cores(operators int) int {
+func (s Settings) cores(operators int) int { return s.fitting(s.Sandboxes, operators) }
+
+// SpareSandboxes returns the number of suspended tasks that fit beside the running ones, which is at most one per core.
+func (s Settings) SpareSandboxes(operators int) int {
+	return s.fitting(2*s.Sandboxes, operators) - s.cores(operators)
+}
+
+// fitting returns how many of the wanted sandboxes fit into the memory.
+func (s Settings) fitting(wanted, operators int) int {
 	if s.TotalMemory == 0 {
-		return s.Sandboxes
+		return wanted
 	}
 	n := int64(max(min(operators, s.MaxOperators()), 1))
 	fit := (int64(s.TotalMemory)-n*agentMemory)/int64(sandboxMemory(s.SandboxMiB())) - (n - 1)
-	return int(max(min(fit, int64(s.Sandboxes)), 0))
+	return int(max(min(fit, int64(wanted)), 0))
 }
 
 // loadFilter decides from samples of the load whether the machine is in use.

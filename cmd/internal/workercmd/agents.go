@@ -54,6 +54,7 @@ type assignment struct {
 func (s *agentSet) init(template agent.Config, box sandbox.Config) {
 	s.template = template
 	s.box = box
+	s.sandboxes = sharing.NewSet(1)
 	s.serving = map[*operators.Operator]assignment{}
 	s.operators.Serve = s.serve
 	s.operators.Objects = s.objects
@@ -96,6 +97,7 @@ func (s *agentSet) configure(settings guest.Settings) error {
 	}
 	s.settings = settings
 	s.caches = caches
+	s.sandboxes.SetSpare(settings.SpareSandboxes(caches))
 	s.group.Update(named, settings.MaxOperators())
 	return nil
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 )
 
 // A worker that every operator has refused exits although its context has not ended.
@@ -32,8 +31,7 @@ func TestBrowserStopsWithoutTheEndOfTheContext(t *testing.T) {
 		}
 		log := slog.New(slog.DiscardHandler)
 		agents := &agentSet{
-			sandboxes: sharing.NewSet(1),
-			named:     f.namedOperators,
+			named: f.namedOperators,
 		}
 		agents.init(agent.Config{Log: log}, sandbox.Config{})
 		governor, err := guest.New(guest.Config{

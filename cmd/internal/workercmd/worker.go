@@ -27,7 +27,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -173,7 +172,6 @@ func (f *workerFlags) run(cmd *cobra.Command) error {
 		operators: served,
 		wallet:    wallet,
 		named:     f.namedOperators,
-		sandboxes: sharing.NewSet(1),
 		drop:      f.dishonest == "drop",
 	}, log)
 }

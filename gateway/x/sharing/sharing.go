@@ -6,7 +6,6 @@ package sharing
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,8 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
-
-var errEvicted = errors.New("sharing: the sandbox was given to another operator")
 
 // A Set is a worker's sandboxes. It is safe for concurrent use.
 type Set struct {
@@ -64,6 +61,9 @@ func NewSet(cores int) *Set {
 
 // SetCores changes the number of calls that run at once, which is at least 1. Further calls are suspended.
 func (s *Set) SetCores(cores int) { s.change(func() { s.scheduler.Cores = max(cores, 1) }) }
+
+// SetSpare sets fairshare.Scheduler.Spare.
+func (s *Set) SetSpare(sandboxes int) { s.change(func() { s.scheduler.Spare = sandboxes }) }
 
 // Suspend stops or continues all calls. During a long suspension, idle sandboxes are closed to free their memory.
 func (s *Set) Suspend(suspended bool) {
@@ -112,7 +112,7 @@ func (s *Set) Join(share int, config sandbox.Config) (*Member, error) {
 	return m, nil
 }
 
-// SetConnected says whether the operator is reachable, as it is at first. If not, its calls yield to all others.
+// SetConnected says whether the operator is reachable, as it is at first. If not, its calls start after all others.
 func (m *Member) SetConnected(connected bool) {
 	m.set.change(func() { m.operator.Disconnected = !connected })
 }
@@ -172,11 +172,9 @@ func (s *Set) change(edit func()) {
 // shrink gives up the sandboxes and the cores beyond the plan.
 func (m *Member) shrink() {
 	keep := m.operator.Sandboxes
-	for _, c := range slices.Backward(m.calls) { // drop deletes from the slice.
+	for _, c := range m.calls {
 		switch {
 		case c.box == nil:
-		case !c.Started:
-			m.drop(c, errEvicted)
 		case !c.Runs:
 			c.box.Suspend(true)
 			keep--
@@ -252,18 +250,8 @@ func (m *Member) discard(b *sandbox.Sandbox) {
 	}()
 }
 
-// Do calls f with a sandbox when it is the operator's turn. If f fails because the sandbox was given to another
-// operator, it is called again later.
+// Do calls f with a sandbox when it is the operator's turn.
 func (m *Member) Do(ctx context.Context, kind fairshare.Kind, f func(context.Context, *sandbox.Sandbox) error) error {
-	for {
-		err := m.try(ctx, kind, f)
-		if !errors.Is(err, errEvicted) {
-			return err
-		}
-	}
-}
-
-func (m *Member) try(ctx context.Context, kind fairshare.Kind, f func(context.Context, *sandbox.Sandbox) error) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	c := &call{Call: fairshare.Call{Kind: kind}, abort: abort, ready: make(chan *sandbox.Sandbox, 1)}
@@ -302,8 +290,8 @@ func (m *Member) remove(c *call) {
 }
 
 // drop aborts a call and closes its sandbox.
-func (m *Member) drop(c *call, cause error) {
-	c.abort(cause)
+func (m *Member) drop(c *call) {
+	c.abort(sandbox.ErrClosed)
 	if c.box != nil {
 		m.discard(c.box)
 		c.box = nil
@@ -317,7 +305,7 @@ func (m *Member) Close() {
 	s.change(func() {
 		m.closed = true
 		for len(m.calls) > 0 {
-			m.drop(m.calls[0], sandbox.ErrClosed)
+			m.drop(m.calls[0])
 		}
 		m.trimIdle(0)
 		s.scheduler.Leave(m.operator)

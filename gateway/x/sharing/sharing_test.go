@@ -67,9 +67,16 @@ func TestEndlessTaskOnTheOnlyCoreDoesNotBlockAnotherOperatorsBenchmark(t *testin
 	}
 }
 
-func TestBorrowedSandboxesAreReturnedAndTheirCallsRepeated(t *testing.T) {
+func TestLongCallsYieldTheirCoresButAreNeverRepeated(t *testing.T) {
+	for spare := range 3 {
+		checkLongCalls(t, spare)
+	}
+}
+
+func checkLongCalls(t *testing.T, spare int) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := NewSet(4)
+		s.SetSpare(spare)
 		start := func(m *Member) chan *sandbox.Sandbox {
 			starts := make(chan *sandbox.Sandbox, 100)
 			for range 4 {
@@ -94,9 +101,9 @@ func TestBorrowedSandboxesAreReturnedAndTheirCallsRepeated(t *testing.T) {
 		}
 		expect(4, 0)
 		time.Sleep(fairshare.MaxTurn + fairshare.Tick)
-		expect(4, 3)
+		expect(4, 1+spare)
 		owner.Close()
-		expect(6, 3)
+		expect(4, 1+spare)
 	})
 }
 
