@@ -292,3 +292,15 @@ func TestCreatedAddressIsAPayoutSetting(t *testing.T) {
 	writeFile(t, "shardy/worker.settings.json", `{"payout": "`+address+`"}`)
 	expect(t, "service install", 0, "Installed")
 }
+
+func TestLeaveForgetsTheOperatorsKey(t *testing.T) {
+	privateHome(t)
+	const file = "shardy/worker.state/operator-keys"
+	kept := strings.Repeat("b", 64) + " https://b.example\n"
+	writeFile(t, "shardy/worker.settings.json", `{"operators": ["https://a.example", "https://b.example"]}`)
+	writeFile(t, file, strings.Repeat("a", 64)+" https://a.example\n"+kept)
+	expect(t, "leave a.example", 0, "Left")
+	if text, err := os.ReadFile(file); string(text) != kept {
+		t.Errorf("the keys are %q, %v", text, err)
+	}
+}

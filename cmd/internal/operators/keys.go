@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -14,12 +15,14 @@ import (
 const keyWait = 3 * time.Second
 
 // keyTable gives each server key to at most one operator; see agent.Config.CheckServerKey. A key that is known in
-// advance belongs to its operator. Any other operator keeps the first key that it alone presents.
+// advance belongs to its operator. Any other operator keeps the first key that it alone presents, also after a restart.
 type keyTable struct {
 	// settled is closed when every named operator has a key or has presented one, or after keyWait. An impostor
 	// would otherwise only have to answer faster than the key's owner.
 	settled <-chan struct{}
 	settle  context.CancelFunc
+	file    KnownKeys
+	log     *slog.Logger
 
 	mu        sync.Mutex
 	owned     map[*Operator]string // guarded by mu
@@ -27,9 +30,16 @@ type keyTable struct {
 	alone     bool                 // the worker has a single operator, which may therefore change its key; guarded by mu
 }
 
-func newKeyTable(ctx context.Context) *keyTable {
+func newKeyTable(ctx context.Context, file KnownKeys, log *slog.Logger) *keyTable {
 	ctx, cancel := context.WithTimeout(ctx, keyWait)
-	return &keyTable{settled: ctx.Done(), settle: cancel, owned: map[*Operator]string{}, presented: map[*Operator]string{}}
+	return &keyTable{
+		settled:   ctx.Done(),
+		settle:    cancel,
+		file:      file,
+		log:       log,
+		owned:     map[*Operator]string{},
+		presented: map[*Operator]string{},
+	}
 }
 
 // update adds the named operators that are new, and releases the keys of those that are neither named nor served.
@@ -48,10 +58,28 @@ func (t *keyTable) update(named, served []*Operator, discovering bool) {
 			t.presented[o] = ""
 		}
 	}
+	_ = t.restore() // check reports the error, and accepts no unknown key while it lasts.
 	t.alone = !discovering && len(t.owned)+len(t.presented) == 1
 	if len(t.presented) == 0 {
 		t.settle()
 	}
+}
+
+// restore gives the operators without a key those that they had earlier. The caller holds mu.
+func (t *keyTable) restore() error {
+	if len(t.presented) == 0 {
+		return nil
+	}
+	known, err := t.file.read()
+	for _, entry := range known {
+		for o := range t.presented {
+			if o.Same(entry) && otherWith(t.owned, string(entry.Key), o) == nil {
+				t.owned[o] = string(entry.Key)
+				delete(t.presented, o)
+			}
+		}
+	}
+	return err
 }
 
 // otherWith returns an operator other than o that has the key in m, or nil.
@@ -66,16 +94,39 @@ func otherWith(m map[*Operator]string, key string, o *Operator) *Operator {
 
 // check returns an error unless the key is the operator's.
 func (t *keyTable) check(o *Operator, key ed25519.PublicKey) error {
+	if len(key) != ed25519.PublicKeySize {
+		return fmt.Errorf("the operator presents a key of %d bytes", len(key))
+	}
 	if t.present(o, key) {
 		<-t.settled
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if own, ok := t.owned[o]; ok {
-		if own != string(key) {
-			return fmt.Errorf("the operator presents the key %x instead of %x", []byte(key), own)
+	if err := t.accept(o, key); err != nil || o.Discovered {
+		return err
+	}
+	if err := t.file.remember(o.Servers, key); err != nil && !t.alone {
+		t.log.Warn("cannot remember an operator's key; state it with --operator URL,key=KEY", "error", err)
+	}
+	return nil
+}
+
+// accept gives the key to the operator, or says why it cannot have it. The caller holds mu.
+func (t *keyTable) accept(o *Operator, key ed25519.PublicKey) error {
+	if t.owned[o] == "" && !t.alone {
+		if err := t.restore(); err != nil {
+			return err
 		}
+	}
+	switch own, ok := t.owned[o]; {
+	case !ok:
+	case own == string(key):
 		return nil
+	case o.Key == nil:
+		return fmt.Errorf("the operator's key has changed to %x; if you expect that, leave the operator and join it "+
+			"again, or use --operator URL,key=KEY", []byte(key))
+	default:
+		return fmt.Errorf("the operator presents the key %x instead of %x", []byte(key), own)
 	}
 	if other := t.rival(o, key); other != nil {
 		return fmt.Errorf("%s presents the same key; name an operator only once, or state its key with "+

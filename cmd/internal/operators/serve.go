@@ -17,6 +17,7 @@ import (
 type Config struct {
 	Named     []*Operator // at the start; see Group.Update
 	Discovery *Discovery  // nil unless the worker looks for further operators
+	KnownKeys KnownKeys
 	// Serve works for one operator until ctx ends or the operator refuses the worker for good. It MUST use checkKey
 	// as agent.Config.CheckServerKey. Calls are concurrent.
 	Serve func(ctx context.Context, o *Operator, checkKey func(ed25519.PublicKey) error) error
@@ -111,7 +112,7 @@ func (g *Group) Unserved() map[string]string {
 // Run serves the operators until ctx ends. Without discovery, it returns their joined errors when all have refused the
 // worker. Call it only once.
 func (g *Group) Run(ctx context.Context) error {
-	g.keys = newKeyTable(ctx)
+	g.keys = newKeyTable(ctx, g.cfg.KnownKeys, g.cfg.Log)
 	defer g.running.Wait()
 	defer g.keys.settle()
 	if g.cfg.Discovery != nil {

@@ -236,7 +236,7 @@ func TestJoiningAndLeavingDoNotInterruptOthers(t *testing.T) {
 }
 
 func TestOnlyASingleOperatorMayChangeItsKey(t *testing.T) {
-	keys := newKeyTable(t.Context())
+	keys := newKeyTable(t.Context(), knownKeys(t), slog.New(slog.DiscardHandler))
 	list := named("ab")
 	keys.update(list[:1], nil, false)
 	if err := errors.Join(keys.check(list[0], public('c')), keys.check(list[0], public('b'))); err != nil {

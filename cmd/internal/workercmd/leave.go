@@ -67,8 +67,11 @@ func (f *workerFlags) leaveFirst(
 			}
 		}
 		found, err := f.leave(cmd, address)
-		if err != nil || found || inService {
-			return address, err
+		if err != nil {
+			return "", err
+		}
+		if found || inService {
+			return address, f.knownKeys().Forget(address)
 		}
 	}
 	err = fmt.Errorf("the worker's flags and settings do not name %s; status shows the addresses",

@@ -180,6 +180,7 @@ func (f *workerFlags) chooseOperators(cmd *cobra.Command) (cfg operators.Config,
 	if err != nil {
 		return cfg, err
 	}
+	cfg.KnownKeys = f.knownKeys()
 	cfg.Discovery, err = f.operators.discovery(cmd, cfg.Named, f.keyFile+".operators")
 	if cfg.Discovery != nil {
 		cfg.Discovery.MinPrice = f.payment.policy.MinPrice
@@ -188,6 +189,14 @@ func (f *workerFlags) chooseOperators(cmd *cobra.Command) (cfg operators.Config,
 		return cfg, errors.New("--dishonest drop needs a single operator")
 	}
 	return cfg, err
+}
+
+// knownKeys is in the state directory, because the key file may be on a read-only file system.
+func (f *workerFlags) knownKeys() operators.KnownKeys {
+	if f.guest.stateDir == "none" {
+		return ""
+	}
+	return operators.KnownKeys(filepath.Join(f.statePath(), "operator-keys"))
 }
 
 // parseOperator parses a value of --operator. Its errors quote no option, because it may be a misplaced secret.
