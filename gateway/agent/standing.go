@@ -109,7 +109,6 @@ func (a *Agent) followRecord(ctx context.Context) {
 			n = -1 // More verdicts are about to follow.
 		case <-time.After(backoff.Jitter(backoff.Delay(minRecordInterval, maxRecordInterval, n))):
 		}
-		// Without the operator's key in the request, the operator could repeat it at the worker's other operators.
 		if s := a.tasks.currentSession(); s != nil && len(s.serverKey) == ed25519.PublicKeySize {
 			a.fetchRecord(ctx, s.serverKey)
 		}

@@ -11,7 +11,7 @@ import { BlobCache } from "./blobcache";
 import { takeInvitation } from "./invitation";
 import { Payment } from "./payment";
 import * as receipts from "./receipts";
-import { hex, recordText } from "./signed";
+import { fetchRecord } from "./record";
 import { element, describeGPU, setCount, formatDuration, formatBenchmark, saveFile, showStatus, showTasks, setText } from "./view";
 
 /** WorkerRecord holds the orchestrator's counts of this worker's results. */
@@ -189,9 +189,7 @@ class Page {
     const { recorded } = this.taskTable.counts, pause = recorded === this.lastRecordFetch.recorded ? 10_000 : 3000;
     if (!this.worker.admitted || Date.now() - this.lastRecordFetch.at < pause) return;
     this.lastRecordFetch = { recorded, at: Date.now() };
-    const now = Math.floor(Date.now() / 1000), signature = hex(await this.identity.sign(recordText(now)));
-    const response = await fetch(`/join/record?key=${this.identity.name}&at=${now}&signature=${signature}`).catch(() => undefined);
-    if (response?.ok) this.record = await response.json();
+    this.record = await fetchRecord<WorkerRecord>(this.identity).catch(() => null) ?? this.record;
     this.scheduleRender();
   }
 

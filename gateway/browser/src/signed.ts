@@ -28,8 +28,8 @@ export const refusedText = (key: Bytes, token: bigint, reason: number, at: bigin
 export const rejectedText = async (key: Bytes, reason: number, at: bigint, detail: string): Promise<Bytes> =>
   join(tag("rejected"), key, bigEndian(reason, 4), bigEndian(at, 8), await sha256(utf8(detail)));
 
-/** recordText returns the bytes that a worker signs to request its record. */
-export const recordText = (at: number): Bytes => join(tag("record"), bigEndian(at, 8));
+/** sealedRecordTag precedes the key in a request for the worker's record. */
+export const sealedRecordTag = (): Bytes => tag("sealed-record");
 
 /** checksum returns the digest that verdicts compare. output is the SHA-256 of the result's output. */
 export const checksum = (r: Result, output: Bytes): Promise<Bytes> => sha256(join(bigEndian(r.status, 1), bigEndian(r.fuel, 8), output));

@@ -2,18 +2,20 @@ package ownrecord
 
 import (
 	"context"
+	"crypto/ecdh"
 	"crypto/ed25519"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 )
 
 // clockSlack is the largest accepted difference between a request's timestamp and the server's
-// clock. It can be large because replaying a request reveals only a few counters.
-const clockSlack = 24 * time.Hour
+// clock. It allows for a wrong time zone, and MUST be well below plainAge.
+const clockSlack = 20 * time.Hour
 
 const maxLookups = 16
 
@@ -23,22 +25,63 @@ type handler struct {
 	lookups  chan struct{} // semaphore that limits concurrent lookups
 }
 
-// Handler serves GET Path?key=HEX&at=SECONDS&signature=HEX. find returns ErrUnknown if there is no such worker.
-// If operator is not nil, the handler also accepts the requests that are signed for that key alone.
+// Handler serves GET Path?key=HEX&for=HEX&signature=HEX. find returns ErrUnknown if there is no such worker.
+// A request for a plain answer has at=SECONDS in place of for, and may be signed for the given operator alone.
 func Handler(operator ed25519.PublicKey, find func(ctx context.Context, key []byte) (Record, error)) http.Handler {
 	return &handler{operator: operator, find: find, lookups: make(chan struct{}, maxLookups)}
+}
+
+type request struct {
+	key, signature []byte
+	recipient      *ecdh.PublicKey // nil if the request is for a plain answer
+	at             int64           // the Unix time of such a request
+}
+
+func parseRequest(q url.Values) (r request, ok bool) {
+	var keyErr, signatureErr, hexErr, err error
+	r.key, keyErr = hex.DecodeString(q.Get("key"))
+	r.signature, signatureErr = hex.DecodeString(q.Get("signature"))
+	if q.Has("for") {
+		var recipient []byte
+		recipient, hexErr = hex.DecodeString(q.Get("for"))
+		r.recipient, err = ecdh.P256().NewPublicKey(recipient)
+	} else {
+		r.at, err = strconv.ParseInt(q.Get("at"), 10, 64)
+	}
+	complete := len(r.key) == ed25519.PublicKeySize && len(r.signature) == ed25519.SignatureSize
+	return r, complete && errors.Join(keyErr, signatureErr, hexErr, err) == nil
+}
+
+func (r request) validAt(operator ed25519.PublicKey) bool {
+	signs := func(text []byte) bool { return ed25519.Verify(r.key, text, r.signature) }
+	if r.recipient != nil {
+		return signs(sealedText(r.recipient))
+	}
+	recent := time.Since(time.Unix(r.at, 0)).Abs() <= clockSlack
+	return recent && (signs(signedFor(operator, r.at)) || signs(SignedText(r.at)))
+}
+
+// answer returns the body of the response. A sealed one also hides whether the worker is known.
+func (h *handler) answer(ctx context.Context, r request) ([]byte, error) {
+	found, err := h.find(ctx, r.key)
+	if errors.Is(err, ErrUnknown) && r.recipient != nil {
+		return seal(r.recipient, []byte("null"))
+	} else if err != nil {
+		return nil, err
+	}
+	text, err := json.Marshal(found)
+	if err != nil || r.recipient == nil {
+		return append(text, '\n'), err
+	}
+	return seal(r.recipient, text)
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	q := r.URL.Query()
-	key, keyErr := hex.DecodeString(q.Get("key"))
-	signature, signatureErr := hex.DecodeString(q.Get("signature"))
-	at, atErr := strconv.ParseInt(q.Get("at"), 10, 64)
-	complete := len(key) == ed25519.PublicKeySize && len(signature) == ed25519.SignatureSize
-	if errors.Join(keyErr, signatureErr, atErr) != nil || !complete {
-		http.Error(w, "the parameters key and signature (in hex) and at (Unix time in seconds) are required",
+	req, ok := parseRequest(r.URL.Query())
+	if !ok {
+		http.Error(w, "the parameters key, signature and for (a P-256 public key) are required, in hex",
 			http.StatusBadRequest)
 		return
 	}
@@ -50,13 +93,12 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many concurrent requests; try again later", http.StatusServiceUnavailable)
 		return
 	}
-	signed := ed25519.Verify(key, signedFor(h.operator, at), signature) || ed25519.Verify(key, SignedText(at), signature)
-	if time.Since(time.Unix(at, 0)).Abs() > clockSlack || !signed {
-		http.Error(w, "the signature is invalid, or its time is more than 24 hours from the server's",
+	if !req.validAt(h.operator) {
+		http.Error(w, "the signature is invalid, or its time is more than 20 hours from the server's",
 			http.StatusForbidden)
 		return
 	}
-	found, err := h.find(r.Context(), key)
+	body, err := h.answer(r.Context(), req)
 	switch {
 	case errors.Is(err, ErrUnknown):
 		http.Error(w, ErrUnknown.Error(), http.StatusNotFound)
@@ -64,6 +106,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the worker's record is temporarily unavailable", http.StatusServiceUnavailable)
 	default:
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(found) // fails only if the client has disconnected
+		if req.recipient != nil {
+			w.Header().Set("Content-Type", "application/octet-stream")
+		}
+		_, _ = w.Write(body) // fails only if the client has disconnected
 	}
 }
