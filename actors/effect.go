@@ -214,6 +214,14 @@ type CancelJobs struct {
 	Reason   string
 }
 
+// DiscardJobs discards those of a pipeline's jobs that are dead letters, before its later SubmitChunks effects run.
+type DiscardJobs struct {
+	Pipeline string
+	Jobs     []string
+	By       string
+	Reason   string
+}
+
 // AdvanceChain submits the next segment of a job, or records it if it has ended. The host sends RecordSegments or
 // DropSegments to the job.
 type AdvanceChain struct{ Chain segment.Chain }
@@ -276,6 +284,7 @@ func (SubmitChunks) effect()      {}
 func (CancelChunks) effect()      {}
 func (GatherStage) effect()       {}
 func (RecomputeChunks) effect()   {}
+func (DiscardJobs) effect()       {}
 func (CancelJobs) effect()        {}
 func (SettleChunk) effect()       {}
 func (DeliverCorrection) effect() {}

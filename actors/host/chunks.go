@@ -60,6 +60,8 @@ func pipelineOf(x actors.Effect) string {
 		return x.Pipeline
 	case actors.RecomputeChunks:
 		return x.Pipeline
+	case actors.DiscardJobs:
+		return x.Pipeline
 	case actors.CancelJobs:
 		return x.Pipeline
 	}
@@ -108,6 +110,8 @@ func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 			err = c.recompute(x)
 		case actors.CancelJobs:
 			c.cancel(len(x.Jobs), x.Reason, func(i int) string { return x.Jobs[i] })
+		case actors.DiscardJobs:
+			c.discard(x)
 		case actors.GatherStage:
 			err = c.gather(x)
 		}
@@ -188,6 +192,15 @@ func (c *chunkRunner) cancel(n int, reason string, job func(i int) string) {
 	_, _ = c.commandJobs(n, func(i int) (string, *eventv1.Command) {
 		return job(i), &eventv1.Command{
 			Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: reason}},
+		}
+	})
+}
+
+func (c *chunkRunner) discard(x actors.DiscardJobs) {
+	// Refusals are dropped, because a job that is no longer a dead letter refuses the command.
+	_, _ = c.commandJobs(len(x.Jobs), func(i int) (string, *eventv1.Command) {
+		return x.Jobs[i], &eventv1.Command{
+			Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: x.By, Reason: x.Reason}},
 		}
 	})
 }

@@ -104,7 +104,8 @@ func (h *Host) runExternalEffects(effects []actors.Effect, task *taskContext) {
 			h.addToBatch(effect, task)
 		case actors.Referee:
 			h.checks.Request(x)
-		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage, actors.RecomputeChunks, actors.CancelJobs:
+		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage, actors.RecomputeChunks, actors.CancelJobs,
+			actors.DiscardJobs:
 			h.chunks.add(x)
 		case actors.AdvanceChain:
 			h.chains.Advance(x)

@@ -91,6 +91,7 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 			return s, fmt.Errorf("pipeline %s: %w: chunk %d", s.ID, events.ErrMalformed, j.GetChunk())
 		}
 	}
+	s.retried = nil
 	s.corrections = s.corrections.with(f)
 	s.changeChunks(f)
 	s.fillWindow()

@@ -70,6 +70,10 @@ func (g *simulation) applyEffects() {
 			for i := x.From; i < x.To; i++ {
 				_, _ = g.scene.Do(actors.JobAddress(pipeline.ResumedJobID(id, x.Prefixed, x.Resumption, x.Stage, i)), &eventv1.CancelJob{By: "pipeline"})
 			}
+		case actors.DiscardJobs:
+			for _, retried := range x.Jobs {
+				_, _ = g.scene.Do(actors.JobAddress(retried), &eventv1.DiscardJob{By: x.By, Reason: x.Reason})
+			}
 		case actors.GatherStage:
 			_, _ = g.scene.Do(actors.PipelineAddress(id), &eventv1.StartStage{
 				Stage: x.Stage, Manifest: ref(x.Stage), Chunks: uint32(len(x.Outputs)),

@@ -111,7 +111,8 @@ type State struct {
 	Latest    Range  // the chunks that the latest fact added to the submitted ones
 	Results   Results
 	Reopened  Reopened
-	retried   []string // the dead letters whose chunks the latest resumption retries
+	retried   []string // the dead letters whose chunks the latest resumption retries; see discardRetried
+	resumedBy string   // the caller of that resumption
 
 	corrections correctionSet // those that were applied in any stage
 

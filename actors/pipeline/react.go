@@ -44,8 +44,8 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		}
 	}
 	for _, fact := range facts {
-		if f, ok := fact.(*eventv1.PipelineResumed); ok {
-			return slices.Concat(effects, s.discardRetried(f.By), s.pendingEffects())
+		if _, ok := fact.(*eventv1.PipelineResumed); ok {
+			return append(effects, s.pendingEffects()...)
 		}
 	}
 	switch facts[len(facts)-1].(type) {
@@ -60,7 +60,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 func (s *State) pendingEffects() []actors.Effect {
 	switch s.Phase {
 	case Running:
-		var effects []actors.Effect
+		effects := s.discardRetried()
 		ranges := s.claims().unclaimed()
 		// Merged ranges include finished chunks, which is harmless if their jobs exist under the same IDs. After a
 		// resumption, or with a reused verdict, they do not, and a finished chunk would get a second job.

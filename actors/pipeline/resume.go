@@ -14,10 +14,6 @@ import (
 // MaxResumptions is the number of times that a pipeline can be resumed.
 const MaxResumptions = 10_000
 
-// maxDiscards is the number of dead letters that a resumption discards because it retries their
-// chunks. Any others stay until a user discards them.
-const maxDiscards = 1024
-
 // stopped reports whether the pipeline has failed or was cancelled.
 func (s *State) stopped() bool { return s.Phase == Failed || s.Phase == Cancelled }
 
@@ -92,8 +88,9 @@ func (s State) resumeWith(facts []events.Fact, resumed *eventv1.PipelineResumed)
 // their chunks, unless they were cancelled with the pipeline or are retried.
 func (s State) applyResumed(f *eventv1.PipelineResumed) State {
 	s.retried = nil
+	s.resumedBy = f.By
 	for chunk, r := range s.Results.table.All() {
-		if f.Retries && r.Failed() && !r.Reused && len(s.retried) < maxDiscards {
+		if f.Retries && r.Failed() && !r.Reused {
 			s.retried = append(s.retried, s.jobIDs().Resolve(s.Stage, chunk, s.claims().of(chunk).Job))
 		}
 	}
@@ -129,15 +126,16 @@ func withTemplate(stage *eventv1.StageSpec, template *eventv1.JobSpec) *eventv1.
 }
 
 // discardRetried returns the effects that discard the dead letters whose chunks the latest
-// resumption retries.
-func (s *State) discardRetried(by string) []actors.Effect {
-	var effects []actors.Effect
-	for _, job := range s.retried {
-		effects = append(effects, actors.Tell{To: actors.JobAddress(job), Command: &eventv1.Command{
-			Kind: &eventv1.Command_DiscardJob{
-				DiscardJob: &eventv1.DiscardJob{By: by, Reason: "the pipeline was resumed, and retries the chunk"},
-			},
-		}})
+// resumption retries. They are repeated after a restart until a chunk has settled, which shows that they have run,
+// because the new jobs are submitted after them.
+func (s *State) discardRetried() []actors.Effect {
+	if len(s.retried) == 0 {
+		return nil
 	}
-	return effects
+	return []actors.Effect{actors.DiscardJobs{
+		Pipeline: s.ID,
+		Jobs:     s.retried,
+		By:       s.resumedBy,
+		Reason:   "the pipeline was resumed, and retries the chunk",
+	}}
 }

@@ -49,11 +49,13 @@ func TestResumptionRetriesWhatIsNotVerified(t *testing.T) {
 	work.Template.FuelLimit = 9000
 	s.When(&eventv1.ResumePipeline{By: "ada", Template: work.Template}).ThenTypes("PipelineResumed")
 	again := actors.SubmitChunks{Pipeline: id, Spec: p, Work: work, Resumption: 1, Reuse: true, MayExist: true, Manifest: ref(999), From: 1, To: 3}
-	discard := actors.Tell{
-		To:      actors.JobAddress(pipeline.ChunkJobID(id, true, 0, 1)),
-		Command: story.Command(0, &eventv1.DiscardJob{By: "ada", Reason: "the pipeline was resumed, and retries the chunk"}),
+	discard := actors.DiscardJobs{
+		Pipeline: id,
+		Jobs:     []string{pipeline.ChunkJobID(id, true, 0, 1)},
+		By:       "ada",
+		Reason:   "the pipeline was resumed, and retries the chunk",
 	}
-	s.Effects(discard, again).Reloaded(again)
+	s.Effects(discard, again).Reloaded(discard, again)
 	s.When(&eventv1.ResumePipeline{By: "ada"}).Nothing() // a repetition
 	s.When(settle(0, dead(1), cancelled)).Nothing()      // the old jobs report again
 
