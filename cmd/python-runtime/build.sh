@@ -14,6 +14,7 @@ shopt -s inherit_errexit
 export LC_ALL=C SOURCE_DATE_EPOCH=0 PATH=$PATH:/usr/sbin # Debian installs zic there.
 
 readonly version=3.13.5 cxx_libraries=/usr/lib/llvm-19/lib/wasm32-wasi
+readonly python_remedy="the build needs a native Python $version; set BUILD_PYTHON to one, or install micromamba"
 # These are the packages of each runtime. A package follows those that it requires.
 declare -rA runtimes=(
 	[python]="numpy pillow sqlite3 tzdata"
@@ -53,7 +54,30 @@ check_tools() {
 		[[ -f $cxx_libraries/libc++.a ]] || missing+=(libc++-19-dev-wasm32)
 		[[ -f $cxx_libraries/libc++abi.a ]] || missing+=(libc++abi-19-dev-wasm32)
 	fi
+	((${#missing[@]} == 0)) || has_build_python || say "$python_remedy"
 	refuse_missing "${missing[@]}"
+}
+
+has_build_python() { [[ -n ${BUILD_PYTHON:-} || -x $cache/python-$version/bin/python3 ]] || command -v micromamba >/dev/null; }
+
+# next_step numbers the messages that follow. The steps are CPython, each package, and the link.
+next_step() {
+	step=$((${step:-0} + 1))
+	product="python-runtime [$step/$((${#packages[@]} + 2))]"
+}
+
+# report_progress NAME DIRECTORY counts the compiled files at intervals, until its input ends.
+report_progress() {
+	while read -rt 20 || (($? > 128)); do
+		[[ -d $2 ]] || continue
+		say "$1: $(find "$2" -ignore_readdir_race -name '*.o' | wc -l) files compiled, $((SECONDS / 60))m$((SECONDS % 60))s since the start"
+	done
+}
+
+# compile_step takes the arguments of compile.
+compile_step() {
+	next_step
+	compile "$@" | report_progress "$1" "$2"
 }
 
 # package_files NAME [OPTION...] lists the files of a package. The options are those of find.
@@ -81,7 +105,7 @@ check_target() {
 find_build_python() {
 	local python=${BUILD_PYTHON:-$cache/python-$version/bin/python3} found
 	if [[ -z ${BUILD_PYTHON:-} && ! -x $python ]]; then
-		command -v micromamba >/dev/null || fail "the build needs a native Python $version; set BUILD_PYTHON to one, or install micromamba"
+		has_build_python || fail "$python_remedy"
 		say "installing Python $version with micromamba"
 		micromamba create --yes --quiet --prefix "$cache/python-$version" --override-channels --channel conda-forge "python=$version" >&2
 	fi
@@ -150,19 +174,22 @@ mkdir -p "$(dirname "$target")"
 lock_cache
 python=$(find_build_python)
 objects=$cache/objects-$(hash_inputs "${compile_inputs[@]}")
-compile "CPython $version" "$objects" sources.txt compile.sh
+compile_step "CPython $version" "$objects" sources.txt compile.sh
 compiled=() # the directories of the compiled packages
 for name in "${packages[@]}"; do
 	mapfile -t required < <(for other in $(requirements "$name"); do package_directory "$other"; done)
 	compiled+=("$(package_directory "$name")")
-	compile "$name" "${compiled[-1]}" "packages/$name"/{sources.txt,compile.sh} "$objects" "${required[@]}"
+	compile_step "$name" "${compiled[-1]}" "packages/$name"/{sources.txt,compile.sh} "$objects" "${required[@]}"
 done
 
 staging=$(mktemp -d "$(dirname "$target")/.python-runtime.XXXXXX")
 trap 'rm -rf "$staging" "$staging.old"' EXIT
 chmod 755 "$staging"
+next_step
+say "linking the interpreter and packing its library"
 link_program "$staging"
 PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$runtime" "$objects" "$staging" "${compiled[@]}"
 echo "$inputs" >"$staging/inputs.hash"
 install_runtime
 say "installed $target"
+say "\`shardy dev\` finds a runtime in the default directory; for another orchestrator, run: shardy runtime add ${target@Q}"

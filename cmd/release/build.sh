@@ -67,9 +67,11 @@ pack() {
 		-C "${2%/*}" "${2##*/}"
 }
 
+# build_runtime NAME packs a Python runtime, and copies it for the Debian package.
 build_runtime() {
 	cmd/python-runtime/build.sh --runtime "$1" "$runtimes/$1"
 	pack "shardy-runtime-$1" "$runtimes/$1"
+	cp -r "$runtimes/$1" "$work/share"
 }
 
 # build_sysroot packs the sysroot of `shardy cc`, and copies it for the Debian package.
@@ -77,7 +79,6 @@ build_sysroot() {
 	local sysroot
 	sysroot=$(SHARDY_RUNTIMES=$runtimes go run ./cmd/shardy cc -print-sysroot)
 	pack shardy-sysroot "$sysroot"
-	mkdir "$work/share"
 	cp -r "$sysroot" "$work/share"
 }
 
@@ -116,7 +117,7 @@ export SOURCE_DATE_EPOCH
 work=$(mktemp -d "$PWD/.release.XXXXXX") # GoReleaser archives only files below the repository.
 trap 'rm -rf "$work"' EXIT
 files=$work/files
-mkdir "$files"
+mkdir "$files" "$work/share"
 
 if [[ $scope == all ]]; then
 	build_wheel

@@ -264,9 +264,12 @@ func (svc *runtimeService) findRuntime(ctx context.Context, name string) (*event
 		return r, nil
 	}
 	remedy := "its operator can register one with `shardy runtime add DIRECTORY`"
-	if name == "python" {
-		remedy = "build it with `cmd/python-runtime/build.sh` in Shardy's repository, and then register it with `shardy runtime add`, " +
-			"which needs an operator's token; `shardy dev` finds it by itself"
+	switch name {
+	case "python":
+		remedy = "register it with `shardy runtime add`, which needs an operator's token. Unless you have installed a release, " +
+			"first run `cmd/python-runtime/build.sh` in Shardy's repository; `shardy dev` then finds it by itself"
+	case "python-pandas":
+		remedy += ", from a release or after `cmd/python-runtime/build.sh --runtime python-pandas` in Shardy's repository"
 	}
 	return nil, fmt.Errorf("%.80q: %w: %s", name, errRuntime, remedy)
 }

@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A Provider registers the runtimes in their [Default] directories when a client first asks for them, and again
+// A Provider registers the runtimes that [Find] locates when a client first asks for them, and again
 // after they were rebuilt. It implements operator.RuntimeProvider, and is safe for concurrent use.
 type Provider struct {
 	Sandbox sandbox.Config // for snapshots
@@ -59,11 +59,14 @@ func (p *Provider) Offered() (offered []*eventv1.Runtime) {
 	if err != nil {
 		return nil
 	}
-	entries, _ := os.ReadDir(root) // Without the directory, nothing has been built.
-	for _, entry := range entries {
-		m, err := readManifest(filepath.Join(root, entry.Name()))
-		if err == nil && m.Name == entry.Name() {
-			offered = append(offered, m.describe())
+	for _, parent := range searched(root) {
+		entries, _ := os.ReadDir(parent) // Without the directory, nothing has been built.
+		for _, entry := range entries {
+			dir := filepath.Join(parent, entry.Name())
+			m, err := readManifest(dir)
+			if err == nil && m.Name == entry.Name() && dir == Find(root, m.Name) {
+				offered = append(offered, m.describe())
+			}
 		}
 	}
 	return offered
@@ -71,10 +74,11 @@ func (p *Provider) Offered() (offered []*eventv1.Runtime) {
 
 // findBuild returns the directory and the manifest of a built runtime. The manifest is nil if there is none.
 func findBuild(name string) (string, fs.FileInfo) {
-	dir, err := Default(name)
+	root, err := Default("")
 	if err != nil || !filepath.IsLocal(name) || filepath.Base(name) != name { // The name comes from a client.
 		return "", nil
 	}
+	dir := Find(root, name)
 	manifest, _ := os.Stat(filepath.Join(dir, ManifestFile))
 	return dir, manifest
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -41,6 +42,39 @@ func Default(name string) (string, error) {
 		cache = filepath.Join(home, ".cache")
 	}
 	return filepath.Join(cache, "shardy", "runtimes", name), nil
+}
+
+// Find returns the directory of the runtime with a name. One below root takes precedence over one that a package has
+// installed. If neither exists, Find returns the former.
+func Find(root, name string) string {
+	for _, dir := range searched(root) {
+		if _, err := os.Stat(filepath.Join(dir, name, ManifestFile)); err == nil {
+			return filepath.Join(dir, name)
+		}
+	}
+	return filepath.Join(root, name)
+}
+
+// searched returns root and the directory of a package's runtimes, which is share/shardy beside the binary's directory.
+func searched(root string) []string {
+	self, err := executable()
+	if err != nil {
+		return []string{root}
+	}
+	return []string{root, filepath.Join(filepath.Dir(self), "..", "share", "shardy")}
+}
+
+// executable is a variable so that tests can choose the place of the binary.
+var executable = os.Executable
+
+// Remedy says how to obtain the Python runtime with a name as dir.
+func Remedy(name, dir string) string {
+	command := "cmd/python-runtime/build.sh "
+	if name != "python" {
+		command += "--runtime " + quoting.Shell(name) + " "
+	}
+	return fmt.Sprintf("in Shardy's repository, run `%s%s`, or unpack a release's shardy-runtime archive in %s",
+		command, quoting.Shell(dir), filepath.Dir(dir))
 }
 
 // manifest is the content of ManifestFile.

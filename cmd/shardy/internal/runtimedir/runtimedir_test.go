@@ -92,6 +92,21 @@ func TestProviderFollowsBuildsUntilAnOperatorAddsARuntime(t *testing.T) {
 	expect("echo", "version chosen")
 }
 
+func TestPackagedRuntimeServesUntilOneIsBuilt(t *testing.T) {
+	root := t.TempDir()
+	prefix := t.TempDir()
+	t.Setenv("SHARDY_RUNTIMES", root)
+	executable = func() (string, error) { return filepath.Join(prefix, "bin", "shardy"), nil }
+	t.Cleanup(func() { executable = os.Executable })
+	for _, dir := range []string{filepath.Join(prefix, "share", "shardy", "echo"), filepath.Join(root, "echo")} {
+		build(t, dir, echoManifest)
+		found, _ := findBuild("echo")
+		if offered := new(Provider).Offered(); found != dir || len(offered) != 1 {
+			t.Errorf("found %q and offered %v, want only %s", found, offered, dir)
+		}
+	}
+}
+
 // FuzzManifest checks that no manifest names a file outside its directory.
 func FuzzManifest(f *testing.F) {
 	f.Add([]byte(echoManifest))

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -101,10 +100,10 @@ func (r *Replay) loadRuntime(ctx context.Context, name string) (*runtimedir.Loca
 	if !pythonjob.IsRuntime(name) {
 		return nil, provenance.Uncheckedf("the file names no Python runtime for a script")
 	}
-	dir := filepath.Join(r.Runtimes, name)
+	dir := runtimedir.Find(r.Runtimes, name)
 	built, err := runtimedir.Read(dir)
 	if errors.Is(err, runtimedir.ErrNotBuilt) {
-		return nil, provenance.Uncheckedf("the script needs a runtime in %s: install or build it, or set SHARDY_RUNTIMES", dir)
+		return nil, provenance.Uncheckedf("the script needs a runtime in %s: %s, or set SHARDY_RUNTIMES", dir, runtimedir.Remedy(name, dir))
 	}
 	if err != nil {
 		return nil, err

@@ -3,12 +3,12 @@ package workcmd
 import (
 	"context"
 	"errors"
+	"path/filepath"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
@@ -31,7 +31,8 @@ func runtimeAdd(a *core.App) *cobra.Command {
 		Short: "Register a built interpreter for all tenants, or replace the one of its name",
 		Args:  cobra.MaximumNArgs(1),
 		Long: "The directory is one that cmd/python-runtime/build.sh has written. The default is that script's: python below\n" +
-			"$SHARDY_RUNTIMES, or below ~/.cache/shardy/runtimes. The command needs the operator or admin role.",
+			"$SHARDY_RUNTIMES, or below ~/.cache/shardy/runtimes. If that is missing, it is the runtime of the Debian package.\n" +
+			"The command needs the operator or admin role.",
 		Example: "  shardy runtime add\n  shardy runtime add /opt/shardy/python",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			built, err := readRuntime(args)
@@ -65,17 +66,24 @@ func runtimeAdd(a *core.App) *cobra.Command {
 }
 
 // readRuntime reads the runtime in the directory that args holds, or in the default one.
-func readRuntime(args []string) (_ *runtimedir.Built, err error) {
+func readRuntime(args []string) (*runtimedir.Built, error) {
 	var dir string
 	if len(args) > 0 {
 		dir = args[0]
-	} else if dir, err = runtimedir.Default(pythonjob.Runtime); err != nil {
-		return nil, err
+	} else {
+		root, err := runtimedir.Default("")
+		if err != nil {
+			return nil, err
+		}
+		dir = runtimedir.Find(root, pythonjob.Runtime)
 	}
 	built, err := runtimedir.Read(dir)
 	if errors.Is(err, runtimedir.ErrNotBuilt) {
-		return nil, core.Exitf(core.ExitNotFound, "%w: in Shardy's repository, run `cmd/python-runtime/build.sh %s`",
-			err, quoting.Shell(dir))
+		name := filepath.Base(dir)
+		if !pythonjob.IsRuntime(name) {
+			name = pythonjob.Runtime
+		}
+		return nil, core.Exitf(core.ExitNotFound, "%w: %s", err, runtimedir.Remedy(name, dir))
 	}
 	return built, err
 }

@@ -283,6 +283,10 @@ func (s *script) readPackages(ctx context.Context, a *core.App, provided []strin
 		if isProvided(arg, provided) {
 			continue
 		}
+		if isProvided(arg, []string{"pandas"}) {
+			return nil, core.Exitf(core.ExitRefused, "--package pandas needs the runtime python-pandas: an operator registers it with "+
+				"`shardy runtime add DIRECTORY`, from a release or after `cmd/python-runtime/build.sh --runtime python-pandas`")
+		}
 		if a.OnlyFiles {
 			if err := declarePackage(a, arg); err != nil {
 				return nil, core.Usagef("--package %s: %w", arg, err)
