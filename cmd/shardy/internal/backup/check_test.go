@@ -161,7 +161,15 @@ func TestEncryptedKeysAreCheckedAndTheirReplacementIsReported(t *testing.T) {
 	}
 	run("sesame", false)
 	run("sesame", false)
-	run("barley", true)
+	if _, err := w.tryBackup(to, "sesam"); !errors.Is(err, ErrRefused) {
+		t.Fatalf("with a mistyped passphrase, the run returns %v", err)
+	}
+	run("sesame", false)
+	change := Config{Source: w, Destination: to, Passphrase: "barley", ChangePassphrase: true}
+	if res, err := Run(t.Context(), change); err != nil || !res.KeysReplaced {
+		t.Fatalf("the change of the passphrase returns %+v, %v", res, err)
+	}
+	run("barley", false)
 	check(t, flipBit(filepath.Join(to, encryptedKeysFile)))
 	if r, err := Verify(t.Context(), to, ""); err != nil || r.Damaged != 1 {
 		t.Errorf("for damaged keys, Verify returns %+v, %v", r, err)

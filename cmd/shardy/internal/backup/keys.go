@@ -80,29 +80,55 @@ func (a *archive) needsPassphrase() error {
 	return refuse("the keys in %s are encrypted. Give the file with their passphrase", a.name)
 }
 
-// writeKeys makes sure that the destination has the keys under the given passphrase, and under no other. It returns the
-// SHA-256 of the encrypted file, or "", and whether that has replaced one that the passphrase did not open.
-func (a *archive) writeKeys(ctx context.Context, k keys, passphrase string) (sum string, replaced bool, _ error) {
-	plain := encodeDocument(k)
-	if passphrase == "" {
-		return "", false, a.Write(ctx, plainKeysFile, plain)
-	}
+// sealedKeys describes the encrypted keys that a run has found in its destination.
+type sealedKeys struct {
+	sum   string // the SHA-256 of the file, or "" if there is none
+	plain []byte // nil unless the run's passphrase opens the file
+}
+
+// checkPassphrase refuses a passphrase other than that of the destination's keys, unless the run is meant to change it.
+// All backups share those keys, so one mistyped passphrase would lock all of them. Decryption is slow, and is skipped
+// if the file is still the known one.
+func (a *archive) checkPassphrase(ctx context.Context, cfg Config, known sealedKeys) (sealedKeys, error) {
 	sealed, err := a.Read(ctx, encryptedKeysFile, maxKeysBytes)
-	exists := err == nil
-	if !exists && !errors.Is(err, blobs.ErrNotFound) {
+	switch {
+	case errors.Is(err, blobs.ErrNotFound):
+		return sealedKeys{}, nil
+	case err != nil || digest(sealed) == known.sum:
+		return known, err
+	case cfg.Passphrase == "":
+		return known, a.needsPassphrase()
+	}
+	plain, err := a.decrypt(sealed, cfg.Passphrase)
+	if errors.Is(err, ErrRefused) && !cfg.ChangePassphrase { // After any other error, no passphrase opens the file.
+		return known, fmt.Errorf("%w. To change it for all backups, or if %s is damaged, run `shardy backup` once with "+
+			"--change-passphrase", err, encryptedKeysFile)
+	}
+	return sealedKeys{sum: digest(sealed), plain: plain}, nil
+}
+
+// writeKeys makes sure that the destination has the keys under the run's passphrase, and under no other. It returns the
+// SHA-256 of the encrypted file, or "", and whether that has replaced one that the passphrase did not open.
+func (r *run) writeKeys(ctx context.Context, k keys) (sum string, replaced bool, _ error) {
+	a := r.archive
+	plain := encodeDocument(k)
+	found, err := a.checkPassphrase(ctx, r.Config, r.sealed) // Another run may have written the keys meanwhile.
+	switch {
+	case err != nil:
 		return "", false, err
+	case r.Passphrase == "":
+		return "", false, a.Write(ctx, plainKeysFile, plain)
+	case bytes.Equal(found.plain, plain):
+		return found.sum, false, a.removePlainKeys(ctx)
 	}
-	if opened, err := a.decrypt(sealed, passphrase); err == nil && bytes.Equal(opened, plain) {
-		return digest(sealed), false, a.removePlainKeys(ctx)
-	}
-	sealed, err = encrypt(plain, passphrase)
+	sealed, err := encrypt(plain, r.Passphrase)
 	if err != nil {
 		return "", false, err
 	}
 	if err := a.Write(ctx, encryptedKeysFile, sealed); err != nil {
 		return "", false, err
 	}
-	return digest(sealed), exists, a.removePlainKeys(ctx)
+	return digest(sealed), found.sum != "", a.removePlainKeys(ctx)
 }
 
 func encrypt(plain []byte, passphrase string) ([]byte, error) {

@@ -31,6 +31,8 @@ type Config struct {
 	Destination string // a directory, or the URL of a bucket
 	Passphrase  string // encrypts the keys; optional
 	ReadAll     bool   // makes the run read every object that it builds on
+	// ChangePassphrase lets the run replace keys that Passphrase does not open.
+	ChangePassphrase bool
 	// Checking is called before each of the objects that the run reads to check them. It is optional.
 	Checking func(done, total int)
 	// Progress is called after each page of records with the number of events in the destination. It is optional.
@@ -63,6 +65,7 @@ type run struct {
 	Config
 	writer
 	absences
+	sealed     sealedKeys                           // the encrypted keys at the start of the run
 	previous   *manifest                            // the latest complete backup, or an empty manifest
 	knownGone  map[[32]byte]projections.ContentKind // the content that it lacks
 	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
@@ -81,8 +84,9 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 		return Result{}, beyondRepair(err)
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
-	if encrypted, err := a.encrypted(ctx); err != nil || encrypted && cfg.Passphrase == "" {
-		return Result{}, cmp.Or(err, a.needsPassphrase())
+	sealed, err := a.checkPassphrase(ctx, cfg, sealedKeys{})
+	if err != nil {
+		return Result{}, err
 	}
 	begun, err := cfg.Source.BeginBackup(ctx, &operatorv1.BeginBackupRequest{Destination: a.name})
 	if err != nil {
@@ -94,7 +98,7 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	if err := a.claim(ctx, begun.Deployment, begun.Keys); err != nil {
 		return Result{}, err
 	}
-	r := &run{Config: cfg, writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)}}
+	r := &run{Config: cfg, sealed: sealed, writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)}}
 	r.checkpoint, _ = checkpoint.Open(begun.Checkpoint, keys(begun.Keys).public()) // There may be none.
 	c, history, err := r.resume(ctx)
 	if err != nil {
@@ -160,7 +164,7 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 		return res, err
 	}
 	res.Repaired = int64(len(r.damage))
-	sealed, replaced, err := r.archive.writeKeys(ctx, begun.Keys, r.Passphrase)
+	sealed, replaced, err := r.writeKeys(ctx, begun.Keys)
 	if err != nil {
 		return res, err
 	}

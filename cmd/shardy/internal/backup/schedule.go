@@ -129,7 +129,7 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 		s.cfg.Logger.Warn("the backup has repaired missing or damaged files", "destination", s.Name(), "files", res.Repaired)
 	}
 	if res.KeysReplaced {
-		s.cfg.Logger.Warn("the passphrase did not open the destination's keys, so they were replaced; "+
+		s.cfg.Logger.Warn("the destination's keys were damaged, so they were replaced; "+
 			"all its backups now need this passphrase", "destination", s.Name())
 	}
 	s.lastError.Store(nil)

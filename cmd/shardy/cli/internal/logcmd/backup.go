@@ -21,7 +21,7 @@ import (
 // BackupCommand returns "shardy backup".
 func BackupCommand(a *core.App) *cobra.Command {
 	var passphraseFile string
-	var readAll bool
+	var cfg backup.Config
 	c := &cobra.Command{
 		Use: "backup DEST", Short: "Back up a running deployment to a directory or a bucket", Args: cobra.ExactArgs(1),
 		Long: "Copy the events, the content and the secret keys of a running orchestrator or cluster to DEST, which is a directory or\n" +
@@ -33,7 +33,11 @@ func BackupCommand(a *core.App) *cobra.Command {
 			if _, err := os.Stat(args[0]); err != nil && !strings.ContainsAny(args[0], `/\`) {
 				return core.Usagef("%q is neither a subcommand (list, verify, now) nor an existing directory; write ./%s to create that directory", args[0], args[0])
 			}
-			res, err := runBackup(ctx, a, args[0], passphraseFile, readAll)
+			if cfg.ChangePassphrase && passphraseFile == "" {
+				return core.Usagef("--change-passphrase needs --passphrase-file with the new passphrase")
+			}
+			cfg.Destination = args[0]
+			res, err := runBackup(ctx, a, cfg, passphraseFile)
 			if err != nil {
 				return backupError(err)
 			}
@@ -41,7 +45,9 @@ func BackupCommand(a *core.App) *cobra.Command {
 		}),
 	}
 	passphraseFlag(c, &passphraseFile, "file with a passphrase that encrypts the keys in the backup")
-	c.Flags().BoolVar(&readAll, "read-all", false,
+	c.Flags().BoolVar(&cfg.ChangePassphrase, "change-passphrase", false,
+		"make --passphrase-file the passphrase of all backups in DEST, although they have had another one")
+	c.Flags().BoolVar(&cfg.ReadAll, "read-all", false,
 		"read every file of the earlier backups, not only those that have changed and a part of the others")
 	c.AddCommand(backupList(a), backupVerify(a), backupNow(a))
 	return c
@@ -66,7 +72,7 @@ func backupError(err error) error {
 	return copyError(err)
 }
 
-func runBackup(ctx context.Context, a *core.App, destination, passphraseFile string, readAll bool) (backup.Result, error) {
+func runBackup(ctx context.Context, a *core.App, cfg backup.Config, passphraseFile string) (backup.Result, error) {
 	passphrase, err := backup.ReadPassphrase(passphraseFile)
 	if err != nil {
 		return backup.Result{}, err
@@ -82,11 +88,11 @@ func runBackup(ctx context.Context, a *core.App, destination, passphraseFile str
 			printed = time.Now()
 		}
 	}
-	return backup.Run(ctx, backup.Config{
-		Source: api, Destination: destination, Passphrase: passphrase, ReadAll: readAll,
-		Checking: func(done, total int) { report("checked %d of %d files of earlier backups", done, total) },
-		Progress: func(events int64) { report("copied the log up to event %d", events) },
-	})
+	cfg.Source = api
+	cfg.Passphrase = passphrase
+	cfg.Checking = func(done, total int) { report("checked %d of %d files of earlier backups", done, total) }
+	cfg.Progress = func(events int64) { report("copied the log up to event %d", events) }
+	return backup.Run(ctx, cfg)
 }
 
 // missingText describes blobs that a backup lacks. It is empty if there are none.
@@ -111,7 +117,7 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 	}
 	if res.KeysReplaced {
 		a.LogLine("warning: the destination's keys had another passphrase or were damaged, and were replaced. All its " +
-			"backups now need this passphrase. If that is a mistake, make another backup with the earlier one")
+			"backups now need this passphrase")
 	}
 	if a.JSON {
 		err = a.PrintJSON(res)
