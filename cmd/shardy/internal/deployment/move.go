@@ -128,29 +128,15 @@ func (m Move) CheckReclaim(ctx context.Context, log events.Log) error {
 		case r.Pos >= m.Pos:
 			return m.Refusal()
 		case rooms.Owns(r.Stream):
-			return m.checkLastDecision(ctx, log)
+			_, err := m.restOfDecision(ctx, log)
+			return err
 		}
 	}
 	return m.Refusal()
 }
 
-// checkLastDecision refuses a log that ends within a decision. A copy divides only a decision that is
-// too large for one append.
-func (m Move) checkLastDecision(ctx context.Context, log events.Log) error {
-	last, err := LastEvent(ctx, log, m.Pos)
-	if err != nil || last.Pos == 0 {
-		return err
-	}
-	e, err := events.DecodeEnvelope(last)
-	if err == nil && e.Index+1 < e.Count {
-		return fmt.Errorf("%w. If that log is lost, restore a backup: this one has only %d of the %d events of the last decision in %q",
-			m.Refusal(), e.Index+1, e.Count, last.Stream)
-	}
-	return err
-}
-
 // Reclaim makes the log whose last move is m usable again, and abandons the log m.Other. The caller
-// has called CheckReclaim.
+// has called CheckReclaim and CompleteDecision.
 func (m Move) Reclaim(ctx context.Context, log events.Log) error {
 	_, err := m.Then(ctx, log, Move{ID: NewMoveID(), History: m.History, Other: m.Other, State: Arrived})
 	return err

@@ -90,10 +90,10 @@ func TestReclaimAfterAnInterruptedCopy(t *testing.T) {
 		before, copied int // the number of events before and after the start of the copy
 		ok             bool
 	}{
-		"new log":          {0, 2, false},
-		"nothing copied":   {2, 0, true},
-		"whole decision":   {2, 2, true},
-		"divided decision": {2, 1, false},
+		"new log":              {0, 2, false},
+		"nothing copied":       {2, 0, true},
+		"whole decision":       {2, 2, true},
+		"no command to replay": {2, 1, false},
 	} {
 		ctx, log := t.Context(), newLog(t)
 		decide := func(command byte, n int) {

@@ -101,6 +101,9 @@ func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res depl
 	case m.State == deployment.Left && !reclaim:
 		return res, m.Refusal()
 	}
+	if err := m.CompleteDecision(ctx, s.Log); err != nil {
+		return res, err
+	}
 	if err := recordLoss(ctx, a, s); err != nil {
 		return res, err
 	}
