@@ -39,7 +39,7 @@ func (s *looseStore) verifyIfMarked(ctx context.Context, sum [32]byte) error {
 	if !marked {
 		return unavailable(ctx, err)
 	}
-	r, err := s.openObject(ctx, sum)
+	r, err := s.openObject(ctx, sum, Key(sum))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/x/fence"
 )
 
 // Erase removes every copy of the given blobs, whatever their age: objects, temporary files, entries of packs, and
@@ -26,6 +27,9 @@ import (
 // The caller MUST ensure that no process puts or renews one of the blobs during the call, and that every other
 // process calls Forget before it next does so. All other calls, including sweeps and erasures, may run concurrently
 // in any process. A later Put stores a blob again.
+//
+// If ctx has a fence (see package fence), the caller need only keep others from putting the blobs until an erasure of
+// them has ended and the fence has been passed. A call that is still running then removes nothing that they put.
 //
 // Erase does not reach backups, or the old versions that a versioned bucket keeps.
 func (s *Store) Erase(ctx context.Context, sums [][32]byte) error {
@@ -60,6 +64,9 @@ func (s *Store) dropCached(sums [][32]byte) {
 }
 
 func (s *Store) eraseStaged(ctx context.Context, sums [][32]byte) error {
+	if err := fence.Of(ctx).Check(ctx); err != nil { // A log server checks it again.
+		return err
+	}
 	switch log := s.stager.(type) {
 	case nil:
 		return nil
@@ -131,7 +138,7 @@ const (
 // erase removes the objects of the given blobs.
 func (s *looseStore) erase(ctx context.Context, erased sumSet) error {
 	if s.backend.dir != nil {
-		return s.backend.dir.erase(ctx, erased)
+		return s.eraseFiles(ctx, erased)
 	}
 	parts := map[byte][]string{}
 	for sum := range erased {
@@ -139,12 +146,12 @@ func (s *looseStore) erase(ctx context.Context, erased sumSet) error {
 	}
 	return inParallel(ctx, maps.Values(parts), func(keys []string) error {
 		slices.Sort(keys)
-		present, err := s.mayExist(ctx, keys)
+		present, err := s.existing(ctx, keys)
 		if err != nil {
 			return cannotErase(ctx, keys[0][:3], err)
 		}
 		for _, key := range present {
-			if err := ignoreNotFound(s.backend.bucket.Delete(ctx, key)); err != nil {
+			if err := s.eraseObject(ctx, key); err != nil {
 				return cannotErase(ctx, key, err)
 			}
 		}
@@ -152,9 +159,22 @@ func (s *looseStore) erase(ctx context.Context, erased sumSet) error {
 	})
 }
 
-// mayExist filters sorted keys that have the same first directory. Most small blobs are not objects, so it lists that
-// directory for as long as this costs less than asking for each key.
-func (s *looseStore) mayExist(ctx context.Context, keys []string) (present []string, err error) {
+// eraseObject removes one object of a blob, unless the context's fence has been passed.
+func (s *looseStore) eraseObject(ctx context.Context, key string) error {
+	sum, err := blobOf(key) // No reader relies on an object with any other key.
+	if f := fence.Of(ctx); err == nil && !f.IsZero() {
+		return s.removeIf(ctx, sum, key, f.Check)
+	}
+	if s.backend.dir != nil {
+		return ignoreMissing(os.Remove(s.backend.dir.path(key)))
+	}
+	return ignoreNotFound(s.backend.bucket.Delete(ctx, key))
+}
+
+// existing returns the objects whose keys begin with one of the given ones, which are sorted and have the same first
+// directory. Most small blobs are not objects, so it lists that directory for as long as this costs less than asking
+// for each key.
+func (s *looseStore) existing(ctx context.Context, keys []string) (present []string, err error) {
 	options := &blob.ListOptions{Prefix: keys[0][:3]}
 	token := blob.FirstPageToken
 	for range len(keys) / keysPerPage {
@@ -163,7 +183,7 @@ func (s *looseStore) mayExist(ctx context.Context, keys []string) (present []str
 			return nil, err
 		}
 		for _, obj := range page {
-			if _, found := slices.BinarySearch(keys, obj.Key); found {
+			if _, found := slices.BinarySearch(keys, obj.Key[:min(len(obj.Key), keyLen)]); found {
 				present = append(present, obj.Key)
 			}
 		}
@@ -171,11 +191,21 @@ func (s *looseStore) mayExist(ctx context.Context, keys []string) (present []str
 			return present, nil
 		}
 	}
-	return keys, nil
+	present = nil
+	for _, key := range keys {
+		objects, err := s.backend.list(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		for _, obj := range objects {
+			present = append(present, obj.Key)
+		}
+	}
+	return present, nil
 }
 
-// erase removes the files of blobs, including temporary ones.
-func (f *localDir) erase(ctx context.Context, erased sumSet) error {
+// eraseFiles removes the files of blobs, including temporary ones.
+func (s *looseStore) eraseFiles(ctx context.Context, erased sumSet) error {
 	dirs := map[string]bool{}
 	for sum := range erased {
 		dirs[path.Dir(Key(sum))] = true
@@ -185,20 +215,20 @@ func (f *localDir) erase(ctx context.Context, erased sumSet) error {
 		return err == nil && len(sum) == 32 && erased[[32]byte(sum)]
 	}
 	failure := inParallel(ctx, maps.Keys(dirs), func(dir string) error {
-		return cannotErase(ctx, dir, f.removeAll(dir, isErased))
+		return cannotErase(ctx, dir, s.removeAll(ctx, dir, isErased))
 	})
 	// An earlier call may have been interrupted between a removal and its sync.
 	return errors.Join(failure, inParallel(ctx, maps.Keys(dirs), func(dir string) error {
-		return cannotErase(ctx, dir, ignoreMissing(durable.SyncDir(f.path(dir))))
+		return cannotErase(ctx, dir, ignoreMissing(durable.SyncDir(s.backend.dir.path(dir))))
 	}))
 }
 
 // removeAll removes the matching files of a directory. It lists the directory until none is left, because a sweep may
 // be moving one aside and back.
-func (f *localDir) removeAll(dir string, match func(name string) bool) error {
+func (s *looseStore) removeAll(ctx context.Context, dir string, match func(name string) bool) error {
 	for found := true; found; {
 		found = false
-		entries, err := os.ReadDir(f.path(dir))
+		entries, err := os.ReadDir(s.backend.dir.path(dir))
 		if err != nil {
 			return ignoreMissing(err)
 		}
@@ -207,7 +237,7 @@ func (f *localDir) removeAll(dir string, match func(name string) bool) error {
 				continue
 			}
 			found = true
-			if err := ignoreMissing(os.Remove(f.path(dir + "/" + e.Name()))); err != nil {
+			if err := s.eraseObject(ctx, dir+"/"+e.Name()); err != nil {
 				return err
 			}
 		}

@@ -2,6 +2,7 @@ package blobs
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"sync"
 
@@ -12,7 +13,8 @@ import (
 // A looseStore holds the blobs that are objects of their own, named by [Key]. It is safe for concurrent use.
 type looseStore struct {
 	backend *backend
-	max     int64 // in bytes; a larger object counts as damaged
+	max     int64  // in bytes; a larger object counts as damaged
+	id      string // distinguishes the removal marks of this store from those of others
 
 	// stripes are locks, indexed by the first byte of a blob's hash. One is held while a blob in
 	// the bucket is written, or checked and removed, so that a sweep cannot remove a blob that is
@@ -24,7 +26,7 @@ type looseStore struct {
 }
 
 func newLooseStore(b *backend, maxBytes int64) *looseStore {
-	return &looseStore{backend: b, max: maxBytes, written: newCache[[32]byte, struct{}](maxRecentWrites)}
+	return &looseStore{backend: b, max: maxBytes, id: rand.Text(), written: newCache[[32]byte, struct{}](maxRecentWrites)}
 }
 
 // forget makes the next upload of each blob write it again.
@@ -43,7 +45,7 @@ func (s *looseStore) upload(ctx context.Context, sum [32]byte, data []byte) erro
 	if s.touchWritten(ctx, sum, data) {
 		return nil
 	}
-	if err := s.backend.writeContent(ctx, Key(sum), data); err != nil {
+	if err := s.writeSafely(ctx, sum, data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
 	s.written.Add(sum, struct{}{})

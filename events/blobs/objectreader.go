@@ -22,8 +22,8 @@ type objectReader struct {
 	err    error // the result of all further reads, once it is set
 }
 
-func (s *looseStore) openObject(ctx context.Context, sum [32]byte) (*objectReader, error) {
-	object, err := s.backend.bucket.NewReader(ctx, Key(sum), nil)
+func (s *looseStore) openObject(ctx context.Context, sum [32]byte, key string) (*objectReader, error) {
+	object, err := s.backend.bucket.NewReader(ctx, key, nil)
 	if err != nil {
 		return nil, s.readFailure(ctx, sum, err)
 	}

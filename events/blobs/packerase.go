@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/x/fence"
 )
 
 // erase removes blobs from all packs. It reads only the packs that the index names for those blobs, and the
@@ -25,6 +26,10 @@ func (s *packStore) erase(ctx context.Context, erased sumSet) error {
 	}
 	suspects, err := s.suspectPacks(ctx, listed, erased)
 	if err != nil {
+		return err
+	}
+	// A blob that is put after the erasure goes into a new pack, so these packs can be changed at any later time.
+	if err := fence.Of(ctx).Check(ctx); err != nil {
 		return err
 	}
 	return errors.Join(

@@ -13,7 +13,9 @@ import (
 
 // find returns the verified content of a small blob from the log or a pack. Otherwise it returns the result of
 // inBucket, which looks for an object of the blob's own.
-func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte, error)) (_ []byte, err error) {
+func (s *Store) find(
+	ctx context.Context, sum [32]byte, inBucket func(key string) ([]byte, error),
+) (_ []byte, err error) {
 	defer func() { s.backend.failures.read(err) }()
 	data, logErr := s.staged(ctx, sum)
 	if !mayBeInBucket(logErr) {
@@ -23,7 +25,7 @@ func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte,
 	if data, err = s.packs.get(ctx, sum); err == nil {
 		return data, nil
 	}
-	data, objectErr := inBucket()
+	data, objectErr := inBucket(Key(sum))
 	damaged := errors.Is(objectErr, ErrCorrupt)
 	if !damaged && !errors.Is(objectErr, ErrNotFound) {
 		return data, objectErr
@@ -39,14 +41,21 @@ func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte,
 	case damaged:
 		return nil, objectErr
 	}
+	found, err := s.loose.objectsOf(ctx, sum)
+	if err != nil {
+		return nil, err
+	}
+	if found.spare != nil {
+		return inBucket(found.spare.Key)
+	}
 	return nil, logErr // A denied request does not show that the blob is missing.
 }
 
 // Get returns the verified content of a blob, or ErrTooLarge if it exceeds limit bytes.
 func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
 	tooLarge := func(size int64) error { return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit) }
-	data, err := s.find(ctx, sum, func() ([]byte, error) {
-		r, err := s.loose.openObject(ctx, sum)
+	data, err := s.find(ctx, sum, func(key string) ([]byte, error) {
+		r, err := s.loose.openObject(ctx, sum, key)
 		if err != nil {
 			return nil, err
 		}
@@ -92,8 +101,8 @@ func mayBeInBucket(err error) bool {
 // therefore unverified until all of it has been read.
 func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
 	var large *objectReader
-	data, err := s.find(ctx, sum, func() ([]byte, error) {
-		r, err := s.loose.openObject(ctx, sum)
+	data, err := s.find(ctx, sum, func(key string) ([]byte, error) {
+		r, err := s.loose.openObject(ctx, sum, key)
 		if err != nil {
 			return nil, err
 		}
@@ -116,8 +125,8 @@ func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, e
 // found to be damaged, the error matches both ErrNotFound and ErrCorrupt.
 func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	var objectSize int64
-	data, err := s.find(ctx, sum, func() ([]byte, error) {
-		a, err := s.backend.bucket.Attributes(ctx, Key(sum))
+	data, err := s.find(ctx, sum, func(key string) ([]byte, error) {
+		a, err := s.backend.bucket.Attributes(ctx, key)
 		if err != nil {
 			return nil, s.loose.readFailure(ctx, sum, err)
 		}

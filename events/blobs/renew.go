@@ -48,15 +48,16 @@ func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 // only checks that the blob is younger than objectStoreSlack. If it reports false, the caller must
 // write the blob.
 func (s *looseStore) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
-	if s.backend.dir != nil {
-		size, ok = s.backend.dir.touch(Key(sum))
-		return size, ok && s.verifyIfMarked(ctx, sum) == nil
-	}
-	a, err := s.backend.bucket.Attributes(ctx, Key(sum))
-	if err != nil {
+	found, err := s.objectsOf(ctx, sum)
+	if err != nil || found.safe == nil || found.safeKey != Key(sum) {
 		return 0, false
 	}
-	return a.Size, s.backend.isYoung(a.ModTime) && s.verifyIfMarked(ctx, sum) == nil
+	size = found.safe.Size
+	ok = s.backend.isYoung(found.safe.ModTime)
+	if s.backend.dir != nil {
+		size, ok = s.backend.dir.touch(Key(sum))
+	}
+	return size, ok && (!found.damaged || s.verifyIfMarked(ctx, sum) == nil)
 }
 
 // touchPacked resets the age of a pack, and thus of all its blobs. It reports false unless the pack has the blob and

@@ -23,7 +23,7 @@ import (
 )
 
 // A dialect is an S3 server that refuses the SDK's optional checksums, and has its own rule for If-Match. All its
-// objects are an hour old. It discards the parts of multipart uploads.
+// objects are an hour old. It discards the parts of multipart uploads, and its listings lag for ever.
 type dialect struct {
 	matches func(header, etag string) bool
 	mu      sync.Mutex
@@ -52,6 +52,8 @@ func (d *dialect) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		d.objects[r.URL.Path] = body
 	case r.Method == http.MethodDelete:
 		delete(d.objects, r.URL.Path)
+	case r.URL.Query().Has("list-type"):
+		fmt.Fprint(w, "<ListBucketResult></ListBucketResult>")
 	case !exists:
 		refuse(http.StatusNotFound, "NoSuchKey")
 	default:

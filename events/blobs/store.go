@@ -15,7 +15,7 @@
 // undo another's removal. A pack whose list of blobs is damaged is left as it is.
 //
 // A damaged object stays in place, where an erasure finds it. An empty object HASH.damaged beside it tells the
-// other processes.
+// other processes. A blob that is put while another process removes it gets a spare copy; see removal.go.
 package blobs
 
 import (

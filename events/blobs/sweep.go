@@ -44,9 +44,7 @@ type Swept struct {
 // refers to the blob. Blobs in a remote log are not swept. The blobs of a pack share its age, so
 // renewing one of them keeps all. Damaged packs are counted and left as they are.
 //
-// A blob that any process puts or renews during the sweep is kept, with one exception. An object
-// store cannot make a removal depend on an object's age, so a Put by another process can be lost
-// during the one round trip between the final age check and the removal.
+// A blob that any process puts or renews during the sweep is kept.
 func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep}, olderThan)
 }
@@ -184,8 +182,11 @@ func (s *looseStore) sweepPart(ctx context.Context, prefix string, w *sweep) err
 }
 
 func (s *looseStore) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep) error {
+	if isRemovalMark(obj.Key) && time.Since(obj.ModTime) > removalMarkLife {
+		return s.backend.removeLeftover(ctx, obj.Key, w)
+	}
 	key, isMark := strings.CutSuffix(obj.Key, damageSuffix)
-	sum, err := ParseKey(key)
+	sum, err := blobOf(key)
 	if err == nil && isMark {
 		if w.keep(sum) {
 			return nil
@@ -215,7 +216,7 @@ func (s *looseStore) sweepObject(ctx context.Context, obj *blob.ListObject, w *s
 	return nil
 }
 
-// removeLeftover removes the temporary file of an interrupted upload, or the damage mark of an unused blob.
+// removeLeftover removes the temporary file of an interrupted upload, or a mark that is no longer needed.
 func (b *backend) removeLeftover(ctx context.Context, key string, w *sweep) error {
 	if !w.dry {
 		if err := ignoreNotFound(b.bucket.Delete(ctx, key)); err != nil {
@@ -226,24 +227,29 @@ func (b *backend) removeLeftover(ctx context.Context, key string, w *sweep) erro
 	return nil
 }
 
+var errRenewed = errors.New("the blob was put again")
+
 // removeOld removes a blob from the bucket unless it was put since it was listed.
 func (s *looseStore) removeOld(
 	ctx context.Context, sum [32]byte, listed *blob.ListObject, before time.Time,
 ) (bool, error) {
-	stripe := &s.stripes[sum[0]]
-	stripe.Lock()
-	defer stripe.Unlock()
-	if s.backend.dir != nil {
+	if s.backend.dir != nil && listed.Key == Key(sum) { // Such a file is renewed without being written.
+		stripe := &s.stripes[sum[0]]
+		stripe.Lock()
+		defer stripe.Unlock()
 		return s.backend.dir.removeOlder(listed.Key, before)
 	}
-	now, err := s.backend.bucket.Attributes(ctx, listed.Key)
-	if err != nil {
-		return false, ignoreNotFound(err)
-	}
-	if !now.ModTime.Before(before) {
+	err := s.removeIf(ctx, sum, listed.Key, func(ctx context.Context) error {
+		now, err := s.backend.bucket.Attributes(ctx, listed.Key)
+		if err == nil && !now.ModTime.Before(before) {
+			return errRenewed
+		}
+		return err
+	})
+	if errors.Is(err, errRenewed) {
 		return false, nil
 	}
-	return true, ignoreNotFound(s.backend.bucket.Delete(ctx, listed.Key))
+	return err == nil, ignoreNotFound(err)
 }
 
 // isNotFound reports whether a bucket's error means that an object does not exist.

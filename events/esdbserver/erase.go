@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/internal/linkwire"
+	"github.com/shardy-network/orchestrator/events/x/fence"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -29,9 +30,24 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 	if !ok {
 		return events.ErrUnsupported
 	}
-	sums, err := receiveSums(ss.Recv)
+	f := fence.Fence{Log: s.log}
+	sums, err := receiveSums(func() (*esdbv1.EraseRequest, error) {
+		q, err := ss.Recv()
+		if err == nil {
+			f.Stream = q.FenceStream
+			f.Rev = q.FenceRevision
+		}
+		return q, err
+	})
 	if err != nil {
 		return err
+	}
+	// The caller's successor makes its own call before the blobs can be staged again. The lock keeps that call from
+	// coming between this check and the erasure.
+	s.erasing.Lock()
+	defer s.erasing.Unlock()
+	if err := f.Check(ctx); err != nil {
+		return refuse(codes.FailedPrecondition, err.Error())
 	}
 	switch err := log.EraseStaged(ctx, sums); {
 	case err == nil:

@@ -35,7 +35,8 @@ type Server struct {
 	grpc *grpc.Server
 	hub  *hub
 
-	calls openCalls
+	calls   openCalls
+	erasing sync.Mutex // held during an erasure
 
 	streams *streamStore
 	groups  *groups

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/x/fence"
 )
 
 // erasingLog is a log whose erasures have a given outcome.
@@ -68,5 +69,25 @@ func TestAForgottenBlobIsSentAgain(t *testing.T) {
 	err := errors.Join(l.(events.Stager).Stage(ctx, b), events.SyncStaged(ctx, l.(events.Atomic)))
 	if _, missing := mem.Staged(ctx, b.Sum()); err != nil || missing != nil {
 		t.Errorf("after staging it again: %v, %v", err, missing)
+	}
+}
+
+func TestServerErasesOnlyWhileTheFenceHolds(t *testing.T) {
+	calls := make(chan struct{}, 2)
+	l := serve(t, erasingLog{memlog.New(), func([][32]byte) error {
+		calls <- struct{}{}
+		return nil
+	}}, esdbserver.Config{}).open(kurrent.Options{})
+	fenced := fence.With(t.Context(), fence.Fence{Stream: "s", Rev: 1})
+	for rev := range byte(3) {
+		if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.ID{1, rev}, Type: "T"}); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.(events.Eraser).EraseStaged(fenced, [][32]byte{{1}}); (err == nil) != (rev == 1) {
+			t.Fatalf("at revision %d: %v", rev, err)
+		}
+	}
+	if len(calls) != 1 {
+		t.Errorf("the log was told %d times to erase", len(calls))
 	}
 }
