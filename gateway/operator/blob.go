@@ -73,10 +73,16 @@ func (cs *contentStore) checkContent(
 
 // storeBlob stores data and returns a reference to it.
 func (cs *contentStore) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	ctx, cancel := uninterrupted(ctx) // An interrupted call may have stored the data without saying so.
+	defer cancel()
 	ref, err := cs.blobs.Put(ctx, data)
 	if err != nil {
 		return nil, err
 	}
+	notePayload(ctx, ref.Sum, len(data))
 	return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: uint64(len(data))}, nil
 }
 
@@ -88,20 +94,33 @@ type packer interface {
 
 var _ packer = (*blobs.Store)(nil)
 
+// packs reports whether packTogether stores the data.
+func (cs *contentStore) packs(data []byte) bool {
+	store, ok := cs.blobs.(packer)
+	return ok && store.Packs() && len(data) > 0 && len(data) <= events.MaxStagedBytes
+}
+
 // packTogether stores the small ones among the blobs of a request in one step, if the store packs them.
 // The later storeBlob for each of them then finds it stored.
 func packTogether[T any](ctx context.Context, cs *contentStore, items []T, data func(T) []byte) error {
-	store, ok := cs.blobs.(packer)
-	if !ok || !store.Packs() {
-		return nil
-	}
 	var small []events.Blob
 	for _, item := range items {
-		if d := data(item); len(d) > 0 && len(d) <= events.MaxStagedBytes {
+		if d := data(item); cs.packs(d) {
 			small = append(small, events.NewBlob(d))
 		}
 	}
-	return store.PutAll(ctx, small)
+	if len(small) == 0 {
+		return nil
+	}
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
+	if err := cs.blobs.(packer).PutAll(ctx, small); err != nil {
+		return err
+	}
+	for _, b := range small {
+		notePayload(ctx, b.Sum(), len(b.Data()))
+	}
+	return nil
 }
 
 // findBlob looks up a blob by its hash, so that the caller can skip uploading it again. A client

@@ -83,14 +83,16 @@ func (svc *deadLetterService) EditDeadLetter(
 	if req.DryRun {
 		return res, nil
 	}
+	ctx, stored := trackPayloads(ctx)
 	if payload := req.Edit.GetPayload(); len(payload) > 0 {
 		e.spec.Input = nil // prepareInput sets the same reference again. The size has been checked.
-		if err := svc.submitter.prepareInput(ctx, e.spec, payload, uint64(len(payload))); err != nil {
-			return nil, err
-		}
+		err = svc.submitter.prepareInput(ctx, e.spec, payload, uint64(len(payload)))
 	}
-	if err := svc.replace(ctx, e, c.name, req.Reason); err != nil {
-		return nil, err
+	if err == nil {
+		err = svc.replace(ctx, e, c.name, req.Reason)
+	}
+	if err != nil {
+		return nil, svc.submitter.uploads.claimIfRefused(ctx, upload{owner: e.spec.Tenant}, stored.refs(), err)
 	}
 	pipelines.awaitResumptions(ctx)
 	return res, nil

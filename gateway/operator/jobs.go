@@ -115,6 +115,9 @@ func (svc *jobService) SubmitJobs(
 		if admitted[i].err == nil {
 			payloads[i] = job.Payload
 		}
+		if svc.content.packs(payloads[i]) {
+			admitted[i].stored = appendData(nil, job.Payload)
+		}
 	}
 	if err := packTogether(ctx, svc.content, payloads, func(p []byte) []byte { return p }); err != nil {
 		for _, j := range admitted {
@@ -128,7 +131,6 @@ func (svc *jobService) SubmitJobs(
 	pending.Store(int64(n))
 	done := make(chan struct{})
 	finish := func(i int, err error) { // finish is also called on the actor host's goroutines, so it must not block.
-		admitted[i].release()
 		if err != nil {
 			setRefusal(&out[i], err)
 		}
@@ -138,13 +140,14 @@ func (svc *jobService) SubmitJobs(
 	}
 	for i, job := range req.Jobs {
 		res.Jobs[i] = &out[i]
-		id, cmd, err := svc.submitter.submission(ctx, c, current, job, admitted[i])
+		conclude := svc.submitter.conclude(ctx, &admitted[i], func(_ any, err error) { finish(i, err) })
+		id, cmd, err := svc.submitter.submission(ctx, c, current, job, &admitted[i])
 		if err != nil {
-			finish(i, err)
+			conclude(nil, err)
 			continue
 		}
 		out[i].Id = id
-		svc.submitter.submit(id, cmd, func(_ any, err error) { finish(i, err) })
+		svc.submitter.submit(id, cmd, conclude)
 	}
 	select {
 	case <-done:

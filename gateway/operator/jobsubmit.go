@@ -17,6 +17,7 @@ type jobSubmitter struct {
 	owners       *ownership.Registry
 	entities     *entityReader
 	content      *contentStore
+	uploads      *uploader
 	modules      *moduleRegistry
 	poolResolver *poolResolver
 }
@@ -28,6 +29,7 @@ func newJobSubmitter(c *components) *jobSubmitter {
 		owners:       c.owners,
 		entities:     c.entities,
 		content:      c.content,
+		uploads:      c.uploads,
 		modules:      c.modules,
 		poolResolver: c.poolResolver,
 	}
@@ -45,14 +47,37 @@ func (js *jobSubmitter) submit(id string, cmd *eventv1.Command, done func(reply 
 	js.orchestrator.Tell(actors.JobAddress(id), cmd, done)
 }
 
+// conclude returns the function that takes the outcome of an admitted job. It accounts for the payload of a refused
+// one, releases the reservation, and then calls done. It does not block, because the actor host calls it.
+func (js *jobSubmitter) conclude(
+	ctx context.Context, j *admittedJob, done func(reply any, err error),
+) func(reply any, err error) {
+	return func(reply any, err error) {
+		if err == nil || len(j.stored) == 0 {
+			j.release()
+			done(reply, err)
+			return
+		}
+		go func() {
+			refusal := js.uploads.claimIfRefused(ctx, upload{owner: j.tenant}, j.stored, err)
+			j.release()
+			done(nil, refusal)
+		}()
+	}
+}
+
 // submission validates a job and returns its id and the command that submits it.
 func (js *jobSubmitter) submission(
-	ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted admittedJob,
+	ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted *admittedJob,
 ) (string, *eventv1.Command, error) {
 	if admitted.err != nil {
 		return "", nil, admitted.err
 	}
+	given := job.Spec.Input
 	cmd, err := js.prepareJob(ctx, c, current, job)
+	if job.Spec.Input != given {
+		admitted.stored = []*eventv1.BlobRef{job.Spec.Input}
+	}
 	if err != nil {
 		return "", nil, err
 	}

@@ -80,6 +80,14 @@ func newModuleService(c *components) *moduleService {
 func (svc *moduleService) AdmitModule(
 	ctx context.Context, req *operatorv1.AdmitModuleRequest,
 ) (*operatorv1.AdmitModuleResponse, error) {
+	ctx, stored := trackPayloads(ctx)
+	res, err := svc.admitModule(ctx, req)
+	return res, svc.uploads.claimIfRefused(ctx, upload{owner: callerOf(ctx).owner}, stored.refs(), err)
+}
+
+func (svc *moduleService) admitModule(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+) (*operatorv1.AdmitModuleResponse, error) {
 	switch {
 	case len(req.Sha256) > 0 && len(req.Module) > 0:
 		return nil, invalidField("sha256", "set either module or sha256, not both")

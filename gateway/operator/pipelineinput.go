@@ -1,15 +1,12 @@
 package operator
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"net/http"
 
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/tenants"
@@ -78,19 +75,12 @@ func (svc *pipelineInputService) AddChunks(
 	}
 	ctx, cancel := uninterrupted(ctx)
 	defer cancel()
+	ctx, stored := trackPayloads(ctx)
 	part, err := svc.content.storeInputs(ctx, u.tenant, req.Inputs, current.policy.GetMaxInputBytes())
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = svc.addPart(ctx, req, part)
 	}
-	err = svc.addPart(ctx, req, part)
-	if errors.Is(err, pipeline.ErrEnded) || errors.Is(err, actors.ErrDeleted) { // No fact refers to what was stored.
-		stored := []*eventv1.BlobRef{part.Manifest}
-		for _, in := range req.Inputs {
-			stored = appendData(stored, in.Data)
-		}
-		err = cmp.Or(svc.uploads.claimUpload(ctx, u, stored), err)
-	}
-	return &operatorv1.AddChunksResponse{}, err
+	return &operatorv1.AddChunksResponse{}, svc.uploads.claimIfRefused(ctx, u, stored.refs(), err)
 }
 
 func (svc *pipelineInputService) addPart(

@@ -61,7 +61,12 @@ func (svc *pipelineService) matchContent(
 	again.Manifest = input[0].Manifest
 	again.Chunks = input[0].Chunks
 	again.MoreChunks = spec.MoreChunks && !whole
-	return svc.submitPipeline(ctx, id, again) // The pipeline compares the other fields.
+	if err := svc.submitPipeline(ctx, id, again); err != nil { // The pipeline compares the other fields.
+		return err
+	}
+	// No fact refers to the request's own manifest.
+	u := upload{owner: spec.Tenant, pipeline: id, tenant: spec.Tenant, generation: svc.content.generation()}
+	return svc.uploads.claimUnused(ctx, u, []*eventv1.BlobRef{spec.Manifest})
 }
 
 // identifyParts applies [manifest.Identify] to the parts of an input. It divides the first part if that has more than

@@ -69,6 +69,7 @@ type pipelineService struct {
 	policies     *policyCache
 	entities     *entityReader
 	content      *contentStore
+	uploads      *uploader
 	modules      *moduleRegistry
 	admitter     *moduleAdmitter
 	poolResolver *poolResolver
@@ -87,6 +88,7 @@ func newPipelineService(c *components) *pipelineService {
 		policies:     c.policies,
 		entities:     c.entities,
 		content:      c.content,
+		uploads:      c.uploads,
 		modules:      c.modules,
 		admitter:     c.admitter,
 		poolResolver: c.poolResolver,
@@ -136,13 +138,23 @@ func (svc *pipelineService) SubmitPipeline(
 	if err != nil {
 		return nil, err
 	}
-	if err := svc.content.prepareManifest(ctx, req, current.policy.GetMaxInputBytes()); err != nil {
+	ctx, stored := trackPayloads(ctx)
+	res, err := svc.storeAndSubmit(ctx, req, current.policy.GetMaxInputBytes())
+	return res, svc.uploads.claimIfRefused(ctx, upload{owner: tenant}, stored.refs(), err)
+}
+
+// storeAndSubmit stores the input of an admitted pipeline and submits it. limit is the maximum size of a chunk.
+func (svc *pipelineService) storeAndSubmit(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest, limit uint64,
+) (*operatorv1.SubmitPipelineResponse, error) {
+	c, spec := callerOf(ctx), req.Spec
+	if err := svc.content.prepareManifest(ctx, req, limit); err != nil {
 		return nil, err
 	}
 	if spec.MaxFailures > spec.Chunks && !spec.MoreChunks {
 		return nil, invalidField("max_failures", "must not exceed the number of chunks")
 	}
-	id := idFor(svc.orchestrator, "pipeline", tenant, spec.RequestId, actors.PipelineAddress)
+	id := idFor(svc.orchestrator, "pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
 	parts, err := svc.submitOrContinue(ctx, c, id, spec)
 	if err != nil {
 		return nil, err

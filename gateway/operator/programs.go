@@ -137,6 +137,7 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 	if err != nil {
 		return nil, err
 	}
+	ctx, stored := trackPayloads(ctx)
 	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
 	admitted, _, err := ma.admit(ctx, &operatorv1.AdmitModuleRequest{
 		Module:   bound,
@@ -147,7 +148,7 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 	if err == nil && !ma.tokenless {
 		err = ma.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)
 	}
-	return admitted, err
+	return admitted, ma.uploads.claimIfRefused(ctx, upload{owner: tenant}, stored.refs(), err)
 }
 
 // rebind returns the source of an admitted program with the settings that change leaves.

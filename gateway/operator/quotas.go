@@ -20,6 +20,8 @@ type admittedJob struct {
 	id      string
 	err     error
 	release func()
+	tenant  string
+	stored  []*eventv1.BlobRef // the payload, once it is in the store
 }
 
 // admitJob chooses the ID of a job and reserves what it needs.
@@ -34,7 +36,7 @@ func (js *jobSubmitter) admitJob(
 	if err != nil {
 		return admittedJob{err: err, release: func() {}}
 	}
-	j := admittedJob{id: idFor(js.orchestrator, "job", tenant, spec.RequestId, actors.JobAddress)}
+	j := admittedJob{tenant: tenant, id: idFor(js.orchestrator, "job", tenant, spec.RequestId, actors.JobAddress)}
 	demand := tenants.Demand{Tenant: tenant, Work: true, Job: j.id, Content: func() ([]*eventv1.BlobRef, error) {
 		return appendData(js.modules.contentOf(spec), job.Payload), nil
 	}}

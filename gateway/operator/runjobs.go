@@ -119,7 +119,6 @@ type jobRun struct {
 type runJob struct {
 	run       *jobRun
 	id        string // immutable; empty if the job was rejected before it got an id
-	release   func() // see admittedJob
 	submitted operatorv1.SubmittedJob
 	end       operatorv1.EndedJob
 	answered  bool
@@ -165,8 +164,9 @@ func (r *jobRun) submit(ctx context.Context, admission *tenants.Admission, wante
 		return err
 	}
 	admitted := r.svc.submitter.admitJob(ctx, admission, wanted)
-	id, cmd, refused := r.svc.submitter.submission(ctx, r.caller, current, wanted, admitted)
-	j := &runJob{run: r, id: id, release: admitted.release}
+	id, cmd, refused := r.svc.submitter.submission(ctx, r.caller, current, wanted, &admitted)
+	j := &runJob{run: r, id: id}
+	conclude := r.svc.submitter.conclude(ctx, &admitted, j.onSubmitted)
 	j.submitted.Id = id
 	j.end.Index = r.count
 	r.count++
@@ -175,17 +175,16 @@ func (r *jobRun) submit(ctx context.Context, admission *tenants.Admission, wante
 	r.watched[j] = struct{}{}
 	r.mu.Unlock()
 	if refused != nil {
-		j.onSubmitted(nil, refused)
+		conclude(nil, refused)
 		return nil
 	}
 	r.svc.hub.watchJob(id, j)
-	r.svc.submitter.submit(id, cmd, j.onSubmitted)
+	r.svc.submitter.submit(id, cmd, conclude)
 	return nil
 }
 
 // onSubmitted records the result of the submission.
 func (j *runJob) onSubmitted(reply any, err error) {
-	j.release()
 	r := j.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
