@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -65,10 +66,26 @@ func archiveFlag(f *pflag.FlagSet, to *time.Duration) {
 		"archive events older than this (for example 2160h), in batches of at least 20 million events; 0 disables archiving")
 }
 
+func diskReserveFlag(f *pflag.FlagSet, to *int) {
+	f.IntVar(to, "disk-reserve", 0,
+		"free disk space in MiB below which uploads and new work are refused; "+
+			"0 means 512, or a quarter of a disk below 2 GiB; negative means no reserve")
+}
+
+// diskReserve converts the value of --disk-reserve to bytes.
+func diskReserve(mib int) (int64, error) {
+	const limit = 1 << 20
+	if mib > limit {
+		return 0, cli.Usage(fmt.Errorf("--disk-reserve %d: must be at most %d MiB", mib, limit))
+	}
+	return int64(max(mib, -1)) * mebibyte, nil
+}
+
 func logServeCommand() *cobra.Command {
 	f := logserver.Flags{Listen: "127.0.0.1:2113"}
 	var dataDir, addressFile, logFormat, logLevel string
 	var plain bool
+	var reserveMiB int
 	var archiveAfter time.Duration
 	c := &cobra.Command{
 		Use: "serve", Short: "Serve the event log of a data directory without running an orchestrator",
@@ -98,11 +115,21 @@ func logServeCommand() *cobra.Command {
 			if err := deployment.RefuseBackup(dataDir); err != nil {
 				return err
 			}
+			reserve, err := diskReserve(reserveMiB)
+			if err != nil {
+				return err
+			}
 			ignoreFileSizeSignal()
 			dir := orchestrator.LogDir(dataDir)
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				return err
 			}
+			cfg.Disk = diskspace.New(diskspace.Config{
+				Disks:   []diskspace.Disk{{Name: "log", Dir: dataDir}},
+				Reserve: reserve,
+				Measure: pebblelog.DiskSpace,
+				Logger:  logger,
+			})
 			log, err := pebblelog.Open(dir, pebblelog.Options{Logger: logger, ArchiveAfter: archiveAfter})
 			if err != nil {
 				return err
@@ -129,6 +156,7 @@ func logServeCommand() *cobra.Command {
 			}
 			background, stop := context.WithCancel(cmd.Context())
 			defer stop()
+			go cfg.Disk.Run(background)
 			go collector.Pace(background, collector.OrchestratorFloor)
 			watcher := reload.New(logger, nil, s.Sources(f.Files())...)
 			watcher.LoadAll() // The files may have changed while the log was opened.
@@ -146,6 +174,7 @@ func logServeCommand() *cobra.Command {
 	}
 	f.Register(c.Flags(), "")
 	archiveFlag(c.Flags(), &archiveAfter)
+	diskReserveFlag(c.Flags(), &reserveMiB)
 	c.Flags().StringVar(&dataDir, "data-dir", "", "data directory whose log to serve; created if it does not exist")
 	c.Flags().BoolVar(&plain, "plain", false,
 		"disable the extensions that EventStoreDB lacks, to test how orchestrators behave without them")
@@ -154,7 +183,7 @@ func logServeCommand() *cobra.Command {
 	c.Flags().StringVar(&logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flaggroup.Add(c, flaggroup.Common, "data-dir", "listen", "users")
 	flaggroup.Add(c, "Network", "tls-cert", "tls-key", "client-ca", "advertise", "address-file")
-	flaggroup.Add(c, "Storage", "read-only", "archive-after")
+	flaggroup.Add(c, "Storage", "read-only", "disk-reserve", "archive-after")
 	flaggroup.Add(c, "Diagnostic", "plain", "log-format", "log-level")
 	return c
 }

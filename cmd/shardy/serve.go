@@ -76,9 +76,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.node, "node", "node", "name of this process, as recorded in the event log")
 	flags.StringVar(&f.blobURL,
 		"blob-url", "", "location of large blobs: a directory, or s3://BUCKET?region=... in a binary built with -tags s3 (default: a subdirectory of --data-dir)")
-	flags.IntVar(&f.diskReserveMiB, "disk-reserve", 0,
-		"free disk space in MiB below which uploads and new work are refused; "+
-			"0 means 512, or a quarter of a disk below 2 GiB; negative means no reserve")
+	diskReserveFlag(flags, &f.diskReserveMiB)
 	flags.StringVar(&f.policyFile, "policy", "", "file with the deployment's policy (JSON of shardy.event.v1.Policy)")
 	flags.StringVar(&f.tokenFile, "tokens", "",
 		"file with the API's bearer tokens (create it with shardy token create --file); it is reloaded when it changes")
@@ -234,10 +232,11 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	if f.moduleMiB < 64 || f.moduleMiB > link.MaxMemory/mebibyte {
 		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: must be 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
 	}
-	if f.diskReserveMiB > 1<<20 {
-		return cfg, cli.Usage(fmt.Errorf("--disk-reserve %d: must be at most %d MiB", f.diskReserveMiB, 1<<20))
+	reserve, err := diskReserve(f.diskReserveMiB)
+	if err != nil {
+		return cfg, err
 	}
-	cfg.DiskReserve = int64(max(f.diskReserveMiB, -1)) * mebibyte
+	cfg.DiskReserve = reserve
 	if f.policyFile != "" {
 		data, err := written.File(f.policyFile, cli.MaxPolicyFile)
 		if err != nil {

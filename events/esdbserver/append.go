@@ -104,6 +104,9 @@ func (s *Server) authorizeWrite(ctx context.Context, stream string, perm permiss
 	if err := s.checkWriteRole(ctx, stream); err != nil {
 		return err
 	}
+	if err := s.checkSpace(stream); err != nil {
+		return err
+	}
 	principal := callerOf(ctx)
 	ok, err := s.aclAllows(ctx, principal, stream, perm)
 	if err == nil && !ok {

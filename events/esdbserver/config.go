@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/diskspace"
 )
 
 // Role is the access level of a caller.
@@ -80,6 +81,8 @@ type Config struct {
 	// Advertise is the host:port that cluster discovery returns to clients. The default is the
 	// address of the first listener.
 	Advertise string
+	// Disk watches the log's disk, as its first one. It is optional, and only Shardy's own commands set it.
+	Disk *diskspace.Guard
 
 	// MaxConns limits the connections. Further ones are closed at once. Default: 1024.
 	MaxConns int

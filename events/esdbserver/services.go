@@ -54,7 +54,7 @@ var services = []*grpc.ServiceDesc{
 	},
 	{
 		ServiceName: linkService, HandlerType: (*any)(nil),
-		Methods: []grpc.MethodDesc{unary("Staged", (*Server).staged)},
+		Methods: []grpc.MethodDesc{unary("Staged", (*Server).staged), unary("Disk", (*Server).disk)},
 		Streams: []grpc.StreamDesc{
 			streaming("Append", true, true, (*Server).linkAppends),
 			streaming("Erase", true, false, (*Server).erase),

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/EventStore/EventStore-Client-Go/v4/protos/serverfeatures"
+	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,9 +18,6 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-
-	"github.com/EventStore/EventStore-Client-Go/v4/protos/serverfeatures"
-	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 
 	"github.com/shardy-network/orchestrator/events"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
@@ -31,6 +30,7 @@ const (
 	linkFeature  = "shardy.log.v1.link"
 	linkMethod   = "/shardy.log.v1.Link/Append"
 	blobMethod   = "/shardy.log.v1.Link/Staged"
+	diskMethod   = "/shardy.log.v1.Link/Disk"
 	eraseMethod  = "/shardy.log.v1.Link/Erase"
 	filterMethod = "/shardy.log.v1.Link/ReadFiltered"
 	followMethod = "/shardy.log.v1.Link/Follow"

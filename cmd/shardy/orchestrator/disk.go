@@ -39,7 +39,7 @@ func (s *storage) diskMetrics() []metrics.Figure {
 		}
 		all = append(all, metrics.Figure{
 			Name: "disk_free_bytes", Label: "directory", Of: d.Name, Value: float64(d.Free),
-			Help: "Free space on the file system of the data directory, and of the blob store if that is a directory.",
+			Help: "Free space on the file systems of the data directory, a blob directory and a Shardy log server.",
 		}, metrics.Figure{
 			Name: "disk_size_bytes", Label: "directory", Of: d.Name, Value: float64(d.Size),
 			Help: "Size of the same file systems.",

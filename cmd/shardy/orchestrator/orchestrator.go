@@ -128,6 +128,7 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	if o.cfg.LogListen != "" {
+		o.cfg.LogServer.Disk = o.storage.disk
 		o.logServer, err = logserver.Start(ctx, o.storage.log, o.cfg.LogListen, o.cfg.LogServer)
 		if err != nil {
 			return err

@@ -64,6 +64,9 @@ func (s *storage) open(ctx context.Context, readers bucketReaders) (err error) {
 		return err
 	}
 	s.closers.add(s.log.Close)
+	if remote, ok := s.log.(diskspace.Remote); ok {
+		s.closers.run(func(ctx context.Context) { s.disk.Follow(ctx, remote) })
+	}
 	s.blobs, err = blobs.Open(ctx, s.cfg.BlobURL, s.blobOptions(readers))
 	if err != nil {
 		return err

@@ -24,14 +24,14 @@ type ballast struct {
 func (b *ballast) adjust(d Disk) (changed bool) {
 	name := filepath.Join(d.Dir, ballastFile)
 	switch {
-	case d.ballast > 0 && (d.Free < d.reserve/4 || d.ballast != d.reserve/2):
+	case d.Ballast > 0 && (d.Free < d.Reserve/4 || d.Ballast != d.Reserve/2):
 		if os.Remove(name) != nil { // The next measurement tries again.
 			return false
 		}
-		b.log.Warn("released the disk space that was reserved", "file", name, "bytes", d.ballast)
+		b.log.Warn("released the disk space that was reserved", "file", name, "bytes", d.Ballast)
 		return true
-	case d.ballast == 0 && !b.unsupported && d.Free >= d.reserve && d.Free < ballastFrom*d.reserve:
-		err := allocate(name, d.reserve/2)
+	case d.Ballast == 0 && !b.unsupported && d.Free >= d.Reserve && d.Free < ballastFrom*d.Reserve:
+		err := allocate(name, d.Reserve/2)
 		b.unsupported = errors.Is(err, errors.ErrUnsupported)
 		return err == nil
 	}

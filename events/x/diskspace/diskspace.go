@@ -1,8 +1,8 @@
-// Package diskspace keeps a reserve on the disks of an orchestrator, so that it can always record and carry out a
-// deletion. An event log that meets a full disk stops, and an erasure needs space before it frees any.
+// Package diskspace keeps a reserve on the disks of an orchestrator or a log server, so that a deletion can always be
+// recorded and carried out. An event log that meets a full disk stops, and an erasure needs space before it frees any.
 //
 // A disk is full when less than the reserve is available. The process then accepts no further work. The first quarter
-// of the reserve is for the content of the work that is running, and the rest for events and erasures.
+// of the reserve is for the content of the work that is running, the last quarter for erasures, and the rest for events.
 //
 // Other programs do not respect the reserve. When a disk gets short of space, half of the reserve is therefore
 // allocated as a ballast file, which counts as available and is removed when little else is left.
@@ -13,8 +13,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,7 +36,7 @@ const (
 
 // Config configures a Guard. All fields but Reserve are required.
 type Config struct {
-	// Disks are the disks to watch, each with its Name and Dir. The first one gets the ballast.
+	// Disks are the disks to watch, each with its Name and Dir. The first one has the events, and gets the ballast.
 	Disks []Disk
 	// Reserve is in bytes. The default is 512 MiB or a quarter of the disk, whichever is less. A negative value
 	// disables the reserve.
@@ -46,24 +48,25 @@ type Config struct {
 
 // A Disk is the file system of a directory.
 type Disk struct {
-	Name, Dir  string // Clients see the name, but not the directory.
+	Name, Dir  string // Clients see the name, but not the directory, which is empty for a remote disk.
 	Free, Size int64  // in bytes; Size is 0 if the disk could not be measured
 
-	reserve, ballast int64
+	Reserve, Ballast int64 // in bytes
 }
 
-func (d Disk) available() int64 { return d.Free + d.ballast }
+func (d Disk) available() int64 { return d.Free + d.Ballast }
 
 func (d Disk) refusal() error {
 	return fmt.Errorf("%w: its %s directory has %d MiB left, and %d MiB are reserved; "+
 		"delete work (shardy pipeline delete), or have its operator free space",
-		ErrFull, d.Name, d.available()>>20, d.reserve>>20)
+		ErrFull, d.Name, d.available()>>20, d.Reserve>>20)
 }
 
 // A Guard decides whether there is space for work and content. It is safe for concurrent use.
 type Guard struct {
 	cfg     Config
-	ballast ballast // belongs to the measurement that is running
+	ballast ballast              // belongs to the measurement that is running
+	remote  atomic.Pointer[Disk] // the latest report of the log server, or nil
 
 	mu        sync.Mutex // guards the fields below
 	disks     []Disk
@@ -120,6 +123,17 @@ func (g *Guard) Disks() []Disk {
 	return slices.Clone(g.disks)
 }
 
+// ForEvents returns the number of bytes that events and indexes may take before they reach the space for erasures.
+func (g *Guard) ForEvents() int64 {
+	bytes := int64(math.MaxInt64)
+	for i, d := range g.Disks() {
+		if d.Reserve > 0 && (i == 0 || d.Dir == "") {
+			bytes = min(bytes, max(d.available()-d.Reserve/4, 0))
+		}
+	}
+	return bytes
+}
+
 // Take admits the write of some content, or returns ErrFull. After a success, the caller must call done when the write
 // has ended. The content must fit on each disk, because the directories may share one.
 func (g *Guard) Take(bytes int64) (done func(), err error) {
@@ -127,7 +141,11 @@ func (g *Guard) Take(bytes int64) (done func(), err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, d := range g.disks {
-		if d.reserve > 0 && d.available()-g.writing-g.written-bytes < d.reserve/4*3 {
+		left := d.available()
+		if d.Dir != "" { // A log server gets only small content.
+			left -= g.writing + g.written + bytes
+		}
+		if d.Reserve > 0 && left < d.Reserve/4*3 {
 			g.refused = d
 			g.refusedAt = time.Now()
 			g.update()
@@ -165,7 +183,7 @@ func (g *Guard) refresh() {
 // measure replaces g.disks. written is the part of g.written that the result includes.
 func (g *Guard) measure(written int64) {
 	disks := g.measureDisks()
-	if len(disks) > 0 && g.ballast.adjust(disks[0]) {
+	if len(g.cfg.Disks) > 0 && g.ballast.adjust(disks[0]) {
 		disks = g.measureDisks()
 	}
 	g.mu.Lock()
@@ -187,11 +205,14 @@ func (g *Guard) measureDisks() []Disk {
 		}
 		d.Free = int64(min(free, 1<<62))
 		d.Size = int64(min(size, 1<<62))
-		d.reserve = max(g.cfg.Reserve, 0)
+		d.Reserve = max(g.cfg.Reserve, 0)
 		if g.cfg.Reserve == 0 {
-			d.reserve = min(defaultReserve, d.Size/4)
+			d.Reserve = min(defaultReserve, d.Size/4)
 		}
-		d.ballast = ballastOn(d.Dir, disks[0].Dir)
+		d.Ballast = ballastOn(d.Dir, disks[0].Dir)
+	}
+	if d := g.remote.Load(); d != nil {
+		disks = append(disks, *d)
 	}
 	return disks
 }
@@ -219,7 +240,7 @@ func (g *Guard) update() {
 // otherwise compute the same output again and again.
 func (g *Guard) isFull(d Disk) bool {
 	if d.Name == g.refused.Name && time.Since(g.refusedAt) < refusalMemory {
-		return d.available() < max(d.reserve, g.refused.available()+d.reserve/16)
+		return d.available() < max(d.Reserve, g.refused.available()+d.Reserve/16)
 	}
-	return d.available() < d.reserve
+	return d.available() < d.Reserve
 }

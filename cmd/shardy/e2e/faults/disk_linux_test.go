@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/status"
+
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
@@ -81,6 +83,14 @@ func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
 func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffer) {
 	s.Helper()
 	args, address := s.ServeArgs()
+	cmd, stderr, addr := startLimited(s, script, namespace, args, address)
+	s.Connect(addr)
+	return cmd, stderr
+}
+
+// startLimited runs a server through a script, and waits until it has written its address to the file address.
+func startLimited(s *site.Site, script string, namespace bool, args []string, address string) (*exec.Cmd, *bytes.Buffer, string) {
+	s.Helper()
 	cmd := exec.Command("sh", append([]string{"-c", script, "sh", site.Binary}, args...)...)
 	stderr := new(bytes.Buffer)
 	cmd.Stderr, cmd.Env = stderr, append(os.Environ(), "KEEP="+s.Dir)
@@ -107,8 +117,7 @@ func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd,
 	})
 	for end := time.Now().Add(site.Timeout(20 * time.Second)); ; time.Sleep(10 * time.Millisecond) {
 		if data, err := os.ReadFile(address); err == nil && bytes.HasSuffix(data, []byte("\n")) {
-			s.Connect(strings.TrimSpace(string(data)))
-			return cmd, stderr
+			return cmd, stderr, strings.TrimSpace(string(data))
 		}
 		var status syscall.WaitStatus
 		if pid, _ := syscall.Wait4(cmd.Process.Pid, &status, syscall.WNOHANG, nil); pid != 0 {

@@ -66,3 +66,33 @@ func TestDeletionFreesFullDisk(t *testing.T) {
 	}
 	accept(100, 100)
 }
+
+func TestLogServerSurvivesFullDisk(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	s := site.New(t, site.QuickPolicy())
+	dir, address := s.Dir+".log", s.Dir+".address"
+	s.Must(os.MkdirAll(dir, 0o700))
+	_, _, addr := startLimited(s, `mount -t tmpfs -o size=64m shardy "$KEEP.log" || exit 77; exec "$@"`, true,
+		[]string{"log", "serve", "--data-dir", dir, "--listen", "127.0.0.1:0", "--address-file", address}, address)
+	s.Flags = append(s.Flags, "--log", "esdb://"+addr+"?tls=false")
+	s.Start()
+	timeout := "--timeout=" + site.Timeout(time.Minute).String()
+	submit := func() site.Result {
+		input := make([]byte, 2<<20)
+		rand.Read(input)
+		return s.Shardy("run", echoProgram, timeout, "--input", s.WriteFile("input", input), "--chunk-size=60000", "--detach")
+	}
+	r := submit()
+	for r.Code == 0 {
+		r = submit()
+	}
+	if r.Code != 4 || !strings.Contains(r.ErrOut, "disk is full: its log directory") {
+		t.Fatalf("exit %d: %s", r.Code, r.ErrOut)
+	}
+	if m := s.Metrics(s.Addr); m["shardy_disk_full"] != 1 || m[`shardy_disk_size_bytes{directory="log"}`] != 64<<20 {
+		t.Error("the metrics do not report the full disk")
+	}
+	s.MustRun("tenant", "delete", "default", "--cancel", "--yes", timeout)
+	s.Poll("new work is accepted", func() bool { return submit().Code == 0 })
+}
