@@ -49,12 +49,18 @@ func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 			ErasedBytes: c.GetErasedBytes(),
 		}, s.at(Announced, c.GetNode(), c.GetRound()))
 	case *eventv1.Command_CompleteErasure:
-		return expect(&eventv1.ErasureCompleted{}, s.at(Erasing, k.CompleteErasure.GetNode(), k.CompleteErasure.GetRound()))
+		c := k.CompleteErasure
+		return expect(&eventv1.ErasureCompleted{Incomplete: c.GetIncomplete()}, s.at(Erasing, c.GetNode(), c.GetRound()))
 	case *eventv1.Command_FinishDeletion:
 		totals := cmp.Or(proto.CloneOf(k.FinishDeletion.GetTotals()), new(eventv1.DeletionTotals))
-		totals.ErasedBlobs = s.ErasedBlobs
-		totals.ErasedBytes = s.ErasedBytes
-		return expect(&eventv1.DeletionFinished{Totals: totals, AtUs: cmd.AtUs},
+		if !k.FinishDeletion.GetIncomplete() {
+			totals.ErasedBlobs = 0
+			totals.ErasedBytes = 0
+		}
+		totals.ErasedBlobs += s.ErasedBlobs
+		totals.ErasedBytes += s.ErasedBytes
+		incomplete := s.incomplete || k.FinishDeletion.GetIncomplete()
+		return expect(&eventv1.DeletionFinished{Totals: totals, AtUs: cmd.AtUs, Incomplete: incomplete},
 			s.at(Running, k.FinishDeletion.GetNode(), s.Round))
 	}
 	return nil, fmt.Errorf("deletion: %w: %T", actors.ErrUnknownCommand, cmd.Kind)

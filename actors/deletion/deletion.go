@@ -58,6 +58,8 @@ type State struct {
 
 	ErasedBlobs, ErasedBytes uint64
 	Outcome                  *eventv1.DeletionFinished // set in the phase Finished
+
+	incomplete bool // whether a round has left content in the store
 }
 
 // EntityType defines the deletion entity. Its commands have no reply.

@@ -30,6 +30,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Phase = Running
 		s.Sums = nil
 		s.Acknowledged = nil
+		s.incomplete = s.incomplete || f.Incomplete
 	case *eventv1.DeletionFinished:
 		s.Phase = Finished
 		s.Outcome = f

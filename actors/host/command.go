@@ -118,6 +118,9 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 // resolve reloads the entity after an append with an unknown outcome. It reports whether the request is finished; if
 // not, the command must be decided again.
 func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, err error) {
+	if err := e.settleInFlight(req.shard); err != nil {
+		return false, err
+	}
 	written, err := e.reloadAndFind(req)
 	if err != nil {
 		return false, err
@@ -266,6 +269,9 @@ func (e *entityActor) append(
 		return appended, nil
 	case !sent:
 		return notAttempted, err
+	case unavailable(err):
+		e.noteInFlight(d.Facts, drafts)
+		return unknown, err
 	default:
 		return e.examineFailure(req, err)
 	}
@@ -283,9 +289,6 @@ func (e *entityActor) origin(req *request) events.Origin {
 
 // examineFailure finds out what has become of an append that the log has answered with an error.
 func (e *entityActor) examineFailure(req *request, err error) (appendOutcome, error) {
-	if unavailable(err) {
-		return unknown, err
-	}
 	if isConflict(err) {
 		e.parent.host.counters.conflicts.Add(1)
 	}

@@ -47,7 +47,8 @@ type entityActor struct {
 	// The deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it.
 	deadline *deadline
 
-	leaveGate func() // set while the outcome of an append is unknown
+	leaveGate func()       // set while the outcome of an append is unknown
+	inFlight  events.Batch // that append, if it uses content and may still arrive in the log
 }
 
 func (e *entityActor) Receive(ctx actor.Context) {

@@ -2,13 +2,16 @@ package host
 
 import (
 	"context"
+	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // A ContentGate keeps facts that use content out of the log while that content may be erased. The
 // host calls leave once it has passed the admitted facts to the log, or has given up. After an append
-// with an unknown outcome, it first reads the stream again.
+// with an unknown outcome, it first makes sure that facts which use content can no longer arrive.
 type ContentGate interface {
 	// Enter admits the facts of a decision, or returns nil if they need Check. It MUST NOT block.
 	Enter(stream string, facts []events.Fact) (leave func())
@@ -34,5 +37,44 @@ func (e *entityActor) leaveUnconfirmed() {
 	if e.leaveGate != nil {
 		e.leaveGate()
 		e.leaveGate = nil
+		e.inFlight = events.Batch{}
 	}
+}
+
+// noteInFlight keeps an append that a remote log has not answered, if the gate protects its content.
+func (e *entityActor) noteInFlight(facts []events.Fact, drafts []events.Draft) {
+	h := e.parent.host
+	_, embedded := h.commits.(*aheadCommitter)
+	usesContent := func(fact events.Fact) bool {
+		content := catalog.Content(e.stream, fact)
+		return len(content.Blobs) > 0 || content.Manifest != nil
+	}
+	if h.cfg.Gate != nil && !embedded && slices.ContainsFunc(facts, usesContent) {
+		e.inFlight = events.Batch{Stream: e.stream, Want: e.expect, Events: cloneDrafts(drafts)}
+	}
+}
+
+// settleInFlight repeats the append that noteInFlight has kept. A read that misses it proves nothing: it could arrive
+// later, after its content was erased. Once the log has answered the repetition, the stream has left the expected
+// revision, or the log refuses both appends. The caller must then load the entity again.
+func (e *entityActor) settleInFlight(owner *shard) error {
+	h := e.parent.host
+	if len(e.inFlight.Events) == 0 {
+		return nil
+	}
+	e.mayBlock()
+	if h.clustered() && h.cfg.Fence == nil { // If this member was replaced meanwhile, erasures have not waited for it.
+		stillOwner := owner.stillOwner()
+		last, _, err := logread.Optional(h.cfg.Log, stillOwner.Stream).Last(h.ctx)
+		if err != nil || events.At(last.Rev) != stillOwner.Want {
+			return err
+		}
+	}
+	e.expect = e.inFlight.Want
+	direct := syncCommitter{host: h}
+	if _, err := direct.append(e, owner, e.inFlight.Events); unavailable(err) {
+		return err
+	}
+	e.inFlight = events.Batch{}
+	return nil
 }

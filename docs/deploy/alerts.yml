@@ -132,7 +132,7 @@ groups:
         expr: max by (job) (shardy_deletion_running) == 1
         for: 2h
         labels: {severity: warning}
-        annotations: {summary: "A deletion has not finished for two hours, and later ones wait."}
+        annotations: {summary: "A deletion has not finished for two hours."}
       - alert: ShardyLedgerFailed
         expr: shardy_ledger_failed == 1 or shardy_settlement_failed == 1
         for: 1m

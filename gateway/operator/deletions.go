@@ -238,6 +238,9 @@ func (svc *deletionService) ListDeletions(
 		if err != nil {
 			return nil, err
 		}
+		if s.Request.GetRetries() != 0 { // The postponed deletion shows its outcome.
+			continue
+		}
 		if tenants == nil || slices.Contains(tenants, s.Request.GetTenant()) {
 			res.Deletions = append(res.Deletions, c.withhold(deletionOf(&s)))
 		}
@@ -262,10 +265,14 @@ func deletionOf(s *deletion.State) *operatorv1.Deletion {
 		Id: s.ID, State: operatorv1.DeletionState_DELETION_STATE_RUNNING, Request: s.Request, Node: s.Node,
 		Totals: s.Outcome.GetTotals(), FinishedUs: s.Outcome.GetAtUs(),
 	}
-	switch s.Phase {
-	case deletion.Queued:
+	switch {
+	case s.Outcome.GetIncomplete():
+		d.Postponed = true
+		d.Totals = nil
+		d.FinishedUs = 0
+	case s.Phase == deletion.Queued:
 		d.State = operatorv1.DeletionState_DELETION_STATE_QUEUED
-	case deletion.Finished:
+	case s.Phase == deletion.Finished:
 		d.State = operatorv1.DeletionState_DELETION_STATE_FINISHED
 	}
 	return d

@@ -98,6 +98,9 @@ func deletionCells(d *operatorv1.Deletion) []cell {
 		target.Href = linkPipeline(r.Work)
 	}
 	state := badgeCell(toneWaiting, sentenceCase(phrase.Of(d.State)))
+	if d.Postponed {
+		state = badgeCell(toneWaiting, "Postponed").withDetail("a part has failed and will be retried")
+	}
 	jobs := emptyCell()
 	released := emptyCell()
 	erased := emptyCell()

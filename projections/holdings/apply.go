@@ -313,6 +313,11 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 		if deletion.IsCleanup(f) {
 			s.beginCleanup(stream, f.BeforeUs)
 		}
+		if f.Retries != 0 {
+			s.Set(retryRows+stream, deletion.Address(f.Retries).Stream())
+		}
+	case *eventv1.DeletionStarted:
+		s.unpark(stream)
 	case *eventv1.ErasureAnnounced:
 		if _, err := deletion.Evolve(deletion.State{}, f); err != nil {
 			return err
@@ -322,6 +327,7 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 	case *eventv1.ErasureDecided:
 		return s.applyDecision(stream, f)
 	case *eventv1.DeletionFinished:
+		s.endAttempt(stream, f.Incomplete)
 		if s.has(cleanupRows + stream) { // It has released no claims, so releasedRows must stay for the next deletion.
 			s.Delete(cleanupRows + stream)
 			return nil

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"maps"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -18,6 +20,8 @@ type Plan struct {
 	// Erase lists the blobs that nothing holds once the work is deleted and the claims are released.
 	// Manifests come last, because rebuilding the index needs them until their chunks are erased.
 	Erase [][32]byte
+	// Unheld is the part of Erase that can be erased before the rest of the plan is carried out.
+	Unheld [][32]byte
 	// Totals covers the whole deletion, except that it counts only the blobs that are still to be erased.
 	Totals *eventv1.DeletionTotals
 }
@@ -36,8 +40,17 @@ type Claim struct {
 
 // Plan returns the plan for the running deletion or, if the request has no number, for a new one.
 func (x *Index) Plan(ctx context.Context, r *eventv1.DeletionRequested) (plan Plan, err error) {
+	return x.PlanWithout(ctx, r, nil)
+}
+
+// PlanWithout is like Plan, but leaves out the jobs, pipelines and claims of the given entities, and all that depends
+// on their deletion.
+func (x *Index) PlanWithout(
+	ctx context.Context, r *eventv1.DeletionRequested, skipped map[actors.Address]bool,
+) (plan Plan, err error) {
 	err = x.view(ctx, func(s state) {
 		p := planner{state: s, request: r, plan: Plan{Totals: new(eventv1.DeletionTotals)}, effects: map[string]*effect{}}
+		p.skipped = skipped
 		if r.Number != 0 {
 			p.selectObsolete()
 		}
@@ -59,6 +72,7 @@ func (x *Index) Plan(ctx context.Context, r *eventv1.DeletionRequested) (plan Pl
 type planner struct {
 	state
 	request *eventv1.DeletionRequested
+	skipped map[actors.Address]bool
 	plan    Plan
 	effects map[string]*effect // by sum
 }
@@ -151,7 +165,7 @@ func (p *planner) resume() {
 
 // predates reports whether something of this epoch existed when the deletion was requested.
 func (p *planner) predates(epoch uint64) bool {
-	return p.request.Number == 0 || epoch < p.request.Number
+	return p.request.Number == 0 || epoch < cmp.Or(p.request.Retries, p.request.Number)
 }
 
 func (p *planner) selectWork() {
@@ -205,7 +219,7 @@ func (p *planner) selectJob(id string) {
 
 func (p *planner) selectPipeline(id string) {
 	switch w, found := p.pipeline(id); {
-	case !found || w.deleted:
+	case !found || w.deleted || p.skipped[actors.PipelineAddress(id)]:
 	case p.staysOpen(w.work):
 		p.plan.Totals.Open++
 	default:
@@ -228,6 +242,9 @@ func (p *planner) dropJobsOf(pipeline string) {
 }
 
 func (p *planner) dropJob(id string, j job) {
+	if p.skipped[actors.JobAddress(id)] {
+		return
+	}
 	p.plan.Jobs = append(p.plan.Jobs, Work{ID: id, Open: j.endedUs == 0})
 	if j.tenant != "" && !j.isPart() {
 		p.plan.Totals.Jobs++
@@ -348,6 +365,9 @@ func (p *planner) releases(sum string, c claim) bool {
 	if c.owner == everyone || !p.predates(c.epoch) {
 		return false
 	}
+	if p.skipped[actors.Address{Room: actors.ContentType, ID: hex.EncodeToString([]byte(sum))}] {
+		return false
+	}
 	r := p.request
 	module := p.blob(sum).module
 	touched := p.reductionOf(r.Tenant, sum) != nil || p.reductionOf(r.Tenant, module) != nil
@@ -369,6 +389,9 @@ func (p *planner) listErasures() {
 			continue
 		}
 		sources = append(sources, e.blob.sources...)
+		if e.blob.unheld && !e.blob.manifest && len(e.blob.sources) == 0 { // A module leads to the claims on its sources.
+			p.plan.Unheld = append(p.plan.Unheld, array(sum))
+		}
 		if e.blob.manifest {
 			manifests = append(manifests, array(sum))
 		} else {

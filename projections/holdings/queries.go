@@ -83,7 +83,9 @@ func (x *Index) Spared(ctx context.Context, announced [][32]byte) (spared []uint
 		spared = nil
 		erasedBytes = 0
 		for i, sum := range announced {
-			if b := s.blob(string(sum[:])); b.unheld {
+			var b blob
+			known := s.load(blobRows+string(sum[:]), &b) // A retry announces blobs that the index has forgotten.
+			if b.unheld || !known {
 				erasedBytes += b.size
 			} else {
 				spared = append(spared, uint32(i))

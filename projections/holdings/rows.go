@@ -34,6 +34,11 @@ const (
 	releasedRows  = "x" // sum, tenant whose holding the running deletion has reduced: the blob's size
 	unheldRows    = "n" // sum of a blob that is unheld: nothing
 
+	// These rows exist only after a deletion was incomplete; see postponed.go.
+	postponedRows = "f" // stream of a postponed deletion: the stream of its latest attempt
+	retryRows     = "c" // stream of a retry that has not finished: the stream of the postponed deletion
+	parkedRows    = "y" // stream of a postponed deletion, key of one of its leftoverRows or releasedRows: that row's value
+
 	// These rows exist only for work in segments; see states.go.
 	stateRows    = "s" // chain job, sum of a state that it holds: nothing
 	chainRows    = "g" // pipeline, chain job: nothing

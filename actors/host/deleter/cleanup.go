@@ -18,7 +18,8 @@ const (
 // cleanUp requests the deletion of the states that are no longer needed, if that is due. No deletion may be waiting,
 // so that a client's request waits for one cleanup at most.
 func (d *Deleter) cleanUp(ctx context.Context) error {
-	if d.cfg.UsesSegments == nil || !d.cfg.UsesSegments() || !d.leads() || d.Running() {
+	_, current, _ := d.gate.snapshot()
+	if d.cfg.UsesSegments == nil || !d.cfg.UsesSegments() || !d.leads() || current.Phase != deletion.Absent {
 		return nil
 	}
 	now := time.Now()

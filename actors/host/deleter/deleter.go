@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -36,7 +37,7 @@ type Host interface {
 	AwaitAppends(ctx context.Context) error
 }
 
-// Config configures a Deleter. All fields but Clustered and UsesSegments are required.
+// Config configures a Deleter. All fields but Clustered, UsesSegments and SpaceForEvents are required.
 type Config struct {
 	Host      Host
 	Gate      *Gate
@@ -49,29 +50,33 @@ type Config struct {
 	TenantPeriods func() []time.Duration
 	// UsesSegments reports whether any job has run in segments. Until then, the index is not asked for unneeded states.
 	UsesSegments func() bool
-	Logger       *slog.Logger
+	// SpaceForEvents returns the bytes that the events of a deletion may still take. By default there is no limit.
+	SpaceForEvents func() int64
+	Logger         *slog.Logger
 }
 
 // A Deleter requests deletions and carries them out. Its methods are safe for concurrent use.
 type Deleter struct {
-	cfg    Config
-	gate   *Gate
-	erased round // the latest round whose bytes this process has removed; owned by Execute
+	cfg  Config
+	gate *Gate
 
-	unannounced backlog   // owned by Execute
-	cleanAt     time.Time // when no state was last waiting for a cleanup; owned by Execute
+	postponed atomic.Bool // whether this member is responsible for the retry of some deletion
+
+	// Execute owns the fields below.
+	attempt attempt
+	retries retryTimer
+	cleanAt time.Time // when no state was last waiting for a cleanup
 }
 
-// A backlog holds the blobs of a deletion's latest plan that have not been in a round yet.
-type backlog struct {
-	deletion uint64
-	sums     [][32]byte
-}
-
-// A round identifies a round of erasure.
-type round struct {
-	deletion uint64
-	number   uint32
+// An attempt is what this process remembers of the deletion that it carries out. Losing it only repeats some work.
+type attempt struct {
+	number       uint64
+	unannounced  [][32]byte               // the blobs of the latest plan that have not been in a round yet
+	erased       *eventv1.CompleteErasure // the outcome of the latest round in which this process has removed bytes
+	inherited    bool                     // whether the blobs that the previous attempt has left were added to unannounced
+	commands     int                      // the number of jobs, pipelines and claims that have given up their content
+	failingSince time.Time                // zero unless the latest commands or the latest erasure have failed
+	skipped      map[actors.Address]bool  // the entities that are left to a retry
 }
 
 // New returns a Deleter. Every member must run [Deleter.Follow] and [Deleter.Execute].

@@ -15,6 +15,15 @@
 //
 // A cleanup is a deletion that the deleter requests by itself, for the states that work in segments no longer needs.
 //
+// # Failures and full disks
+//
+// A command or an erasure that keeps failing is skipped. The deletion does everything else, and ends as incomplete, so
+// that later ones can run. It is then postponed: the deleter repeats its request as a new deletion until one of these
+// retries is complete.
+//
+// If the events of steps 1 and 2 do not fit on the disk, those steps alternate with step 3. A deletion that frees less
+// than its events take is postponed before it reaches the space that erasures need.
+//
 // # Erasing while others write
 //
 // A writer first stores a blob, or finds it stored, and later appends a fact that uses it (see
@@ -33,7 +42,9 @@
 //
 // A process that joins after the members were listed has joined after the announcement, and reads
 // the deletions before its first append. A member that fails is not waited for once it has been
-// declared lost and its shards have been taken, which fences its appends.
+// declared lost and its shards have been taken, which fences its appends. If it was removing bytes and resumes, it
+// cannot harm content that was stored after the round (see package fence). An append that has timed out keeps its member
+// from acknowledging until the log has answered its repetition.
 //
 // One case remains: a writer has stored a blob before the announcement, and its fact arrives after
 // the completion. The gate therefore remembers erased blobs, and admits a fact that uses one only
@@ -52,8 +63,6 @@
 // # Assumptions
 //
 //   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same.
-//   - An append that has timed out does not arrive after a later read of its stream has missed it.
-//     Until that read, it keeps its member from acknowledging.
-//   - A member that has been declared lost no longer removes bytes. A bucket cannot fence it. It ends
-//     when it learns of its loss, and a successor starts only after that loss is in the log.
+//   - On EventStoreDB, which cannot fence, an append of a shard's previous owner does not arrive after a whole round that
+//     began after the takeover.
 package deleter

@@ -2,29 +2,23 @@ package deleter
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host"
-	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/fence"
 	"github.com/shardy-network/orchestrator/events/x/logread"
-	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 const (
-	// parallelCommands is the number of commands to jobs and claims that a deletion has in flight.
-	parallelCommands = 128
 	// reportEvery is the interval between warnings about a deletion that makes no progress.
 	reportEvery = 30 * time.Second
 )
@@ -40,7 +34,7 @@ func (d *Deleter) Execute(ctx context.Context) {
 		number, s, changed := d.gate.snapshot()
 		var err error
 		if s.Phase == deletion.Absent {
-			err = errors.Join(d.enforceRetention(ctx, &retention), d.cleanUp(ctx))
+			err = errors.Join(d.enforceRetention(ctx, &retention), d.cleanUp(ctx), d.retryPostponed(ctx))
 		} else if err = d.step(ctx, number, &s); err == nil {
 			if err = d.gate.catchUp(ctx); err == nil {
 				calm = time.Now()
@@ -64,6 +58,9 @@ func (d *Deleter) Execute(ctx context.Context) {
 
 // step does the next part of a deletion.
 func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) error {
+	if d.attempt.number != number {
+		d.attempt = attempt{number: number, skipped: map[actors.Address]bool{}}
+	}
 	node := d.cfg.Node
 	switch {
 	case s.Node != node:
@@ -79,42 +76,46 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 		return d.decide(ctx, number, s)
 	case s.Phase == deletion.Erasing:
 		return d.erase(ctx, number, s)
-	case d.unannounced.deletion == number && len(d.unannounced.sums) > 0:
-		return d.announceNext(ctx, number, s, d.unannounced.sums)
+	case len(d.attempt.unannounced) > 0:
+		return d.announceNext(ctx, number, s, d.attempt.unannounced)
+	case s.Request.Retries != 0 && !d.attempt.inherited:
+		return d.inherit(ctx, s.Request.Retries)
 	}
-	// Each part of a plan assumes that the earlier parts succeed, so only the first one is carried out.
-	switch plan, err := d.cfg.Holdings.Plan(ctx, s.Request); {
-	case err != nil:
+	plan, err := d.cfg.Holdings.PlanWithout(ctx, s.Request, d.attempt.skipped)
+	if err != nil {
 		return err
-	case len(plan.Pipelines) > 0:
-		return each(ctx, plan.Pipelines, func(w holdings.Work) error {
-			return d.deleteWork(ctx, s, actors.PipelineAddress(w.ID), w.Open)
-		})
-	case len(plan.Jobs) > 0:
-		return each(ctx, plan.Jobs, func(w holdings.Work) error {
-			return d.deleteWork(ctx, s, actors.JobAddress(w.ID), w.Open)
-		})
-	case len(plan.Claims) > 0:
-		return each(ctx, plan.Claims, func(c holdings.Claim) error { return d.release(ctx, s, c) })
+	}
+	needed := len(plan.Pipelines) + len(plan.Jobs) + len(plan.Claims)
+	switch budget := d.budget(s); {
+	case needed > budget && len(plan.Unheld) > 0: // This makes space for further events.
+		return d.announceNext(ctx, number, s, plan.Unheld)
+	case needed > 0 && budget == 0:
+		return d.postpone(ctx, s, errNoSpace)
+	case needed > 0:
+		return d.releaseAll(ctx, s, nextReleases(plan, budget))
 	case len(plan.Erase) > 0:
 		return d.announceNext(ctx, number, s, plan.Erase)
-	default:
-		return d.command(ctx, number, &eventv1.Command{
-			Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: plan.Totals}},
-		})
+	case len(d.attempt.skipped) > 0:
+		return d.postpone(ctx, s, errSkipped)
 	}
+	return d.command(ctx, number, &eventv1.Command{
+		Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: plan.Totals}},
+	})
 }
 
 // announceNext begins a round with the first of the blobs. It keeps the others for the following rounds, because a
 // new plan for each round would take quadratic time. A blob that is used again meanwhile is spared by its round.
 func (d *Deleter) announceNext(ctx context.Context, number uint64, s *deletion.State, sums [][32]byte) error {
 	n := min(len(sums), deletion.MaxRound)
-	d.unannounced = backlog{}
-	err := d.announce(ctx, number, s.Round+1, 0, sums[:n])
-	if err == nil && n < len(sums) {
-		d.unannounced = backlog{deletion: number, sums: sums[n:]}
+	d.attempt.unannounced = nil
+	if err := d.announce(ctx, number, s.Round+1, 0, sums[:n]); err != nil {
+		d.attempt.inherited = false
+		return err
 	}
-	return err
+	if n < len(sums) {
+		d.attempt.unannounced = sums[n:]
+	}
+	return nil
 }
 
 // checkTakeover returns errWaiting unless this member may replace the given one, which may be none.
@@ -133,15 +134,39 @@ func (d *Deleter) checkTakeover(ctx context.Context, previous string) error {
 // erase removes the bytes of a round once. If the attempt to record that fails, it may still have
 // succeeded, and others may then have stored the blobs again.
 func (d *Deleter) erase(ctx context.Context, number uint64, s *deletion.State) error {
-	if this := (round{deletion: number, number: s.Round}); d.erased != this {
-		if err := d.gate.store.Erase(ctx, s.Sums); err != nil {
+	if d.attempt.erased.GetRound() != s.Round {
+		fenced, err := d.withFence(ctx, number, s)
+		if err != nil {
 			return err
 		}
-		d.erased = this
+		failure := d.gate.store.Erase(fenced, s.Sums)
+		if !d.movesOn(ctx, s, failure) {
+			return failure
+		}
+		d.attempt.erased = &eventv1.CompleteErasure{Node: d.cfg.Node, Round: s.Round, Incomplete: failure != nil}
 	}
-	return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_CompleteErasure{
-		CompleteErasure: &eventv1.CompleteErasure{Node: d.cfg.Node, Round: s.Round},
-	}})
+	err := d.command(ctx, number, &eventv1.Command{
+		Kind: &eventv1.Command_CompleteErasure{CompleteErasure: d.attempt.erased},
+	})
+	if errors.Is(err, host.ErrUpgrading) { // The round has to succeed, as long as some members know no other outcome.
+		d.attempt.erased = nil
+	}
+	return err
+}
+
+// withFence returns the context for the erasure of a round. The deletion's next fact is the round's completion or a
+// takeover, and either must end the removal of bytes.
+func (d *Deleter) withFence(ctx context.Context, number uint64, s *deletion.State) (context.Context, error) {
+	g := d.gate
+	if _, embedded := g.log.(events.Ahead); embedded && !d.cfg.Clustered { // No other process can take over.
+		return ctx, nil
+	}
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if now := &g.current; g.number != number || now.Phase != s.Phase || now.Round != s.Round || now.Node != s.Node {
+		return nil, deletion.ErrStale
+	}
+	return fence.With(ctx, fence.Fence{Log: g.log, Stream: deletion.Address(number).Stream(), Rev: g.rev - 1}), nil
 }
 
 // members returns the names of the members according to the log.
@@ -211,56 +236,4 @@ func (d *Deleter) announce(ctx context.Context, number uint64, round uint32, lis
 		}
 		sums, listed = sums[n:], listed+n
 	}
-}
-
-// deleteWork makes a job or a pipeline give up its content. That fails if it has been opened again, which the
-// next plan considers, or if a job must first deliver a correction.
-func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.Address, cancel bool) error {
-	if cancel {
-		const reason = "its content is being deleted"
-		cmd := &eventv1.Command{
-			Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: s.Request.By, Reason: reason}},
-		}
-		if at.Room == actors.PipelineType {
-			cmd.Kind = &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: s.Request.By, Reason: reason}}
-		}
-		_, err := d.cfg.Host.Do(ctx, at, cmd)
-		if err != nil && !errors.Is(err, job.ErrDecided) && !errors.Is(err, job.ErrDeadLettered) &&
-			!errors.Is(err, pipeline.ErrEnded) {
-			return fmt.Errorf("cancel %s: %w", at.Stream(), err)
-		}
-	}
-	_, err := d.cfg.Host.Do(ctx, at, &eventv1.Command{
-		Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{Deleted: s.Mark()}},
-	})
-	if err != nil {
-		return fmt.Errorf("delete %s: %w", at.Stream(), err)
-	}
-	return nil
-}
-
-func (d *Deleter) release(ctx context.Context, s *deletion.State, c holdings.Claim) error {
-	_, err := d.cfg.Host.Do(ctx, actors.Address{
-		Room: actors.ContentType,
-		ID:   hex.EncodeToString(c.Sum[:]),
-	}, &eventv1.Command{
-		Kind: &eventv1.Command_ReleaseClaim{ReleaseClaim: &eventv1.ReleaseClaim{Owner: c.Owner, Deletion: s.ID}},
-	})
-	return err
-}
-
-// each calls do concurrently for the items, until one call fails.
-func each[T any](ctx context.Context, items []T, do func(T) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	for first := range min(len(items), parallelCommands) {
-		group.Go(func() (err error) {
-			for i := first; i < len(items) && err == nil; i += parallelCommands {
-				if err = context.Cause(ctx); err == nil {
-					err = do(items[i])
-				}
-			}
-			return err
-		})
-	}
-	return group.Wait()
 }

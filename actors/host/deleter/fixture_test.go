@@ -38,6 +38,9 @@ type world struct {
 	segments  bool // the value of Config.UsesSegments
 	// turns, if set, receives a value before each command of a deleter. The command waits for that.
 	turns chan struct{}
+	space func() int64 // the value of Config.SpaceForEvents
+	// refuse, if set, can fail the commands of a deleter.
+	refuse func(to actors.Address) error
 }
 
 func newWorld(t *testing.T) *world {
@@ -104,7 +107,7 @@ func (w *world) start(node string, executes bool) *member {
 	m.Deleter = New(Config{
 		Host: pacedHost{m.host, w}, Gate: gate, Holdings: holdings.New(w.log, w.store), Node: node, Clustered: w.clustered, Logger: quiet,
 		Retention: func() time.Duration { return w.retention }, TenantPeriods: func() []time.Duration { return nil },
-		UsesSegments: func() bool { return w.segments },
+		UsesSegments: func() bool { return w.segments }, SpaceForEvents: w.space,
 	})
 	var running sync.WaitGroup
 	running.Go(func() { m.Follow(ctx) })
@@ -137,6 +140,11 @@ func (h pacedHost) Do(ctx context.Context, to actors.Address, cmd *eventv1.Comma
 		case h.w.turns <- struct{}{}:
 		case <-ctx.Done():
 			return nil, ctx.Err()
+		}
+	}
+	if h.w.refuse != nil {
+		if err := h.w.refuse(to); err != nil {
+			return nil, err
 		}
 	}
 	return h.Host.Do(ctx, to, cmd)

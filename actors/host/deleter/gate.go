@@ -27,12 +27,12 @@ type Gate struct {
 	store  *blobs.Store
 	forget func(sums [][32]byte)
 
-	reading chan struct{} // a mutex that can be waited for with a context; guards rev and serialises apply
-	rev     uint64        // the next revision to read of the current deletion
+	reading chan struct{} // a mutex that can be waited for with a context; serialises apply
 
 	mu         sync.RWMutex   // guards the fields below
 	number     uint64         // the first deletion that has not finished; it may not exist yet
 	current    deletion.State // that deletion
+	rev        uint64         // its next revision to read
 	generation uint64         // see Generation
 	changed    chan struct{}  // closed and replaced with each fact
 	joined     bool           // whether the log has been read since this process became a member

@@ -1,8 +1,11 @@
 package deleter
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
@@ -22,7 +25,7 @@ func (d *Deleter) Last(ctx context.Context) (uint64, error) {
 
 // Get returns the request, the phase and the outcome of a deletion, and its member while it runs.
 // The phase is Absent if there is no such deletion. If it is Finished, this process has learnt of
-// all its effects.
+// all its effects. The outcome is incomplete until a retry has succeeded.
 func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
 	s := deletion.State{ID: id}
 	stream := d.stream(actors.Address{Room: actors.DeletionType, ID: id})
@@ -48,10 +51,19 @@ func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
 	if err != nil {
 		return s, err
 	}
-	if _, ok := last.Fact.(*eventv1.DeletionFinished); !ok {
+	outcome, ok := last.Fact.(*eventv1.DeletionFinished)
+	if !ok {
 		return s, fmt.Errorf("%w: deletion %s does not end with its outcome", events.ErrMalformed, id)
 	}
-	return deletion.Evolve(s, last.Fact)
+	if outcome.Incomplete {
+		postponed, err := d.cfg.Holdings.Postponed(ctx)
+		if err != nil {
+			return s, err
+		}
+		outcome = proto.CloneOf(outcome)
+		_, outcome.Incomplete = postponed[deletion.Address(cmp.Or(s.Request.Retries, s.Request.Number)).Stream()]
+	}
+	return deletion.Evolve(s, outcome)
 }
 
 // stream returns the stream of an entity, which need not exist.
@@ -81,7 +93,8 @@ func search(known uint64, holds func(number uint64) (bool, error)) (uint64, erro
 }
 
 // Running reports whether a deletion has been requested and has not finished, as far as this process has read the log.
+// A postponed deletion counts at the member that retries it.
 func (d *Deleter) Running() bool {
 	_, s, _ := d.gate.snapshot()
-	return s.Phase != deletion.Absent
+	return s.Phase != deletion.Absent || d.postponed.Load()
 }

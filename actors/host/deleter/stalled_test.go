@@ -11,6 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/x/fence"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // A stallingLog lets an append to one stream time out. Until the append arrives, that stream cannot be read.
@@ -63,6 +65,52 @@ func TestRoundWaitsForAppendWithUnknownOutcome(t *testing.T) {
 		time.Sleep(time.Minute)
 		if m.outcome(id); !w.has(secret) {
 			t.Error("the input of an open job was erased")
+		}
+	})
+}
+
+func TestAppendThatArrivesAfterAReadHasMissedItKeepsItsContent(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		log := &stallingLog{Log: w.log, stream: actors.JobAddress(idOf("new")).Stream()}
+		w.hostLog = log
+		m := w.start("a", true)
+		m.ended("old", "ann", secret)
+		if err := m.submit("new", "bob", secret); !errors.Is(err, events.ErrUnavailable) {
+			t.Fatalf("the submission: %v", err)
+		}
+		log.stalled.Store(false)
+		time.Sleep(time.Minute)
+		id := m.deleteTenant("ann")
+		time.Sleep(time.Minute)
+		m.outcome(id)
+		w.must(log.arrive())
+		if !w.has(secret) {
+			t.Error("the input of an open job was erased")
+		}
+	})
+}
+
+func TestErasureIsFencedByATakeover(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		paused := make(chan fence.Fence, 1)
+		w.beforeErasure(func(ctx context.Context, _ [][32]byte) error {
+			paused <- fence.Of(ctx)
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		w.listMember(&eventv1.MemberJoined{Who: &eventv1.MemberId{Node: "a", Run: 1}})
+		a := w.start("a", true)
+		a.ended("old", "ann", secret)
+		a.deleteTenant("ann")
+		first := <-paused
+		w.must(first.Check(t.Context()))
+		w.listMember(&eventv1.MemberLost{Who: &eventv1.MemberId{Node: "a", Run: 1}})
+		w.start("b", true)
+		w.must((<-paused).Check(t.Context()))
+		if err := first.Check(t.Context()); !errors.Is(err, fence.ErrPassed) {
+			t.Errorf("the replaced member may still erase: %v", err)
 		}
 	})
 }

@@ -19,12 +19,37 @@ var Deletion = &declare.Entity{
 		declare.Fact[*eventv1.DeletionFinished]{Rules: 4},
 	},
 	Commands: []declare.AnyCommand{
-		declare.Command[*eventv1.RequestDeletion]{Rules: 4},
+		declare.Command[*eventv1.RequestDeletion]{
+			Rules: 4,
+			Downgrade: func(c *eventv1.RequestDeletion, rules uint32) error {
+				return checkPostponement(c.Request.GetRetries() != 0, rules)
+			},
+		},
 		declare.Command[*eventv1.StartDeletion]{Rules: 4, Earlier: declare.Send},
 		declare.Command[*eventv1.AnnounceErasure]{Rules: 4, Earlier: declare.Send},
 		declare.Command[*eventv1.AcknowledgeErasure]{Rules: 4, Earlier: declare.Send},
 		declare.Command[*eventv1.DecideErasure]{Rules: 4, Earlier: declare.Send},
-		declare.Command[*eventv1.CompleteErasure]{Rules: 4, Earlier: declare.Send},
-		declare.Command[*eventv1.FinishDeletion]{Rules: 4, Earlier: declare.Send},
+		declare.Command[*eventv1.CompleteErasure]{
+			Rules:   4,
+			Earlier: declare.Send,
+			Downgrade: func(c *eventv1.CompleteErasure, rules uint32) error {
+				return checkPostponement(c.Incomplete, rules)
+			},
+		},
+		declare.Command[*eventv1.FinishDeletion]{
+			Rules:   4,
+			Earlier: declare.Send,
+			Downgrade: func(c *eventv1.FinishDeletion, rules uint32) error {
+				return checkPostponement(c.Incomplete, rules)
+			},
+		},
 	},
+}
+
+// checkPostponement keeps incomplete deletions from members that would report them as finished and never retry them.
+func checkPostponement(used bool, rules uint32) error {
+	if used && rules < 8 {
+		return declare.ErrUpgrading
+	}
+	return nil
 }

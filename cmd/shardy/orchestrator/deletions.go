@@ -37,14 +37,15 @@ func (o *Orchestrator) forgetErased(sums [][32]byte) {
 
 func (o *Orchestrator) buildDeleter() {
 	o.deleter = deleter.New(deleter.Config{
-		Host:         o.host,
-		Gate:         o.gate,
-		Holdings:     o.views.holdings,
-		Node:         o.cfg.Node,
-		Clustered:    o.cluster != nil,
-		Logger:       o.cfg.Logger,
-		Retention:    func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
-		UsesSegments: o.views.open.UsesSegments,
+		Host:           o.host,
+		Gate:           o.gate,
+		Holdings:       o.views.holdings,
+		Node:           o.cfg.Node,
+		Clustered:      o.cluster != nil,
+		Logger:         o.cfg.Logger,
+		Retention:      func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
+		SpaceForEvents: o.storage.disk.ForEvents,
+		UsesSegments:   o.views.open.UsesSegments,
 		TenantPeriods: func() (periods []time.Duration) {
 			for _, s := range append(o.views.quotas.Usage.All(), o.views.quotas.Usage.Status(tenant.Defaults)) {
 				periods = append(periods, s.Settings.Retention)

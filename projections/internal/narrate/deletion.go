@@ -23,8 +23,14 @@ func deletionFact(f events.Fact) Sentence {
 	case *eventv1.ErasureDecided:
 		return sentence("%s will be erased; %s in use again", Size(f.ErasedBytes), phrase.Count(len(f.Spared), "blob"))
 	case *eventv1.ErasureCompleted:
+		if f.Incomplete {
+			return sentence("some of the erased content could not be removed")
+		}
 		return sentence("no copy of the erased content remains")
 	case *eventv1.DeletionFinished:
+		if f.Incomplete {
+			return sentence("deletion postponed: a later one retries what has failed")
+		}
 		return sentence("deletion finished: %s erased, %s kept for other work", Size(f.Totals.GetErasedBytes()), Size(f.Totals.GetKeptBytes()))
 	case *eventv1.ContentDeleted:
 		return sentence("%s", actors.Deleted(f))

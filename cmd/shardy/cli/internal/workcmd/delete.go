@@ -98,6 +98,10 @@ func awaitDeletion(ctx context.Context, a *core.App, api *core.Client, d *operat
 		case errors.Is(err, client.ErrUnavailable):
 			err = nil
 		}
+		if d.Postponed {
+			return core.Exitf(core.ExitFailed, "deletion %s is postponed, and some content remains. The orchestrator has "+
+				"logged the cause, and retries by itself; `shardy deletion list` shows when it has finished", d.Id)
+		}
 		if err == nil && d.State != operatorv1.DeletionState_DELETION_STATE_FINISHED {
 			err = ctxtime.Sleep(ctx, pause)
 		}
@@ -115,7 +119,7 @@ func printDeletion(a *core.App, d *operatorv1.Deletion) error {
 	if a.JSON {
 		return a.PrintMessage(d)
 	}
-	state := core.EnumName(d.State)
+	state := deletionState(d)
 	if d.Id == "" {
 		state = "dry run: nothing was changed"
 	}
@@ -128,6 +132,13 @@ func printDeletion(a *core.App, d *operatorv1.Deletion) error {
 		}
 	}
 	return a.PrintFields(fields...)
+}
+
+func deletionState(d *operatorv1.Deletion) string {
+	if d.Postponed {
+		return "postponed"
+	}
+	return core.EnumName(d.State)
 }
 
 // erasedText explains a total above the released one, which covers only the content that counted for the tenant.
@@ -202,5 +213,5 @@ func deletionCells(d *operatorv1.Deletion) []any {
 		}
 	}
 	r := d.Request
-	return []any{d.Id, core.EnumName(d.State), r.GetTenant(), deletionTarget(r), r.GetBy(), released, erased, core.FormatTime(r.GetAtUs())}
+	return []any{d.Id, deletionState(d), r.GetTenant(), deletionTarget(r), r.GetBy(), released, erased, core.FormatTime(r.GetAtUs())}
 }

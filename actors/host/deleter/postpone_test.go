@@ -1,0 +1,155 @@
+package deleter
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/memlog"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+type hookedEraser struct {
+	*memlog.Log
+	before func(context.Context, [][32]byte) error
+}
+
+func (l hookedEraser) EraseStaged(ctx context.Context, sums [][32]byte) error {
+	if err := l.before(ctx, sums); err != nil {
+		return err
+	}
+	return l.Log.EraseStaged(ctx, sums)
+}
+
+// beforeErasure lets f delay or fail the erasures of the members that start later.
+func (w *world) beforeErasure(f func(context.Context, [][32]byte) error) {
+	w.must(w.store.Close())
+	var err error
+	w.store, err = blobs.Open(w.t.Context(), "mem://", blobs.Options{Log: hookedEraser{Log: w.log, before: f}})
+	w.must(err)
+}
+
+func (m *member) wantPostponed(id string, want bool) {
+	m.t.Helper()
+	s, err := m.Get(m.t.Context(), id)
+	if err != nil || s.Phase != deletion.Finished || s.Outcome.Incomplete != want {
+		m.t.Fatalf("the deletion is in phase %d with the outcome %v: %v", s.Phase, s.Outcome, err)
+	}
+}
+
+func TestFailingDeletionLetsOthersPassAndIsRetried(t *testing.T) {
+	for _, damaged := range []string{"store", actors.PipelineType, actors.JobType, actors.ContentType} {
+		t.Run(damaged, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) { failAndRepair(t, damaged) })
+		})
+	}
+}
+
+// failAndRepair deletes a pipeline while the store, or the streams of one entity type, are damaged.
+func failAndRepair(t *testing.T, damaged string) {
+	w := newWorld(t)
+	var repaired atomic.Bool
+	w.beforeErasure(func(_ context.Context, sums [][32]byte) error {
+		if damaged == "store" && !repaired.Load() && slices.Contains(sums, sha256.Sum256([]byte(secret))) {
+			return fs.ErrPermission
+		}
+		return nil
+	})
+	w.refuse = func(to actors.Address) error {
+		if to.Room == damaged && to.ID != idOf("other") && !repaired.Load() {
+			return events.ErrCorrupt
+		}
+		return nil
+	}
+	m := w.start("a", true)
+	m.put(secret)
+	m.put("used again")
+	w.must(m.claim("ann", secret))
+	w.must(m.submitPipeline("pipeline", "ann", secret, "used again"))
+	m.ended("other", "bob", "other input")
+	synctest.Wait()
+	first, err := m.Request(t.Context(), &eventv1.DeletionRequested{
+		Scope: eventv1.DeletionScope_DELETION_SCOPE_PIPELINE, Tenant: "ann", Work: idOf("pipeline"), Cancel: true,
+	})
+	w.must(err)
+	second := m.deleteTenant("bob")
+	time.Sleep(2 * skipAfter)
+	m.wantPostponed(second, false)
+	m.wantPostponed(first, true)
+	if w.has("other input") || !m.Running() {
+		t.Errorf("the later deletion has left its content, or the alert is off (on: %t)", m.Running())
+	}
+	m.put("module")
+	m.ended("new", "ann", "used again")
+
+	time.Sleep(time.Hour)
+	m.wantPostponed(first, true)
+	if last, err := m.Last(t.Context()); err != nil || last > 10 {
+		t.Errorf("there are %d deletions after an hour: %v", last, err)
+	}
+	m.stop()
+	repaired.Store(true)
+	m = w.start("a", true)
+	time.Sleep(2 * minRetryPause)
+	m.wantPostponed(first, false)
+	if w.has(secret) || !w.has("used again") || m.Running() {
+		t.Errorf("deleted content: %t, new content: %t, running: %t", w.has(secret), w.has("used again"), m.Running())
+	}
+	if n := w.count("ContentDeleted"); n != 4 {
+		t.Errorf("%d jobs and pipelines are deleted, want 4", n)
+	}
+}
+
+func (w *world) count(eventType string) (n int64) {
+	for _, err := range w.log.ReadAll(context.Background(), 0, events.Filter{Types: []string{eventType}}) {
+		if err == nil {
+			n++
+		}
+	}
+	return n
+}
+
+func TestDeletionDoesNotOverfillTheDisk(t *testing.T) {
+	const jobs = 3 * minCommands
+	for _, freedPerJob := range []int64{bytesPerCommand, 0} {
+		bubbletest.Run(t, func(t *testing.T) {
+			w := newWorld(t)
+			var capacity atomic.Int64
+			capacity.Store(minCommands * bytesPerCommand)
+			w.space = func() int64 { return capacity.Load() - w.count("ContentDeleted")*bytesPerCommand }
+			w.beforeErasure(func(_ context.Context, sums [][32]byte) error {
+				if left := w.space(); left < 0 {
+					t.Errorf("the events exceed the space by %d bytes", -left)
+				}
+				capacity.Add(int64(len(sums)) * freedPerJob)
+				return nil
+			})
+			m := w.start("a", true)
+			for i := range jobs {
+				m.ended(fmt.Sprint(i), "ann", fmt.Sprint("input ", i))
+			}
+			id := m.deleteTenant("ann")
+			time.Sleep(5 * minRetryPause)
+			m.wantPostponed(id, freedPerJob == 0)
+			m.put("module")
+			m.ended("later", "ann", "later input")
+			capacity.Add(1 << 30)
+			time.Sleep(minRetryPause)
+			m.wantPostponed(id, false)
+			if got := m.outcome(id); got.Jobs != jobs || got.ErasedBlobs != jobs+1 || len(w.erasures()) != jobs {
+				t.Errorf("%d blobs are erased, and the totals are %v", len(w.erasures()), got)
+			}
+		})
+	}
+}
