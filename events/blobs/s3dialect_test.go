@@ -46,6 +46,7 @@ func (d *dialect) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case condition != "" && !d.matches(condition, etag):
 		refuse(http.StatusPreconditionFailed, "PreconditionFailed")
 	case r.Method == http.MethodPost:
+		d.objects[r.URL.Path] = nil
 		fmt.Fprint(w, "<Result><UploadId>1</UploadId></Result>")
 	case r.URL.Query().Has("partNumber"):
 	case r.Method == http.MethodPut:
