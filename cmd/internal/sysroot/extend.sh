@@ -17,6 +17,9 @@ reveal_declarations() (
 	sed -i -E -e 's/defined\(_WASI_EMULATED_\w+\)/1/' -e 's/^#ifdef _WASI_EMULATED_\w+/#if 1/' \
 		-e 's/^#ifndef _WASI_EMULATED_\w+/#if 0/' ./*.h sys/*.h bits/*.h
 	sed -i 's/unsigned char sigset_t/unsigned long long sigset_t/' __typedef_sigset_t.h
+	# sched.h declares these functions for its macros, in a form that contradicts string.h and stdlib.h in C++.
+	local borrowed='(memcpy|memcmp|memset|calloc|free) ?\('
+	sed -i -E -e "/^(void|int) \*?$borrowed/d" -e "s/\b$borrowed/__builtin_&/" sched.h
 )
 
 # Where the standard leaves a result open, libc++ is given that of GCC's library.
@@ -54,6 +57,8 @@ add_headers() {
 	(cd "$here/additions" && find . -type f) | while read -r name; do
 		cat "$here/additions/$name" >>"root/include/$name"
 	done
+	sed -i '1i #include <stddef.h>' root/include/wasi/libc-find-relpath.h
+	sed -i '1i #include <__struct_timespec.h>' root/include/wasi/libc-nocwd.h
 	intrinsics mmintrin mmx
 	intrinsics xmmintrin sse2 # GCC's header includes that of SSE2 too.
 	intrinsics emmintrin sse2
