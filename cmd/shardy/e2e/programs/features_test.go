@@ -232,3 +232,22 @@ func TestWorkingDirectoryHasNoReservedNames(t *testing.T) {
 		t.Errorf("a run that discards files gave %v: %s", err, out)
 	}
 }
+
+func TestStaticArraysStayOutOfTheFile(t *testing.T) {
+	needTools(t)
+	for name, source := range map[string]string{
+		"streams.cpp": `#include <iostream>
+			double grid[3000][3000];
+			int main() { int i; std::cin >> i; grid[i][i] = 42; std::cout << grid[10][10] + grid[i][0]; }`,
+		"partial.c": `#include <stdio.h>
+			int v[900000] = {[10] = 30, [500000] = 10, [899999] = 2};
+			int main() { int i; scanf("%d", &i); printf("%d", v[i] + v[i * 1000] + v[i * 50000] + v[i * 90000 - 1]); }`,
+	} {
+		dir := writeFiles(t, map[string]string{name: source})
+		output(t, dir, "", site.Binary, "cc", "-O1", "-o", "p.wasm", name)
+		if size := len(readFile(t, dir, "p.wasm")); size > 1<<20 {
+			t.Fatalf("%s gives %d bytes", name, size)
+		}
+		checkEqual(t, output(t, dir, "10", site.Binary, "wasm", "run", "p.wasm"), "42")
+	}
+}

@@ -78,6 +78,7 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 	if err != nil {
 		return err
 	}
+	module = omitZeros(module)
 	if r.executable && filepath.Ext(output) != ".wasm" {
 		self, err := os.Executable()
 		if err != nil {
