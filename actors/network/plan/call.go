@@ -84,6 +84,7 @@ func (b *builder) lower(n *onnx.Node) {
 // that is not supported is missing or nil.
 func (c *call) results(name string) []*value {
 	c.decodeInputs(name)
+	c.unfoldInputs(name)
 	form := c.lowering(name)
 	if out, ok := c.evaluated(form); ok {
 		return out

@@ -18,6 +18,9 @@ func (c *call) where() *value {
 	which, x, y := c.arg(0), c.arg(1), c.arg(2)
 	dims := broadcast(broadcast(which.dims, x.dims), y.dims)
 	if which.constant() && x.constant() && y.constant() {
+		if expands(dims, which, x, y) {
+			return c.apply("Where", c.unfolded(which), x, y)
+		}
 		w, p, q := which.broadcastTo(dims).allInts(), x.broadcastTo(dims), y.broadcastTo(dims)
 		if x.ints != nil && y.ints != nil {
 			out, other := intConstant(p.allInts(), dims...), q.allInts()

@@ -13,7 +13,7 @@ func foldBinary(op string, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
 	compares := slices.Contains(booleanOperators, op)
 	allInts := x.ints != nil && y.ints != nil
-	if allInts && (x.kind == onnx.Uint64 || !slices.Contains(foldedIntOperators, op)) {
+	if allInts && (x.kind == onnx.Uint64 || !slices.Contains(foldedIntOperators, op) || expands(dims, x, y)) {
 		return nil
 	}
 	if !allInts && (x.ints != nil || y.ints != nil || size(dims) > 1<<16) {

@@ -95,6 +95,9 @@ func (c *call) gather() *value {
 		s[a] *= step
 		return c.reshaped(c.markShared(x.view(cut, s, int(at[0])*x.strides[a])), dims)
 	}
+	if x.constant() && expands(dims, x, which) {
+		return c.gathered(x, which, a)
+	}
 	if x.constant() && x.doubles == nil {
 		return c.gatherConstant(x, at, a, dims)
 	}

@@ -23,6 +23,7 @@ func (b *builder) reshaped(v *value, dims []int) *value {
 		}
 		return v.view(dims, strides, 0)
 	}
+	v = b.unfoldedIfHuge(v)
 	if v.constant() && !v.isContiguous(inOrder(v.rank())) {
 		return convertConstant(v, v.kind).view(dims, rowMajor(dims), 0)
 	}
