@@ -68,7 +68,9 @@ func TestInferAssumesSizes(t *testing.T) {
 	s.write("short.onnx", withPositions(16))
 	s.write("odd.onnx", withPositions(77))
 	s.expect(t, 0, `"assumed_sizes":["x=1x16"]`, "infer", "short.onnx", "--json")
-	s.expect(t, 0, "not checked:", "infer", "odd.onnx")
+	s.expect(t, 2, "not checked:", "infer", "odd.onnx")
+	s.expect(t, 2, `"computable":false`, "infer", "odd.onnx", "--json")
+	s.expect(t, 0, "per sample:", "infer", "odd.onnx", "--size", "1x77")
 	s.expect(t, 4, "cannot be computed:", "infer", "odd.onnx", "--size", "1x76")
 }
 

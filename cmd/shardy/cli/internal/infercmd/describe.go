@@ -40,7 +40,7 @@ type portDescription struct {
 	Shape string `json:"shape"`
 }
 
-// describeNetwork prints a description of the network. It returns an error if that has obstacles.
+// describeNetwork prints a description of the network. It returns an error unless that is known to be computable.
 func describeNetwork(a *core.App, n *Network, f *inferFlags) error {
 	// The description itself reports why a network has no plan.
 	detector, err := newDetector(a, n, f)
@@ -62,13 +62,17 @@ func describeNetwork(a *core.App, n *Network, f *inferFlags) error {
 	if err != nil || d.Computable {
 		return err
 	}
+	if len(d.Obstacles) == 0 {
+		return core.Usagef("cannot tell whether %s runs: give the shapes of its samples with --size or --input", n.file)
+	}
 	return core.Exitf(core.ExitRefused, "%s has %s", n.file, phrase.Count(len(d.Obstacles), "obstacle"))
 }
 
 func (n *Network) describe(found assessment) networkDescription {
 	d := networkDescription{
 		Producer: n.model.Producer, Opset: n.model.Opset, Operators: map[string]int{}, Parameters: n.model.Graph.Parameters(),
-		Computable: len(found.obstacles) == 0, Assumed: found.assumed, Inputs: []portDescription{}, Outputs: []portDescription{},
+		Computable: len(found.obstacles) == 0 && found.unchecked == nil, Assumed: found.assumed,
+		Inputs: []portDescription{}, Outputs: []portDescription{},
 	}
 	for _, v := range plan.Inputs(n.model) {
 		d.Inputs = append(d.Inputs, portDescription{v.Name, v.Type.String(), plan.Shape(v)})
@@ -87,9 +91,9 @@ func (n *Network) describe(found assessment) networkDescription {
 	if found.unchecked != nil {
 		d.Unchecked = found.unchecked.Error()
 	}
-	if !d.Computable {
+	if len(d.Obstacles) > 0 {
 		d.Why = d.Obstacles[0]
-	} else if n.plan != nil {
+	} else if d.Computable && n.plan != nil {
 		d.Operations, d.Stages = n.plan.Operations, len(n.stages)
 		for _, s := range n.stages {
 			d.Memory = max(d.Memory, s.memory)
