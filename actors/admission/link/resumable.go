@@ -60,6 +60,8 @@ func (l *linker) describeResumable() {
 		StartFuel: l.startFuel,
 		Workspace: l.workspace,
 		Refuse:    l.setCause(invalidState),
+		HostState: asm{}.GetGlobal(l.state),
+		HostImage: l.appendLoad(nil, addressWord),
 	}
 	for f, cost := range l.costs {
 		p.Frames = append(p.Frames, resume.Frame{Cost: cost, Bytes: int(l.variableBytes(f))})

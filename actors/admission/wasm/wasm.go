@@ -32,7 +32,8 @@ import (
 //     instead of calls, and has a WASI host with a working directory and clocks that follow the fuel.
 //   - Version 10 has the working directory /work, arguments and files in the chunk, and the settings KeepStderr
 //     and Resumable.
-const RewriterVersion = 10
+//   - Version 11 omits deleted files from the states of a resumable program.
+const RewriterVersion = 11
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

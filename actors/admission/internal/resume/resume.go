@@ -37,7 +37,9 @@ type Program struct {
 	StartFuel uint32 // the global with the fuel counter's value at the program's start, or 0 before that
 	Workspace uint32 // the global with the address of [WorkspacePages] free pages, at which the input ends
 
-	Refuse asm // records an invalid state as the cause of the following trap
+	Refuse    asm // records an invalid state as the cause of the following trap
+	HostState asm // pushes the address of the WASI host's state
+	HostImage asm // pushes the address of its image
 }
 
 // A Frame describes a function's share of the engine's stack.

@@ -123,7 +123,7 @@ func (r *rewriter) transferGlobals() (save, load asm, size uint32) {
 	return save, load, size
 }
 
-// addWrapper adds the functions of wrapper.c, whose imports become inline code.
+// addWrapper adds the functions of the wrapper, whose imports become inline code.
 func (r *rewriter) addWrapper() {
 	save, load, size := r.transferGlobals()
 	imports := map[string]asm{
@@ -144,6 +144,8 @@ func (r *rewriter) addWrapper() {
 		"save_globals":   asm{}.Call(r.addProcedure(0, save)),
 		"load_globals":   asm{}.Call(r.addProcedure(0, load)),
 		"enter":          asm{}.Call(r.addEnter()),
+		"base":           r.HostState,
+		"image":          r.HostImage,
 		"refuse":         asm{}.Call(r.refuse),
 	}
 	w := wasmbin.Decode(wrapper, wasmbin.Dialect{})

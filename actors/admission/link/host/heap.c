@@ -7,18 +7,8 @@
 // times on average, however many files grow at once.
 #include "host.h"
 
-struct trailer {
-  u32 owner, capacity;
-};
-enum { TRAILER = sizeof(struct trailer) };
-#define TRAILER_AT(p) ((volatile struct trailer *)(p))
-
 // The heap counts as full when less than a 32nd of its size is free, because compactions would then follow each other closely.
 enum { MAX_TIGHTNESS = 5 };
-
-static volatile struct buffer *buffer_of(u32 owner) {
-  return owner == NODES ? &S->nodes : owner & 1 ? &N(owner / 2)->name : &N(owner / 2)->content;
-}
 
 INLINE u32 aligned(u32 size) { return (size + 7) & ~7u; }
 static u32 capacity_for(u32 size) { return aligned(size) + ((size >> (1 + S->tightness)) & ~7u); }

@@ -178,10 +178,18 @@ void note_path(u32 absolute, u32 path, u32 size, u32 reason);
 u32 read_header(void);
 void list_entries(volatile struct strings *strings, u32 v, u32 buf);
 
-// heap.c. An owner identifies a buffer.
+// heap.c. An owner identifies a buffer. wrapper/heap.c of package resume also walks the heap.
+struct trailer {
+  u32 owner, capacity;
+};
+enum { TRAILER = sizeof(struct trailer) };
+#define TRAILER_AT(p) ((volatile struct trailer *)(p))
 enum { HOLE, NODES };
 INLINE u32 content_of(u32 node) { return 2 * node; }
 INLINE u32 name_of(u32 node) { return 2 * node + 1; }
+__attribute__((unused)) static volatile struct buffer *buffer_of(u32 owner) {
+  return owner == NODES ? &S->nodes : owner & 1 ? &N(owner / 2)->name : &N(owner / 2)->content;
+}
 void allocate(u32 owner, u32 capacity);
 void resize(u32 owner, u64 size);
 void release(u32 owner);

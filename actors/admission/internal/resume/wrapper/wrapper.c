@@ -4,6 +4,7 @@
 // The baseline is the memory of a new instance, with the shared data in its place. A state consists of the pages that
 // differ from it, a bitmap of those pages, the globals, the frames from the innermost outwards, and a footer. There is
 // no space for a copy of the baseline, so pages are compared by their digests, and are packed and unpacked in place.
+// Package actors/x/segment/diagnosis reads the last pages of a state.
 //
 // The program can read and write all memory. Nothing that depends on the fuel limit may thus be stored there, and each
 // frame is checked just before it is resumed.
@@ -35,6 +36,10 @@ void IMPORT(save_globals)(void);       // to CURRENT
 void IMPORT(load_globals)(void);       // from CURRENT
 void IMPORT(enter)(u32 function, u32 site); // resumes the frame in CURRENT, and stores its results in RESULTS
 __attribute__((noreturn)) void IMPORT(refuse)(void);
+
+// heap.c
+void pack_heap(void);
+void unpack_heap(void);
 
 enum { KIB = 1024, PAGE = 4 * KIB, MAX_FRAME = 32 * KIB, MAX_FRAMES = 600 * KIB };
 #define PAGES ((u32)__builtin_wasm_memory_size(0) * (64 * KIB / PAGE))
@@ -225,6 +230,7 @@ INLINE u32 unpack(struct layout l, u32 input, u32 body) {
   separate(l, input, f.pages * PAGE);
   record_baseline(l);
   distribute(l.gap / PAGE, f.pages);
+  unpack_heap();
   return FRAMES_END - f.frames;
 }
 
@@ -272,6 +278,7 @@ INLINE u64 output(struct trailer t, u32 kind, u32 body, u32 size) {
 }
 
 INLINE u64 output_state(struct trailer t, struct layout l, u32 pending) {
+  pack_heap();
   u32 pages = mark_changes(l);
   u64 body = body_size(pages, cursor() - FRAMES + FRAMES_END - pending);
   if (body + sizeof t > t.max_size || !fits(l, body) || cursor() > pending) {

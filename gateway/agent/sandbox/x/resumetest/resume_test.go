@@ -44,12 +44,14 @@ func TestGeneratedPrograms(t *testing.T) {
 	}
 }
 
-func compilePages(t *testing.T, flags ...string) []byte {
+func compilePages(t *testing.T, flags ...string) []byte { return compile(t, "pages.c", flags...) }
+
+func compile(t *testing.T, source string, flags ...string) []byte {
 	soaktest.SkipRace(t)
 	soaktest.Need(t, soaktest.WASICompiler())
-	path := filepath.Join(t.TempDir(), "pages.wasm")
+	path := filepath.Join(t.TempDir(), "program.wasm")
 	flags = append(flags, "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-mbulk-memory",
-		"-o", path, "testdata/pages.c")
+		"-o", path, filepath.Join("testdata", source))
 	if text, err := exec.CommandContext(t.Context(), "clang-19", flags...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
@@ -87,6 +89,22 @@ func TestLaterSegmentReportsFailure(t *testing.T) {
 	c := pagesJob(t, compilePages(t), 0, 1, "10 3").Compare(t, 4, Fastest(t))
 	if c.Stops == 0 || c.Detail != "exit status 3" || !strings.HasPrefix(c.Errors, "begun\n") {
 		t.Errorf("%s after %d stops", describe(c.Result), c.Stops)
+	}
+}
+
+func TestStateOmitsDeletedFiles(t *testing.T) {
+	run := Fastest(t)
+	j := NewJob(t, compile(t, "scratch.c"), link.Settings{Memory: 16 << 20})
+	// The heap is compacted repeatedly, which the ordinary module does at other times. The stops must not affect that.
+	j.Ordinary = j.Resumable
+	for _, chunk := range []string{"remove 1", "remove 1024", "truncate 2", "rewrite 2", "replace 2"} {
+		j.Chunk = []byte(chunk)
+		whole := j.Compare(t, 20, run)
+		inLastLoop := whole.FuelUsed - 1e7
+		state, out, _ := trailer.Cut(j.Segment(t, Start(inLastLoop), j.Chunk, run).Output)
+		if whole.Status != sandbox.OK || out.Kind != trailer.State || len(state) > 200<<10 {
+			t.Errorf("%s: %v; the last trailer is %+v", chunk, whole, out)
+		}
 	}
 }
 
