@@ -66,6 +66,9 @@ func add(p *operatorv1.ChunkProgress, s *eventv1.Segment) {
 	switch s.GetEnd() {
 	case segment.State:
 		p.StateBytes = s.Output.GetSize()
+	case segment.Overrun:
+		p.Warning = "the program cannot stop in one of its calls, so that whole call " + unprotected +
+			": divide its work into shorter calls, or into more chunks"
 	case segment.TooLarge:
 		p.StateBytes = s.StateBytes
 		p.Warning = fmt.Sprintf("a state of %s is too large to save, so the rest of the chunk %s: "+

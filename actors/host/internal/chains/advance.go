@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/x/segment/diagnosis"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -59,11 +60,20 @@ func (r *Runner) submit(ctx context.Context, c segment.Chain) error {
 	}
 	submit := &eventv1.SubmitJob{Spec: c.NextSpec(input)}
 	submit.Spec.Segment.Workers, submit.Policy = c.Place()
-	if c.Last().GetEnd() == segment.TooLarge { // The timeout of the rest then follows from its fuel alone.
+	if !fitsMaxTimeout(c, submit.Spec.FuelLimit) { // Its timeout then follows from its fuel alone.
 		submit.Policy = proto.CloneOf(submit.Policy)
 		submit.Policy.MaxExecutionTimeoutMs = policy.MaxTimeoutMs
 	}
 	return r.command(ctx, c.NextJob(), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: submit}})
+}
+
+// fitsMaxTimeout reports whether the policy's maximum timeout suffices for the next segment. That maximum limits the wait
+// for a silent worker, so it stays for a short segment that is expected to stop long before its fuel limit.
+func fitsMaxTimeout(c segment.Chain, fuelLimit uint64) bool {
+	const fuelPerMs = 10_000_000 // on a fast worker
+	stopsInTime := c.Overruns == 0 && c.Last().GetEnd() != segment.TooLarge
+	allowedMs := c.Policy.GetMaxExecutionTimeoutMs() / max(c.Policy.GetExecutionSlack(), 1)
+	return stopsInTime && fuelLimit/fuelPerMs <= uint64(allowedMs)
 }
 
 // record reports a segment that has ended.
@@ -94,9 +104,7 @@ func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) 
 		}
 	}
 	report := &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{s}}
-	if s.End == segment.Failure {
-		report.Diagnosis = ended.Diagnosis()
-	}
+	report.Diagnosis = diagnosis.Of(c, s, output, ended.Diagnosis())
 	if err := r.report(ctx, c.Job, report); err != nil || s.Output == nil {
 		return err
 	}

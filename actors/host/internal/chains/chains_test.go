@@ -3,6 +3,7 @@ package chains_test
 import (
 	"flag"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -244,6 +245,45 @@ func TestLateStopGetsMoreFuel(t *testing.T) {
 		w.wantResult(w.submitJob("chunk"), "chunk")
 		w.wantJobs(0, 1, 1, 2)
 	})
+}
+
+func TestOnlyLongSegmentsOutlastTheMaximumTimeout(t *testing.T) {
+	const hour = 360 * length
+	for name, c := range map[string]struct {
+		length, late uint64
+		outlasts     bool
+	}{
+		"short":     {length: length},
+		"long":      {length: 2 * hour, outlasts: true},
+		"late stop": {length: length, late: 2 * hour, outlasts: true},
+	} {
+		run(t, func(t *testing.T, w *world) {
+			w.program = func(a *answer) {
+				a.Used += c.late
+				a.fuel += c.late
+			}
+			spec := template(12 * hour)
+			spec.SegmentFuel = c.length
+			chunk := w.awaitJob(w.submit("chunk", spec, jobPolicy()))
+			got := w.awaitJob(chunk.Chain().Segments[0].Job).Policy.MaxExecutionTimeoutMs
+			if outlasts := time.Duration(got)*time.Millisecond > 12*time.Hour; outlasts != c.outlasts {
+				t.Errorf("%s: the timeout is at most %d ms", name, got)
+			}
+		})
+	}
+}
+
+func TestSegmentThatPassesTheLimitShowsTheOutput(t *testing.T) {
+	for _, referee := range []eventv1.RefereeMode{jobPolicy().Referee, eventv1.RefereeMode_REFEREE_MODE_NEVER} {
+		run(t, func(t *testing.T, w *world) {
+			p := jobPolicy()
+			p.Referee = referee
+			s := w.awaitJob(w.submit("best so far", template(w.segments*length-1), p))
+			if s.DeadLetter.GetStatus() != outOfFuel || !strings.HasSuffix(s.Diagnosis().GetStderr(), "best so far") {
+				t.Errorf("%v: got %v with the diagnosis %v", referee, s.DeadLetter, s.Diagnosis())
+			}
+		})
+	}
 }
 
 func TestCancellationEndsTheSegment(t *testing.T) {

@@ -293,8 +293,12 @@ func (w *world) do(to actors.Address, cmd *eventv1.Command) {
 }
 
 func (w *world) submitJob(input string) string {
+	return w.submit(input, template(100*length), jobPolicy())
+}
+
+func (w *world) submit(input string, spec *eventv1.JobSpec, p *eventv1.JobPolicy) string {
 	id := events.DeriveEntityID([]byte(input))
-	submit := &eventv1.SubmitJob{Spec: template(100 * length), Policy: jobPolicy()}
+	submit := &eventv1.SubmitJob{Spec: spec, Policy: p}
 	submit.Spec.Input = w.put([]byte(input))
 	w.do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: submit}})
 	return id

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/x/segment/diagnosis"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -175,7 +176,7 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 func (c *chainCheck) add(a sample.Answer) (result []byte) {
 	run := segment.Run{Status: a.Ruling.Status, Fuel: a.Ruling.Fuel, FuelLimit: c.own.RemainingFuel(), Output: a.Output}
 	s, result := c.own.Read(run, job.Misfit)
-	_, c.own = c.own.Record([]*eventv1.Segment{s}, a.Ruling.Diagnosis)
+	_, c.own = c.own.Record([]*eventv1.Segment{s}, diagnosis.Of(c.own, s, a.Output, a.Ruling.Diagnosis))
 	if s.End == segment.State {
 		c.state = a.Output
 	}

@@ -187,6 +187,7 @@ func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 		return nil, errors.New("the policy has no rules for single-replica jobs")
 	}
 	p.RequireAttestation = true
+	p.MaxExecutionTimeoutMs = maxTimeoutMs(of, p)
 	return &eventv1.SubmitJob{Policy: p, Spec: &eventv1.JobSpec{
 		Module: of.Module, Input: of.Input, Shared: of.Shared, FuelLimit: of.FuelLimit, Output: of.Output,
 		MinMemoryBytes: of.MinMemoryBytes, Kind: eventv1.JobKind_JOB_KIND_CHECK, Only: of.Only, Pool: of.Pool,

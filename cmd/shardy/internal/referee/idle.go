@@ -94,7 +94,7 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 			}
 		}
 	})
-	a, _ = r.runSample(running, wanted, box, q, r.longSample(q), func(time.Duration) time.Duration { return 0 })
+	a, _ = r.runSample(running, wanted, box, q, r.longRun(q.Spec), func(time.Duration) time.Duration { return 0 })
 	a.Interrupted = a.Ruling == nil && running.Err() != nil
 	stop()
 	watch.Wait()

@@ -145,3 +145,22 @@ func TestPassingFailureOfTheMachineIsNoRuling(t *testing.T) {
 		t.Errorf("RunLong: %v", got)
 	}
 }
+
+func TestSegmentMayOutlastTheMaximumTimeout(t *testing.T) {
+	r, chunk := newEndless(t)
+	for _, of := range []*eventv1.SegmentOf{nil, {Job: "chunk"}} {
+		const needed = 12 * time.Hour
+		spec := chunk(10 * uint64(needed))
+		spec.Segment = of
+		check, err := r.jobs.newCheck(spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		onWorker := time.Duration(check.Policy.MaxExecutionTimeoutMs) * time.Millisecond
+		for _, limit := range []time.Duration{r.longRun(spec), onWorker} {
+			if (limit > needed) != (of != nil) {
+				t.Errorf("with the segment %v, the limit is %v", of, limit)
+			}
+		}
+	}
+}

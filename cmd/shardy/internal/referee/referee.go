@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
@@ -201,7 +202,7 @@ func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.R
 	}
 	for pause := time.Second; r.longBudget.await(ctx, untilRefilled, 0); pause *= 2 {
 		charge := r.longBudget.meter(r.longBox)
-		res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun())
+		res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun(spec))
 		charge()
 		if !mayPass(err) || pause > maxRetryPause || ctxtime.Sleep(ctx, pause) != nil {
 			return newRuling(spec, res, err)
@@ -211,8 +212,17 @@ func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.R
 }
 
 // longRun returns the time limit of a long run.
-func (r *Referee) longRun() time.Duration {
-	return max(time.Minute, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
+func (r *Referee) longRun(spec *eventv1.JobSpec) time.Duration {
+	return max(time.Minute, time.Duration(maxTimeoutMs(spec, r.jobs.policy().GetStandard()))*time.Millisecond)
+}
+
+// maxTimeoutMs returns the longest time for the referee's computation of a job. A segment may be unable to stop before
+// the end of its chunk, which the referee cannot know in advance, so only its fuel limits it.
+func maxTimeoutMs(spec *eventv1.JobSpec, p *eventv1.JobPolicy) uint32 {
+	if spec.GetSegment() != nil {
+		return policy.MaxTimeoutMs
+	}
+	return p.GetMaxExecutionTimeoutMs()
 }
 
 // newRuling converts the outcome of a run in a sandbox.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/x/stored"
-	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -39,7 +38,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 			return a
 		}
 	}
-	box, limit := r.longBox, r.longSample(q)
+	box, limit := r.longBox, r.longRun(q.Spec)
 	if !q.Long {
 		box, limit = r.box, r.shortRun
 		r.sandboxMu.Lock()
@@ -85,15 +84,6 @@ func (r *Referee) waitFor(q sample.Request) (wait time.Duration, spend func(time
 		return 0, budget.rest.spend // That debt delays no dispute.
 	}
 	return wait, spend
-}
-
-// longSample returns the time limit of a long run for a sample. After a state that was too large, one segment is the
-// whole rest of its chunk.
-func (r *Referee) longSample(q sample.Request) time.Duration {
-	if _, t, ok := trailer.Cut(q.Input); ok && t.MinLength == trailer.Endless {
-		return policy.MaxTimeoutMs * time.Millisecond
-	}
-	return r.longRun()
 }
 
 // announce calls q.Begins, except for a GPU kernel, which may take a thousand times as long on a CPU.

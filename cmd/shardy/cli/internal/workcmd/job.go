@@ -65,7 +65,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 				return err
 			}
 			if job.Spec.SegmentFuel > 0 {
-				defer warnOfLargeState(ctx, a, api, id)
+				defer warnOfUnsavedWork(ctx, a, api, id)
 			}
 			if wait {
 				return watchJobs(ctx, a, api, []string{id})

@@ -23,7 +23,7 @@ type progress struct {
 	// mu guards the fields below, because explainWaits calls idle and note from its own goroutine.
 	mu         sync.Mutex
 	estimate   string // the cost of the pipeline's bound, as it was last printed
-	warning    string // the warning about a state's size, once it has been printed
+	warning    string // the warning about unsaved work, once it has been printed
 	last       *operatorv1.Pipeline
 	first      *operatorv1.Pipeline // first update of the current stage, the baseline of the time estimate
 	firstAt    time.Time            // arrival time of the update stored in first

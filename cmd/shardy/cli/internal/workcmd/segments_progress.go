@@ -45,8 +45,8 @@ func printLongChunks(a *core.App, p *operatorv1.Pipeline) error {
 	})
 }
 
-// warnOfLargeState prints the warning of a single job, if it has one.
-func warnOfLargeState(ctx context.Context, a *core.App, api *core.Client, id string) {
+// warnOfUnsavedWork prints the warning of a single job, if it has one.
+func warnOfUnsavedWork(ctx context.Context, a *core.App, api *core.Client, id string) {
 	res, _ := api.GetJob(ctx, &operatorv1.GetJobRequest{Id: id}) // The command's own calls report errors.
 	if warning := res.GetJob().GetProgress().GetWarning(); warning != "" {
 		warn(a, warning)
