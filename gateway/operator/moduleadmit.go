@@ -62,6 +62,15 @@ func moduleAddress(original [32]byte) actors.Address {
 	return actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}
 }
 
+const (
+	// oldestProgramRewriter is the first wasm.RewriterVersion whose admissions of programs stand. The modules of earlier
+	// releases ignore some settings, and give wrong results if their stack overflows. Such a program is admitted again
+	// when it is next sent. Its old module stays, for the work that uses it.
+	oldestProgramRewriter = 10
+	// firstSourceRewriter is the first version whose records distinguish programs, by their source.
+	firstSourceRewriter = 6
+)
+
 // findModule returns an admitted module by the hash of its original. The record's name gives access to the module's
 // code, so a client finds only a module that it has sent itself. Every other case has the same error.
 func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*eventv1.ModuleAdmitted, error) {
@@ -71,6 +80,10 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 	}
 	if err != nil {
 		return nil, err
+	}
+	mayBeProgram := known.Source != nil || known.Rewriter < firstSourceRewriter
+	if mayBeProgram && known.Rewriter < oldestProgramRewriter {
+		return nil, errModule // The client then sends it.
 	}
 	if c := callerOf(ctx); c.Is(access.Client) {
 		if claimed, err := ma.owners.Claimed(ctx, c.owner, [32]byte(known.Name)); !claimed {
@@ -92,7 +105,7 @@ func (ma *moduleAdmitter) admit(
 	sum := sha256.Sum256(req.Module)
 	at := moduleAddress(sum)
 	// Trials can take minutes on a busy machine, and a known module does not wait for them.
-	known, stands, err := ma.standingModule(ctx, at)
+	known, stands, err := ma.standingModule(ctx, at, req.Module)
 	if stands || err != nil {
 		return known, nil, err
 	}
@@ -101,7 +114,7 @@ func (ma *moduleAdmitter) admit(
 		return nil, nil, err
 	}
 	defer release()
-	known, stands, err = ma.standingModule(ctx, at)
+	known, stands, err = ma.standingModule(ctx, at, req.Module)
 	if stands || err != nil {
 		return known, nil, err
 	}
@@ -116,11 +129,14 @@ func (ma *moduleAdmitter) admit(
 
 // standingModule is like knownModule, and also reports whether the module can be used without a new admission.
 func (ma *moduleAdmitter) standingModule(
-	ctx context.Context, at actors.Address,
+	ctx context.Context, at actors.Address, original []byte,
 ) (*eventv1.ModuleAdmitted, bool, error) {
 	known, err := ma.knownModule(ctx, at)
 	if known == nil {
 		return nil, false, err
+	}
+	if known.Rewriter < oldestProgramRewriter && link.IsProgram(original) {
+		return known, false, nil
 	}
 	stands, err := ma.modules.admissionStands(ctx, known)
 	if stands {
@@ -131,8 +147,8 @@ func (ma *moduleAdmitter) standingModule(
 
 // knownModule returns the recorded outcome of a module's validation, with a refusal as an error, or
 // nil, nil if there is none. An admitted module keeps its name (the hash of its rewritten form)
-// until it is deleted. A refusal applies only until wasm.RewriterVersion increases, and never if it
-// is inconclusive.
+// until it is deleted or outdated. A refusal applies only until wasm.RewriterVersion increases, and
+// never if it is inconclusive.
 func (ma *moduleAdmitter) knownModule(
 	ctx context.Context, at actors.Address,
 ) (admitted *eventv1.ModuleAdmitted, err error) {
@@ -161,7 +177,7 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 }
 
 // validateModule validates a module and returns the command that records the verdict. again says that it was
-// admitted before, and then deleted.
+// admitted before, but is deleted or outdated.
 func (ma *moduleAdmitter) validateModule(
 	ctx context.Context, req *operatorv1.AdmitModuleRequest, sum [32]byte, try trialFunc, again bool,
 ) (*eventv1.Command, error) {

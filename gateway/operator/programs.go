@@ -50,11 +50,6 @@ func (ma *moduleAdmitter) admitProgram(
 	if err != nil {
 		return nil, err
 	}
-	if field, _ := settings.IgnoredBy(admitted.Rewriter); field != "" {
-		return nil, invalidField("program."+field,
-			"has no effect, because an earlier release admitted the program with these settings: "+
-				"change them so that it is admitted again, for example by adding REVISION=2 to program.env")
-	}
 	if len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
 		_, err = ma.uploads.putBlobs(ctx, "", program)
 	}

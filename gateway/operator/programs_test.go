@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -88,30 +89,36 @@ func TestInvalidProgramSettingsAreRefused(t *testing.T) {
 	}
 }
 
-func TestSettingsThatAnEarlierReleaseIgnoredAreRefused(t *testing.T) {
+func TestOutdatedProgramIsAdmittedAgain(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
-	c, plain := dial(w, "alice"), echoProgram(t, link.Settings{})
-	for field, x := range map[string]struct {
-		settings link.Settings
-		program  *operatorv1.Program
-	}{
-		"ok_statuses":  {link.Settings{OKStatuses: []uint8{1}}, &operatorv1.Program{OkStatuses: []uint32{1}}},
-		"chunk_env":    {link.Settings{ChunkEnv: true}, &operatorv1.Program{ChunkEnv: true}},
-		"output_files": {link.Settings{OutputFiles: true}, &operatorv1.Program{OutputFiles: true}},
-	} {
-		original := refOf(string(echoProgram(t, x.settings))).Sha256
-		_, err := w.Host.Do(t.Context(), actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}, &eventv1.Command{
-			Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
-				Original: original, Name: w.Module(t), Rewriter: 5, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, MemoryBytes: 1 << 16, Size: 1,
-			}},
-		})
-		if err != nil {
+	c, plain, old := dial(w, "ops"), echoProgram(t, link.Settings{}), w.Module(t)
+	for rewriter, outdated := range map[uint32]bool{4: true, 7: true, 10: false} {
+		args := []string{fmt.Sprint(rewriter)}
+		bound := echoProgram(t, link.Settings{Args: args, ChunkEnv: true})
+		if _, err := w.Blobs.Put(t.Context(), bound); err != nil {
 			t.Fatal(err)
 		}
-		_, err = c.AdmitModule(t.Context(), &admitRequest{Module: plain, Program: x.program})
-		wantRefusal(t, field, errorText(nil, err), "program."+field)
-		x.program.Env = []string{"REVISION=2"}
-		mustAdmit(t, c, &admitRequest{Module: plain, Program: x.program})
+		source := refOf(string(bound))
+		earlier := &eventv1.AdmitModule{
+			Original: source.Sha256, Name: old, Rewriter: rewriter, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, Size: 1,
+		}
+		if rewriter > 4 {
+			earlier.Source = source
+		}
+		at := actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", source.Sha256)}
+		if _, err := w.Host.Do(t.Context(), at, &eventv1.Command{Kind: &eventv1.Command_AdmitModule{AdmitModule: earlier}}); err != nil {
+			t.Fatal(err)
+		}
+		lookup := &admitRequest{Sha256: source.Sha256}
+		if _, err := c.AdmitModule(t.Context(), lookup); (client.Reason(err) == "MODULE_UNKNOWN") != outdated {
+			t.Errorf("rewriter %d: the lookup gave %v", rewriter, err)
+		}
+		withSettings := &admitRequest{Module: plain, Program: &operatorv1.Program{Args: args, ChunkEnv: true}}
+		for _, req := range []*admitRequest{withSettings, {Module: bound}, lookup} {
+			if m := mustAdmit(t, c, req); bytes.Equal(m.Name, old) == outdated {
+				t.Errorf("rewriter %d: got %v", rewriter, m)
+			}
+		}
 	}
 }
 

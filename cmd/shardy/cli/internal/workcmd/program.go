@@ -230,8 +230,7 @@ func CheckRewriter(file string, module []byte, rewriter uint32) error {
 		return nil
 	}
 	return core.Exitf(core.ExitRefused,
-		"%s was admitted by an earlier release, which ignores %s: upgrade the orchestrator, "+
-			"and then change the program so that it is admitted again, for example with --env REVISION=2", file, flag)
+		"%s was admitted by an earlier release, which ignores %s: upgrade the orchestrator", file, flag)
 }
 
 // SharedData converts the parts of the shared data to the form that a local sandbox takes. It
