@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/startdate"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -41,6 +42,7 @@ type computation struct {
 	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
 	input     *client.Submission
 	upload    *uploadProgress
+	dates     startdate.Finder
 }
 
 // Compute admits the module and submits the chunks as a pipeline, which starts on the first chunks
@@ -82,6 +84,8 @@ func (c *computation) run(ctx context.Context) error {
 	if !c.implicitBound {
 		c.result.Estimate = announceBound(ctx, a, c.api, c.result.ID, spec)
 	}
+	c.warnOfEqualDates()
+	defer c.warnOfEqualDates() // The rest of the input is still to be read.
 	c.result.Notes = a.Notes
 	if c.flags.detach {
 		done := a.Waiting("the rest of the input")
@@ -154,13 +158,11 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	work, admitted, err := admitWork(ctx, a, c.api, b.File,
 		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
 	if err == nil && b.tasks != nil && admitted.Rewriter < chunkheader.Rewriter {
-		return nil, core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which has no sweeps: upgrade the "+
-			"orchestrator, and then change a setting so that it is admitted again, for example with --memory 65", b.File)
+		return nil, core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which has no sweeps: upgrade the orchestrator", b.File)
 	}
 	const presentHost = 9 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
 	if err == nil && b.program && admitted.Rewriter < presentHost {
-		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
-			"again if it changes, for example with --env REVISION=2", b.File)
+		a.Logf("%s was admitted by an earlier release, which does not check its stack: upgrade the orchestrator", b.File)
 	}
 	return work, err
 }
@@ -212,6 +214,9 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 			return err
 		}
 	}
+	if b := &c.batch; b.script != nil || b.program && startdate.ReadsClock(b.Module) {
+		input = c.dates.Watch(input)
+	}
 	defer c.app.Waiting("the first chunks of the input")()
 	c.upload = chunks.newProgress(c.app)
 	defer c.upload.finish()
@@ -223,6 +228,14 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	c.result.Chunks = int(c.input.Chunks)
 	c.result.InputBytes = int(c.input.Bytes)
 	return nil
+}
+
+// warnOfEqualDates warns once if two of the chunks that have been read would get the same seed from the date.
+func (c *computation) warnOfEqualDates() {
+	if text := c.dates.Warning(); text != "" && !slices.Contains(c.app.Notes, text) {
+		warn(c.app, text)
+		c.result.Notes = c.app.Notes
+	}
 }
 
 // submitted yields the chunks as jobs receive them, which is after the variables of --chunk-env.
