@@ -59,6 +59,9 @@ add_headers() {
 	done
 	sed -i '1i #include <stddef.h>' root/include/wasi/libc-find-relpath.h
 	sed -i '1i #include <__struct_timespec.h>' root/include/wasi/libc-nocwd.h
+	# Before C++23, this header would define the macros of C, which break most of the C++ library.
+	sed -i -e 's/ && _LIBCPP_STD_VER >= 23//' -e 's/^# *include <atomic>/extern "C++" {\n&\n}/' root/include/c++/v1/stdatomic.h
+	sed -i '/error <atomic> is incompatible/d' root/include/c++/v1/atomic
 	intrinsics mmintrin mmx
 	intrinsics xmmintrin sse2 # GCC's header includes that of SSE2 too.
 	intrinsics emmintrin sse2
