@@ -223,7 +223,7 @@ func (d *drivenPipeline) compare(v *pipelineView, row *readmodel.Pipeline) {
 	want := fmt.Sprintf(format, state, s.Stage, p.Stages, s.Settled, s.Chunks, s.Failures, p.Reused, s.Resumptions, s.CheckResumable() == nil)
 	inView := fmt.Sprintf(format, p.State, p.Stage, p.Stages, p.Settled, p.Chunks, p.Failed, p.Reused, p.Resumptions, p.Resumable)
 	inRow := fmt.Sprintf(format, row.State, row.Stage, row.Stages, row.Settled, row.Chunks, row.Failed, row.Reused, row.Resumptions,
-		v.stopped() && row.CheckResumable() == nil)
+		(v.stopped() || s.Phase == pipeline.Completed && len(v.sortedHoles(s.Stage)) > 0) && row.CheckResumable() == nil)
 	var holes []uint32
 	for chunk := range s.Chunks {
 		if s.Results.Failed(chunk) {
