@@ -183,8 +183,8 @@ func (ma *moduleAdmitter) ordinaryForm(ctx context.Context, tenant string, modul
 		ma.ordinarySources.Add([32]byte(module), sum)
 	}
 	ordinary, _ := ma.knownModule(ctx, moduleAddress(sum))
-	// Another rewriter may have given the program other behaviour.
-	if ordinary.GetRewriter() != m.Rewriter || wasReviewed(ordinary) || ma.modules.checkModule(ctx, tenant, ordinary.Name) != nil {
+	// An outdated admission may have given the program other behaviour.
+	if min(ordinary.GetRewriter(), m.Rewriter) < oldestProgramRewriter || wasReviewed(ordinary) || ma.modules.checkModule(ctx, tenant, ordinary.Name) != nil {
 		return nil
 	}
 	return ordinary.Name
