@@ -165,7 +165,11 @@ func (p *planner) resume() {
 
 // predates reports whether something of this epoch existed when the deletion was requested.
 func (p *planner) predates(epoch uint64) bool {
-	return p.request.Number == 0 || epoch < cmp.Or(p.request.Retries, p.request.Number)
+	number := cmp.Or(p.request.Retries, p.request.Number)
+	if p.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION { // Its retry also covers later uploads.
+		number = p.request.Number
+	}
+	return number == 0 || epoch < number
 }
 
 func (p *planner) selectWork() {

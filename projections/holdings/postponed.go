@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"maps"
+	"strings"
 )
 
 // Postponed returns the streams of the deletions that were incomplete and have not been retried with success. Each
@@ -25,6 +26,7 @@ func (s state) endAttempt(stream string, incomplete bool) {
 		return
 	}
 	s.Set(postponedRows+original, stream)
+	s.parkAll(parkedRows+original, obsoleteRows)
 	if !s.has(cleanupRows + stream) {
 		s.park(parkedRows + original)
 	}
@@ -33,10 +35,7 @@ func (s state) endAttempt(stream string, incomplete bool) {
 // park sets the rows aside from which the running deletion derives its remaining work. Later deletions would otherwise
 // inherit its jobs, and forget its claims.
 func (s state) park(prefix string) {
-	for _, id := range s.keys(leftoverRows) {
-		s.Delete(leftoverRows + id)
-		s.mark(prefix+leftoverRows+id, true)
-	}
+	s.parkAll(prefix, leftoverRows)
 	for _, key := range s.keys(releasedRows) {
 		released, tenant := s.cut(key, sha256.Size)
 		for _, sum := range append(s.blob(released).sources, released) {
@@ -47,6 +46,14 @@ func (s state) park(prefix string) {
 	}
 }
 
+// parkAll moves rows without values under a prefix.
+func (s state) parkAll(prefix, rows string) {
+	for _, id := range s.keys(rows) {
+		s.Delete(rows + id)
+		s.mark(prefix+rows+id, true)
+	}
+}
+
 // unpark undoes park if the deletion of the stream is a retry.
 func (s state) unpark(stream string) {
 	original, ok := s.Get(retryRows + stream)
@@ -54,7 +61,10 @@ func (s state) unpark(stream string) {
 		return
 	}
 	for key, value := range maps.Collect(s.Scan(parkedRows + original)) {
-		s.Set(key, value)
+		// A part may have been deleted with its owner meanwhile.
+		if id, isPart := strings.CutPrefix(key, obsoleteRows); !isPart || s.has(jobRows+id) {
+			s.Set(key, value)
+		}
 		s.Delete(parkedRows + original + key)
 	}
 }

@@ -37,7 +37,7 @@ const (
 	// These rows exist only after a deletion was incomplete; see postponed.go.
 	postponedRows = "f" // stream of a postponed deletion: the stream of its latest attempt
 	retryRows     = "c" // stream of a retry that has not finished: the stream of the postponed deletion
-	parkedRows    = "y" // stream of a postponed deletion, key of one of its leftoverRows or releasedRows: that row's value
+	parkedRows    = "y" // stream of a postponed deletion, key of its leftoverRows, obsoleteRows or releasedRows: the value
 
 	// These rows exist only for work in segments; see states.go.
 	stateRows    = "s" // chain job, sum of a state that it holds: nothing

@@ -15,11 +15,17 @@ const (
 	cleanupDelay = time.Minute
 )
 
+// maxPostponedCleanups is the number of postponed cleanups from which only their retries remove further states.
+const maxPostponedCleanups = 4
+
 // cleanUp requests the deletion of the states that are no longer needed, if that is due. No deletion may be waiting,
 // so that a client's request waits for one cleanup at most.
 func (d *Deleter) cleanUp(ctx context.Context) error {
 	_, current, _ := d.gate.snapshot()
 	if d.cfg.UsesSegments == nil || !d.cfg.UsesSegments() || !d.leads() || current.Phase != deletion.Absent {
+		return nil
+	}
+	if len(d.backlog.timers[byCleanup].waiting) >= maxPostponedCleanups {
 		return nil
 	}
 	now := time.Now()

@@ -64,7 +64,7 @@ type Deleter struct {
 
 	// Execute owns the fields below.
 	attempt attempt
-	retries retryTimer
+	backlog backlog
 	cleanAt time.Time // when no state was last waiting for a cleanup
 }
 

@@ -19,7 +19,8 @@
 //
 // A command or an erasure that keeps failing is skipped. The deletion does everything else, and ends as incomplete, so
 // that later ones can run. It is then postponed: the deleter repeats its request as a new deletion until one of these
-// retries is complete.
+// retries is complete. At most four cleanups are postponed, and one enforcement of each tenant's retention period. Their
+// retries then take the place of new ones.
 //
 // If the events of steps 1 and 2 do not fit on the disk, those steps alternate with step 3. A deletion that frees less
 // than its events take is postponed before it reaches the space that erasures need.

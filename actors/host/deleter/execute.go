@@ -34,7 +34,7 @@ func (d *Deleter) Execute(ctx context.Context) {
 		number, s, changed := d.gate.snapshot()
 		var err error
 		if s.Phase == deletion.Absent {
-			err = errors.Join(d.enforceRetention(ctx, &retention), d.cleanUp(ctx), d.retryPostponed(ctx))
+			err = errors.Join(d.retryPostponed(ctx), d.enforceRetention(ctx, &retention), d.cleanUp(ctx))
 		} else if err = d.step(ctx, number, &s); err == nil {
 			if err = d.gate.catchUp(ctx); err == nil {
 				calm = time.Now()
@@ -79,7 +79,7 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 	case len(d.attempt.unannounced) > 0:
 		return d.announceNext(ctx, number, s, d.attempt.unannounced)
 	case s.Request.Retries != 0 && !d.attempt.inherited:
-		return d.inherit(ctx, s.Request.Retries)
+		return d.inherit(ctx, s.Request)
 	}
 	plan, err := d.cfg.Holdings.PlanWithout(ctx, s.Request, d.attempt.skipped)
 	if err != nil {

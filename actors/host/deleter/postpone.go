@@ -74,9 +74,41 @@ func (d *Deleter) postpone(ctx context.Context, s *deletion.State, cause error) 
 	return nil
 }
 
+// A requester is the origin of a deletion. Each has its own retryTimer, so that users do not wait for automatic retries.
+type requester int
+
+const (
+	byUser requester = iota
+	byRetention
+	byCleanup
+	numRequesters
+)
+
+func requesterOf(r *eventv1.DeletionRequested) requester {
+	switch {
+	case deletion.IsCleanup(r):
+		return byCleanup
+	case r.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
+		return byRetention
+	}
+	return byUser
+}
+
+// A backlog holds the postponed deletions.
+type backlog struct {
+	readAt   uint64                                // the number of the next deletion when they were read
+	requests map[string]*eventv1.DeletionRequested // by stream
+	timers   [numRequesters]retryTimer
+}
+
+// hasRetention reports whether the enforcement of a tenant's retention period is postponed.
+func (b *backlog) hasRetention(tenant string) bool {
+	ofTenant := func(stream string) bool { return b.requests[stream].Tenant == tenant }
+	return slices.ContainsFunc(b.timers[byRetention].waiting, ofTenant)
+}
+
 // A retryTimer says when to retry which postponed deletion. They take turns, so their number does not affect the rate.
 type retryTimer struct {
-	readAt  uint64   // the number of the next deletion when waiting was read
 	waiting []string // the streams of the postponed deletions, sorted
 	last    string   // the one that was retried last
 	rounds  int      // the number of full rounds that it has inherited
@@ -94,46 +126,81 @@ func (t *retryTimer) schedule() {
 	t.due = time.Now().Add(t.pause)
 }
 
+// readBacklog brings the backlog up to date. next is the number of the next deletion.
+func (d *Deleter) readBacklog(ctx context.Context, next uint64) error {
+	postponed, err := d.cfg.Holdings.Postponed(ctx)
+	if err != nil {
+		return err
+	}
+	b := backlog{readAt: next, requests: map[string]*eventv1.DeletionRequested{}, timers: d.backlog.timers}
+	for i := range b.timers {
+		b.timers[i].waiting = nil
+	}
+	for _, stream := range slices.Sorted(maps.Keys(postponed)) {
+		r := d.backlog.requests[stream]
+		if r == nil {
+			first, err := logread.Required(d.gate.log, stream).FirstFact(ctx)
+			r, _ = first.Fact.(*eventv1.DeletionRequested)
+			if r == nil {
+				return cmp.Or(err, fmt.Errorf("%w: %s does not begin with its request", events.ErrMalformed, stream))
+			}
+		}
+		b.requests[stream] = r
+		t := &b.timers[requesterOf(r)]
+		t.waiting = append(t.waiting, stream)
+	}
+	d.backlog = b
+	return nil
+}
+
 // retryPostponed requests the retry of a postponed deletion, if that is due and no other deletion is waiting.
 func (d *Deleter) retryPostponed(ctx context.Context) error {
-	t := &d.retries
 	next, current, _ := d.gate.snapshot()
 	switch {
 	case next == 1 || current.Phase != deletion.Absent:
 		return nil
 	case !d.leads():
-		*t = retryTimer{}
-	case t.readAt != next:
-		postponed, err := d.cfg.Holdings.Postponed(ctx)
+		d.backlog = backlog{}
+	case d.backlog.readAt != next:
+		if err := d.readBacklog(ctx, next); err != nil {
+			return err
+		}
+	}
+	d.postponed.Store(len(d.backlog.requests) > 0)
+	for by := range numRequesters {
+		t := &d.backlog.timers[by]
+		if len(t.waiting) == 0 {
+			*t = retryTimer{}
+			continue
+		}
+		if t.due.IsZero() {
+			t.schedule()
+		}
+		// A cleanup erases states without any command, so it also helps on a full disk.
+		if time.Now().Before(t.due) || by != byCleanup && d.fittingCommands() < minCommands {
+			continue
+		}
+		t.due = time.Time{}
+		t.last = t.waiting[max(slices.IndexFunc(t.waiting, func(stream string) bool { return stream > t.last }), 0)]
+		return d.requestRetry(ctx, d.backlog.requests[t.last])
+	}
+	return nil
+}
+
+// requestRetry repeats a request. An automatic one also covers all that has expired since, because it may have kept
+// others from being requested.
+func (d *Deleter) requestRetry(ctx context.Context, original *eventv1.DeletionRequested) error {
+	retry := proto.CloneOf(original)
+	switch requesterOf(original) {
+	case byCleanup:
+		retry.BeforeUs = time.Now().UnixMicro()
+	case byRetention:
+		period, err := d.periodOf(ctx, original.Tenant)
 		if err != nil {
 			return err
 		}
-		t.readAt = next
-		t.waiting = slices.Sorted(maps.Keys(postponed))
+		retry = retentionRequest(original.Tenant, period)
 	}
-	d.postponed.Store(len(t.waiting) > 0)
-	if len(t.waiting) == 0 {
-		*t = retryTimer{readAt: t.readAt}
-		return nil
-	}
-	if t.due.IsZero() {
-		t.schedule()
-	}
-	if time.Now().Before(t.due) || d.fittingCommands() < minCommands {
-		return nil
-	}
-	t.due = time.Time{}
-	t.last = t.waiting[max(slices.IndexFunc(t.waiting, func(stream string) bool { return stream > t.last }), 0)]
-	return d.requestRetry(ctx, t.last)
-}
-
-func (d *Deleter) requestRetry(ctx context.Context, stream string) error {
-	first, err := logread.Required(d.gate.log, stream).FirstFact(ctx)
-	original, ok := first.Fact.(*eventv1.DeletionRequested)
-	if !ok {
-		return cmp.Or(err, fmt.Errorf("%w: %s does not begin with its request", events.ErrMalformed, stream))
-	}
-	retry := proto.CloneOf(original)
 	retry.Retries = original.Number
 	if _, err := d.Request(ctx, retry); err != nil {
 		return err
@@ -143,7 +210,7 @@ func (d *Deleter) requestRetry(ctx context.Context, stream string) error {
 
 // inherit queues the blobs of the rounds that the latest attempt at a postponed deletion has left incomplete. They need
 // new rounds, because other work may have stored them again.
-func (d *Deleter) inherit(ctx context.Context, number uint64) error {
+func (d *Deleter) inherit(ctx context.Context, retry *eventv1.DeletionRequested) error {
 	postponed, err := d.cfg.Holdings.Postponed(ctx)
 	if err != nil {
 		return err
@@ -155,7 +222,7 @@ func (d *Deleter) inherit(ctx context.Context, number uint64) error {
 		}
 		return deletion.Evolve(s, fact)
 	}
-	if latest, ok := postponed[deletion.Address(number).Stream()]; ok {
+	if latest, ok := postponed[deletion.Address(retry.Retries).Stream()]; ok {
 		if _, err := logread.Fold(ctx, logread.Required(d.gate.log, latest), deletion.State{}, collect); err != nil {
 			return err
 		}
@@ -164,6 +231,6 @@ func (d *Deleter) inherit(ctx context.Context, number uint64) error {
 	slices.SortFunc(left, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
 	d.attempt.unannounced = slices.Compact(left)
 	d.attempt.inherited = true
-	d.retries.rounds = len(d.attempt.unannounced) / deletion.MaxRound
+	d.backlog.timers[requesterOf(retry)].rounds = len(d.attempt.unannounced) / deletion.MaxRound
 	return nil
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/segment/origin"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
@@ -152,4 +154,103 @@ func TestDeletionDoesNotOverfillTheDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (m *member) wantBacklog(want int) {
+	m.t.Helper()
+	postponed, err := m.Holdings().Postponed(m.t.Context())
+	if err != nil || len(postponed) != want {
+		m.t.Errorf("%d deletions are postponed, want %d: %v", len(postponed), want, err)
+	}
+}
+
+// damageJob fails the deleter's commands to a job until repair is called.
+func (w *world) damageJob(name string) (repair func()) {
+	var repaired atomic.Bool
+	w.refuse = func(to actors.Address) error {
+		if to.ID == idOf(name) && !repaired.Load() {
+			return events.ErrCorrupt
+		}
+		return nil
+	}
+	return func() { repaired.Store(true) }
+}
+
+func TestRetentionIsPostponedOnceAndContinues(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.retention = time.Minute
+		w.damageJob("damaged")
+		m := w.start("a", true)
+		m.ended("damaged", "ann", secret)
+		time.Sleep(5 * time.Minute)
+		m.ended("later", "ann", "input")
+		m.put("upload")
+		w.must(m.claim("ann", "upload"))
+		time.Sleep(20 * time.Minute)
+		m.wantBacklog(1)
+		if w.has("input") || w.has("upload") {
+			t.Error("content that has expired later remains")
+		}
+	})
+}
+
+// submitOrphan submits a part of work that does not exist, which the next deletion removes. Its input is its name.
+func (m *member) submitOrphan(name string) {
+	spec := &eventv1.JobSpec{
+		Module: m.put("module").Sha256, Input: m.put(name), FuelLimit: 1, Kind: eventv1.JobKind_JOB_KIND_CHECK,
+		Labels: origin.Labels(&eventv1.JobSpec{Segment: &eventv1.SegmentOf{Job: idOf("deleted")}}),
+	}
+	m.must(m.do(actors.JobAddress(idOf(name)), &eventv1.Command{
+		Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy.Default().Stress}},
+	}))
+}
+
+func TestDamagedPartPostponesOnlyOneDeletion(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.segments = true
+		repair := w.damageJob("part")
+		m := w.start("a", true)
+		m.submitOrphan("part")
+		time.Sleep(10 * time.Minute)
+		m.ended("other", "bob", "input")
+		id := m.deleteTenant("bob")
+		time.Sleep(3 * skipAfter)
+		m.wantPostponed(id, false)
+		m.wantBacklog(1)
+		repair()
+		time.Sleep(20 * time.Minute)
+		m.wantBacklog(0)
+		if w.has("part") {
+			t.Error("the part remains after the repair")
+		}
+	})
+}
+
+func TestAutomaticDeletionsLeaveTheLastSpaceToUsers(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.segments = true
+		w.retention = time.Minute
+		var space atomic.Int64
+		w.space = space.Load
+		m := w.start("a", true)
+		m.ended("expired", "ann", "input")
+		const parts = 4 * maxPostponedCleanups
+		for i := range parts {
+			m.submitOrphan(fmt.Sprint(i))
+			time.Sleep(2 * cleanupDelay)
+		}
+		m.wantBacklog(maxPostponedCleanups + 1)
+		if n := w.count("ContentDeleted"); n != 0 {
+			t.Errorf("%d jobs were deleted on a full disk", n)
+		}
+		space.Store(1 << 30)
+		time.Sleep(maxRetryPause)
+		m.wantBacklog(0)
+		if n := w.count("ContentDeleted"); n != parts+1 {
+			t.Errorf("%d jobs were deleted, want %d", n, parts+1)
+		}
+	})
 }

@@ -23,7 +23,7 @@ const (
 	parallelCommands = 128
 	// bytesPerCommand is a generous estimate of the disk space for the events and index rows of one such command.
 	bytesPerCommand = 4 << 10
-	// minCommands is the number of commands that a new deletion may send however full the disk is, so that the
+	// minCommands is the number of commands that a user's deletion may send however full the disk is, so that the
 	// deletion of a few large jobs can always free it.
 	minCommands = 256
 )
@@ -48,7 +48,7 @@ func (d *Deleter) budget(s *deletion.State) int {
 	switch n := d.fittingCommands(); {
 	case n >= minCommands:
 		return n
-	case s.Request.Retries != 0:
+	case s.Request.Retries != 0 || requesterOf(s.Request) != byUser:
 		return 0
 	}
 	return max(minCommands-d.attempt.commands, 0)

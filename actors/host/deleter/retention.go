@@ -50,7 +50,7 @@ func (d *Deleter) periodOf(ctx context.Context, name string) (time.Duration, err
 	return cmp.Or(tenant.Resolve(settings[0], settings[1]).Retention, d.cfg.Retention()), nil
 }
 
-// enforceRetention requests a deletion for each tenant that has expired content.
+// enforceRetention requests a deletion for each tenant that has expired content, unless a retry will cover that.
 func (d *Deleter) enforceRetention(ctx context.Context, t *retentionTimer) error {
 	if !d.leads() || !d.retentionDue(t) {
 		return nil
@@ -61,16 +61,26 @@ func (d *Deleter) enforceRetention(ctx context.Context, t *retentionTimer) error
 	}
 	t.looked = time.Now()
 	for _, name := range slices.Sorted(maps.Keys(oldest)) {
+		if d.backlog.hasRetention(name) {
+			continue
+		}
 		period, err := d.periodOf(ctx, name)
-		if before := time.Now().Add(-period).UnixMicro(); err == nil && period > 0 && oldest[name] < before {
-			_, err = d.Request(ctx, &eventv1.DeletionRequested{
-				Scope: eventv1.DeletionScope_DELETION_SCOPE_RETENTION, Tenant: name, BeforeUs: before, By: retentionCaller,
-				Reason: fmt.Sprintf("the retention period is %s", period),
-			})
+		if r := retentionRequest(name, period); err == nil && oldest[name] < r.BeforeUs {
+			_, err = d.Request(ctx, r)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return d.gate.catchUp(ctx)
+}
+
+// retentionRequest returns the request for a tenant's expired content. With a period of 0, nothing has expired.
+func retentionRequest(name string, period time.Duration) *eventv1.DeletionRequested {
+	r := &eventv1.DeletionRequested{Scope: eventv1.DeletionScope_DELETION_SCOPE_RETENTION, Tenant: name, By: retentionCaller}
+	if period > 0 {
+		r.BeforeUs = time.Now().Add(-period).UnixMicro()
+		r.Reason = fmt.Sprintf("the retention period is %s", period)
+	}
+	return r
 }
