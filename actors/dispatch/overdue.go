@@ -13,6 +13,10 @@ import (
 // maxUndelayed is the number of groups among which a worker for an overdue task is sought. A job excludes far fewer.
 const maxUndelayed = 64
 
+// maxBlindSpares is the number of a cohort's overdue tasks that have spares at once, unless similar tasks show that they
+// are late. The source may be slow, and each spare then adds a download that delays all others.
+const maxBlindSpares = 4
+
 // Extended records that a download has moved the deadline of a held slot. The original deadline is leftUs away, which
 // is negative if it has passed. Call Advance first.
 func (m *Matcher) Extended(s Slot, leftUs int64) {
@@ -27,13 +31,16 @@ func (m *Matcher) Extended(s Slot, leftUs int64) {
 
 func (t *task) overdue(nowUs int64) bool { return t.dueUs != 0 && nowUs >= t.dueUs }
 
-// judgeOverdue is like judge, but needs no similar tasks. The time of the fuel limit stands in for theirs.
+// judgeOverdue is like judge, but needs no similar tasks. The time of the fuel limit stands in for theirs. A timeout
+// may be shorter than that time, which is therefore reduced until policy.CheckLateness accepts it.
 func (c *stragglerCheck) judgeOverdue(t *task) (late lateTask, ok bool) {
 	if !t.overdue(c.nowUs) || !t.cohort.bypass || t.job.decided {
 		return late, false
 	}
-	usualMs := queuedMs(t.job.terms.fuel, t.progress.fuelPerMs)
-	return lateTask{task: t, usualMs: usualMs, groups: 1}, t.elapsedMs(c.nowUs) >= policy.LateAfterMs(usualMs)
+	elapsedMs := t.elapsedMs(c.nowUs)
+	lateFactor := policy.LateAfterMs(policy.MinLateMs) / policy.MinLateMs
+	usualMs := min(queuedMs(t.job.terms.fuel, t.progress.fuelPerMs), elapsedMs/lateFactor)
+	return lateTask{task: t, usualMs: usualMs, groups: 1, blind: true}, elapsedMs >= policy.LateAfterMs(usualMs)
 }
 
 // undelayed reports whether no download has delayed the worker's oldest task.
@@ -55,7 +62,17 @@ func (l *load) noteUndelayed(g *workerGroup) {
 // canReplace reports whether another worker, busy or not, could take an overdue task. If all of them wait for
 // downloads, the source is slow, and moving the task would gain nothing.
 func (c *stragglerCheck) canReplace(t lateTask, l *load) bool {
+	if t.started && t.blind && c.overdueSpares[t.cohort] >= maxBlindSpares {
+		return false
+	}
 	b := t.job.exclusions()
 	eligible := func(w *worker) bool { return !b.excludes(w, false) }
 	return slices.ContainsFunc(l.undelayed, eligible) || c.elsewhere(Slot{Job: t.job.id, Number: t.slot})
+}
+
+// countSpare adds a task to overdueSpares if it is overdue and has a spare.
+func (c *stragglerCheck) countSpare(t *task) {
+	if t.asked && t.started && t.overdue(c.nowUs) {
+		c.overdueSpares[t.cohort]++
+	}
 }

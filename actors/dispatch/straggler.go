@@ -50,6 +50,7 @@ type lateTask struct {
 	usualMs uint64
 	groups  int
 	stalled bool // a running task of its worker is stalled
+	blind   bool // only its deadline shows that it is late
 }
 
 // A stragglerCheck is the state of one call to Stragglers.
@@ -63,7 +64,8 @@ type stragglerCheck struct {
 	waiting    int             // the number of slots that wait for any worker
 	elsewhere  func(Slot) bool // see Matcher.Stragglers
 
-	loads map[*queue]*load // caches loadOf
+	loads         map[*queue]*load // caches loadOf
+	overdueSpares map[*cohort]int  // see countSpare
 }
 
 // load counts the identity groups that can serve a queue. A group counts once, as it does in a draw,
@@ -108,6 +110,8 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 		waiting:    m.backlog.waiting - m.continuations.count,
 		elsewhere:  elsewhere,
 		loads:      make(map[*queue]*load),
+
+		overdueSpares: make(map[*cohort]int),
 	}
 	suspects, resting := c.survey()
 	c.endRests(resting)
@@ -130,6 +134,7 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 		}
 		if tell, ok := c.remedy(t); ok {
 			t.asked = true
+			c.countSpare(t.task)
 			commands = append(commands, tell)
 		}
 	}
@@ -141,6 +146,7 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 func (c *stragglerCheck) survey() (suspects, resting []*progress) {
 	for key, p := range c.watch.workers {
 		for t := p.running.first; t != nil; t = t.next {
+			c.countSpare(t)
 			g := t.times
 			if g.runningCheck != c.watch.check {
 				g.runningCheck = c.watch.check

@@ -222,3 +222,28 @@ func TestTasksStayWhileEveryWorkerDownloads(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowSourceCausesFewSpares(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		f := newFixture(t, memlog.New(), nil)
+		defer f.closeInBubble()
+		tasks := make(chan actors.Task, 64)
+		f.onDeliver = func(task actors.Task) {
+			f.claimDownload(task)
+			tasks <- task
+		}
+		f.host.Start(t.Context(), Open{})
+		for i := range 60 {
+			w := anyWorker(i)
+			w.Credits = 1
+			f.host.WorkerReady(w)
+		}
+		f.submitChunks(10)
+		first := <-tasks
+		time.Sleep(time.Duration(first.ExecutionTimeoutMs) * time.Millisecond * 3 / 2)
+		if n := countEvents(t, f.log, "SpareOpened"); n != 4 {
+			t.Errorf("%d spares were opened, want 4", n)
+		}
+	})
+}
