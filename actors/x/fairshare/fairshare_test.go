@@ -280,3 +280,20 @@ func TestOutageInterruptsNoTask(t *testing.T) {
 		t.Error("the free core did not go to the connected operator")
 	}
 }
+
+func TestNoCoreIsReservedWithoutASandbox(t *testing.T) {
+	for spare := range 2 {
+		s := &Scheduler{Cores: 8, Spare: spare}
+		long, other := s.Join(1), s.Join(1)
+		for range s.Cores {
+			s.Add(long, new(Call))
+		}
+		s.Plan()
+		s.Advance(MaxTurn)
+		s.Add(other, new(Call))
+		s.Plan()
+		if other.cores != 1 || other.reserved != spare || long.cores != s.Cores-1-spare {
+			t.Errorf("with %d spare sandboxes, %d long tasks run beside %+v", spare, long.cores, other)
+		}
+	}
+}

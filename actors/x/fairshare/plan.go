@@ -103,7 +103,7 @@ func (s *Scheduler) useCore(o *Operator) bool {
 		}
 	}
 	trickles := o.short() && !o.Queued && o.reserved > 0
-	if len(o.calls) > o.cores || o.expected == 0 || trickles {
+	if len(o.calls) > o.cores || o.expected == 0 || trickles || !s.hasSandboxFor(o) {
 		return false
 	}
 	o.reserved++
@@ -136,6 +136,15 @@ func (s *Scheduler) freeSandboxes() int {
 		replaced += min(o.overlong, max(o.started-1, 0)) // An operator's first sandbox is never available to others.
 	}
 	return free + min(replaced, s.Spare)
+}
+
+// hasSandboxFor reports whether a sandbox remains for another call of the operator once all reserved cores are in use.
+func (s *Scheduler) hasSandboxFor(o *Operator) bool {
+	unused := s.freeSandboxes()
+	for _, p := range s.operators {
+		unused += p.Sandboxes - max(p.started+p.reserved, 1)
+	}
+	return unused > 0 || o.started+o.reserved == 0
 }
 
 // addSandbox gives an operator a new sandbox or an idle one, and reports whether there is any.

@@ -40,7 +40,11 @@ func (s Settings) MaxOperators() int {
 func (s Settings) cores(operators int) int { return s.fitting(s.Sandboxes, operators) }
 
 // SpareSandboxes returns the number of suspended tasks that fit beside the running ones, which is at most one per core.
+// Without a budget there are none, because the machine may have no memory for them.
 func (s Settings) SpareSandboxes(operators int) int {
+	if s.TotalMemory == 0 {
+		return 0
+	}
 	return s.fitting(2*s.Sandboxes, operators) - s.cores(operators)
 }
 
