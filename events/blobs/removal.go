@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -23,6 +24,9 @@ import (
 //     derives from them, and lists again. A mark's key derives from that of its object, so none of those marks can be
 //     for that copy. A remover whose mark is not listed makes its check after the write.
 //   - A reader that finds the blob nowhere else looks for a spare copy.
+//
+// A full store refuses marks, and only removals can free it, so they then proceed without one. Such a removal can harm
+// a writer only if space is freed and the blob is put again between the check and the removal.
 const (
 	removalSuffix = ".removing"
 	spareSuffix   = ".spare"
@@ -60,7 +64,7 @@ func (s *looseStore) removeIf(ctx context.Context, sum [32]byte, key string, che
 	stripe.Lock()
 	defer stripe.Unlock()
 	mark := key[:stemLen] + "-" + shortHash(s.id, key) + removalSuffix
-	if err := s.backend.writeMark(ctx, mark); err != nil {
+	if err := s.backend.writeMark(ctx, mark); err != nil && !isFull(err) {
 		return err
 	}
 	refusal := check(ctx)
@@ -71,6 +75,13 @@ func (s *looseStore) removeIf(ctx context.Context, sum [32]byte, key string, che
 	}
 	return cmp.Or(ignoreNotFound(s.backend.bucket.Delete(ctx, mark)), refusal)
 }
+
+// fullStore matches the errors of file systems and object stores that have no space. They share no code for that.
+var fullStore = regexp.MustCompile(
+	`(?i)no space left|not enough space|(quota|cap)[ _]?exceeded|storage ?full|insufficient ?(storage|capacity)`,
+)
+
+func isFull(err error) bool { return fullStore.MatchString(err.Error()) }
 
 // writeMark creates an empty object. In a directory it is not synced, since only a running process needs it.
 func (b *backend) writeMark(ctx context.Context, key string) error {

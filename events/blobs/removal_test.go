@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -151,4 +152,38 @@ func TestReplacedEraserLeavesNewPacks(t *testing.T) {
 	}
 	_, err = s.Get(t.Context(), kept.Sum(), 100)
 	must(t, err)
+}
+
+// An unwritableBucket fails every write.
+type unwritableBucket struct {
+	pausingBucket
+	err error
+}
+
+func (b unwritableBucket) NewTypedWriter(context.Context, string, string, *driver.WriterOptions) (driver.Writer, error) {
+	return nil, b.err
+}
+
+func TestOnlyAFullStoreIsFreedWithoutMarks(t *testing.T) {
+	for refusal, full := range map[error]bool{
+		syscall.ENOSPC:                        true,
+		syscall.EDQUOT:                        true,
+		errors.New("api error QuotaExceeded"): true,
+		errors.New("api error SlowDown"):      false,
+	} {
+		s := openDir(t, "mem://")
+		ref, err := s.Put(t.Context(), content(1, 100))
+		must(t, err)
+		remover := openDir(t, "mem://")
+		must(t, remover.backend.bucket.Close())
+		view := pausingBucket{shared: s.backend.bucket, pause: func() {}}
+		remover.backend.bucket = blob.NewBucket(unwritableBucket{pausingBucket: view, err: refusal})
+		fenced, _ := newFence(t)
+		if err := remover.Delete(fenced, ref.Sum); (err == nil) != full {
+			t.Errorf("%v: the erasure returns %v", refusal, err)
+		}
+		if full {
+			wantNoObjects(t, s)
+		}
+	}
 }
