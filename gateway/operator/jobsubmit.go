@@ -2,6 +2,8 @@ package operator
 
 import (
 	"context"
+	"crypto/sha256"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/access"
@@ -117,32 +119,47 @@ func (js *jobSubmitter) prepareJob(
 	return &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy}}, nil
 }
 
-// prepareInput stores the payload, or checks that the referenced input exists. It also checks the
-// shared data and the verification key.
+// prepareInput stores the payload, or checks that the referenced input exists. It stores nothing before all checks have
+// passed, because the payload of a refused job uses quota.
 func (js *jobSubmitter) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload []byte, limit uint64) error {
-	if len(payload) > 0 {
-		if spec.Input != nil {
-			return invalidField("payload", "set either payload or input, not both")
-		}
-		if uint64(len(payload)) > limit {
-			return invalidField("payload", "exceeds the deployment's max_input_bytes")
-		}
-		ref, err := js.content.storeBlob(ctx, payload)
-		spec.Input = ref
-		if err != nil {
-			return err
-		}
-		// The next job of the batch may refer to the payload before this job is in the log.
-		if callerOf(ctx).Is(access.Client) {
-			js.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
-		}
-		if js.expect != nil {
-			js.expect([32]byte(ref.Sha256), payload)
-		}
-	} else if err := js.content.checkContent(ctx, spec.Tenant, "input", spec.Input, limit); err != nil {
+	if err := js.checkData(ctx, spec, payload, limit); err != nil || len(payload) == 0 {
 		return err
 	}
-	if err := js.content.checkShared(ctx, spec.Tenant, spec.GetShared()); err != nil {
+	ref, err := js.content.storeBlob(ctx, payload)
+	spec.Input = ref
+	if err != nil {
+		return err
+	}
+	// The next job of the batch may refer to the payload before this job is in the log.
+	if callerOf(ctx).Is(access.Client) {
+		js.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
+	}
+	if js.expect != nil {
+		js.expect([32]byte(ref.Sha256), payload)
+	}
+	return nil
+}
+
+// checkData checks a job's input, shared data and verification key. The shared data may include the payload.
+func (js *jobSubmitter) checkData(ctx context.Context, spec *eventv1.JobSpec, payload []byte, limit uint64) error {
+	switch {
+	case len(payload) == 0:
+		if err := js.content.checkContent(ctx, spec.Tenant, "input", spec.Input, limit); err != nil {
+			return err
+		}
+	case spec.Input != nil:
+		return invalidField("payload", "set either payload or input, not both")
+	case uint64(len(payload)) > limit:
+		return invalidField("payload", "exceeds the deployment's max_input_bytes")
+	}
+	isPayload := func(b *eventv1.BlobRef) bool {
+		if len(payload) == 0 || b.GetSize() != uint64(len(payload)) {
+			return false
+		}
+		sum := sha256.Sum256(payload)
+		return slices.Equal(b.Sha256, sum[:])
+	}
+	if err := js.content.checkShared(ctx, spec.Tenant, slices.DeleteFunc(slices.Clone(spec.Shared), isPayload)); err != nil {
 		return err
 	}
 	return js.content.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())

@@ -13,7 +13,6 @@ import (
 func TestPayloadsThatNoWorkHoldsCountAndAreDeleted(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, ctx := w.Module(t), dial(w, "alice"), t.Context()
-	unknown := &eventv1.BlobRef{Sha256: make([]byte, 32), Size: 1}
 	named := func(id, payload string) *operatorv1.SubmittedJob {
 		j := newJob(module, payload)
 		j.Spec.RequestId = id
@@ -27,11 +26,6 @@ func TestPayloadsThatNoWorkHoldsCountAndAreDeleted(t *testing.T) {
 	}
 	gone := map[string]bool{}
 	for payload, send := range map[string]func(payload string) (asExpected bool){
-		"an invalid job": func(payload string) bool {
-			j := newJob(module, payload)
-			j.Spec.Shared = []*eventv1.BlobRef{unknown}
-			return submitOne(t, alice, j).Code != 0
-		},
 		"a conflicting job": func(payload string) bool {
 			return named("taken", "first").Code == 0 && named("taken", payload).Code != 0
 		},
@@ -39,12 +33,6 @@ func TestPayloadsThatNoWorkHoldsCountAndAreDeleted(t *testing.T) {
 			target := &operatorv1.DeleteContentRequest_Job{Job: named("deleted", payload).Id}
 			deleteNow(t, w, "alice", &deleteRequest{Target: target, Cancel: true})
 			return named("deleted", payload).Code != 0
-		},
-		"an invalid pipeline": func(payload string) bool {
-			req := pipelineOfTexts(module, "", payload)
-			req.Spec.MaxFailures = 2
-			_, err := alice.SubmitPipeline(ctx, req)
-			return err != nil
 		},
 		"a conflicting pipeline": func(payload string) bool {
 			_, err := alice.SubmitPipeline(ctx, pipelineOfTexts(module, "open", payload))
@@ -67,4 +55,26 @@ func TestPayloadsThatNoWorkHoldsCountAndAreDeleted(t *testing.T) {
 	}
 	deleteNow(t, w, "alice", &deleteRequest{Target: &operatorv1.DeleteContentRequest_Tenant{Tenant: "alice"}, Cancel: true})
 	wantStored(t, w, gone)
+}
+
+func TestInvalidRequestsStoreNoPayload(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
+	module, alice := w.Module(t), dial(w, "alice")
+	for _, payload := range []string{"job", "shared"} {
+		j := newJob(module, payload)
+		j.Spec.Shared = []*eventv1.BlobRef{refOf("shared")}
+		if got := submitOne(t, alice, j); (got.Code == 0) != (payload == "shared") {
+			t.Errorf("the payload %q gives %v", payload, got)
+		}
+	}
+	req := pipelineOfTexts(module, "", "chunk")
+	req.Spec.MaxFailures = 2
+	if _, err := alice.SubmitPipeline(t.Context(), req); err == nil {
+		t.Error("the pipeline was accepted")
+	}
+	for payload, want := range map[string]bool{"job": false, "shared": true, "chunk": false} {
+		if stored, err := w.Blobs.Has(t.Context(), sha256.Sum256([]byte(payload))); stored != want || err != nil {
+			t.Errorf("%q: stored %t, want %t: %v", payload, stored, want, err)
+		}
+	}
 }
