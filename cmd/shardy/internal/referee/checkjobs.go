@@ -24,6 +24,14 @@ const (
 	disconnectTimeout = 15 * time.Second // how long a check waits for a disconnected worker
 )
 
+// A timeLimit says whether the policy's maximum timeout applies to the check of a segment.
+type timeLimit int
+
+const (
+	byPolicy timeLimit = iota
+	byFuel
+)
+
 // checkJobs runs the referee's computations on workers: on the operator's trusted workers or, for
 // [Referee.trace], on one of the workers in a dispute. Each computation, called a check, is
 // submitted as a job with one replica that only those workers may run, so it survives lost
@@ -35,6 +43,7 @@ type checkJobs struct {
 	connected func(worker []byte, pool string) bool
 	policy    func() *eventv1.Policy
 	logger    *slog.Logger
+	localCPU  func() time.Duration // see Config.CPUPerMinute
 
 	// numWaiting is the number of goroutines that wait for a job. It lets observe, which is called
 	// for every job's events, skip the lock in the common case that there are none.
@@ -46,7 +55,7 @@ type checkJobs struct {
 func newCheckJobs(cfg Config) *checkJobs {
 	return &checkJobs{
 		trusted: cfg.TrustedWorkers, connected: cfg.Connected, policy: cfg.Policy, logger: cfg.Logger,
-		secret: cfg.Secret, waiting: map[string][]chan struct{}{},
+		localCPU: cfg.CPUPerMinute, secret: cfg.Secret, waiting: map[string][]chan struct{}{},
 	}
 }
 
@@ -87,8 +96,15 @@ func (j *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func
 
 // runOnTrustedWorker computes a chunk on a trusted worker. It returns nil if none computed it. For
 // a job with a pool, the worker must be a member.
-func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
-	ruling, _ := j.compute(ctx, spec, func() bool { return j.hasTrustedWorker(spec) })
+//
+// A segment's fuel limit can be that of its whole chunk, so only the policy's maximum timeout ends the wait for a worker
+// that hangs. A segment that needs longer is left to the local sandbox. If that has no budget, the workers get it again.
+func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec, limit timeLimit) *eventv1.RecordReferee {
+	connected := func() bool { return j.hasTrustedWorker(spec) }
+	ruling, _ := j.compute(ctx, spec, limit, connected)
+	if ruling == nil && ctx.Err() == nil && limit == byPolicy && spec.GetSegment() != nil && j.localCPU() == 0 {
+		ruling, _ = j.compute(ctx, spec, byFuel, connected)
+	}
 	return ruling
 }
 
@@ -99,7 +115,7 @@ func (j *checkJobs) hasTrustedWorker(spec *eventv1.JobSpec) bool {
 // compute submits a check and waits for it for as long as connected reports that an eligible worker
 // is connected. The ruling is nil if no worker computed the check.
 func (j *checkJobs) compute(
-	ctx context.Context, spec *eventv1.JobSpec, connected func() bool,
+	ctx context.Context, spec *eventv1.JobSpec, limit timeLimit, connected func() bool,
 ) (ruling *eventv1.RecordReferee, job string) {
 	if !connected() {
 		return nil, ""
@@ -116,7 +132,12 @@ func (j *checkJobs) compute(
 	if err != nil {
 		return nil, ""
 	}
-	to := actors.JobAddress(events.DeriveEntityID([]byte("check"), j.secret, content))
+	kind := "check"
+	if limit == byFuel {
+		kind = "long check"
+		check.Policy.MaxExecutionTimeoutMs = maxTimeoutMs(spec, check.Policy)
+	}
+	to := actors.JobAddress(events.DeriveEntityID([]byte(kind), j.secret, content))
 	for {
 		ruling, deleted := j.submit(ctx, to, check, connected)
 		if !deleted {
@@ -187,7 +208,6 @@ func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 		return nil, errors.New("the policy has no rules for single-replica jobs")
 	}
 	p.RequireAttestation = true
-	p.MaxExecutionTimeoutMs = maxTimeoutMs(of, p)
 	return &eventv1.SubmitJob{Policy: p, Spec: &eventv1.JobSpec{
 		Module: of.Module, Input: of.Input, Shared: of.Shared, FuelLimit: of.FuelLimit, Output: of.Output,
 		MinMemoryBytes: of.MinMemoryBytes, Kind: eventv1.JobKind_JOB_KIND_CHECK, Only: of.Only, Pool: of.Pool,

@@ -152,15 +152,8 @@ func TestSegmentMayOutlastTheMaximumTimeout(t *testing.T) {
 		const needed = 12 * time.Hour
 		spec := chunk(10 * uint64(needed))
 		spec.Segment = of
-		check, err := r.jobs.newCheck(spec)
-		if err != nil {
-			t.Fatal(err)
-		}
-		onWorker := time.Duration(check.Policy.MaxExecutionTimeoutMs) * time.Millisecond
-		for _, limit := range []time.Duration{r.longRun(spec), onWorker} {
-			if (limit > needed) != (of != nil) {
-				t.Errorf("with the segment %v, the limit is %v", of, limit)
-			}
+		if limit := r.longRun(spec); (limit > needed) != (of != nil) {
+			t.Errorf("with the segment %v, the limit is %v", of, limit)
 		}
 	}
 }

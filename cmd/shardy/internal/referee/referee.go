@@ -162,7 +162,7 @@ func (r *Referee) RunShort(ctx context.Context, spec *eventv1.JobSpec, check boo
 // is a failure that more time may avoid.
 func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bool, wait, limit time.Duration,
 ) (ruling *eventv1.RecordReferee, final bool) {
-	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
+	if ruling := r.jobs.runOnTrustedWorker(ctx, spec, byPolicy); ruling != nil {
 		return ruling, true
 	}
 	r.sandboxMu.Lock()
@@ -197,7 +197,7 @@ var errStoreOutput = errors.New("store output")
 // RunLong computes a chunk for which [Referee.RunShort] returned nil. It waits until the earlier long runs
 // are paid for, and may then take as long as a worker may. Calls MUST NOT overlap.
 func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
-	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
+	if ruling := r.jobs.runOnTrustedWorker(ctx, spec, byPolicy); ruling != nil {
 		return ruling
 	}
 	for pause := time.Second; r.longBudget.await(ctx, untilRefilled, 0); pause *= 2 {

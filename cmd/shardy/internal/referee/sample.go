@@ -33,7 +33,7 @@ func (r *Referee) Machines() int {
 func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer {
 	if r.jobs.hasTrustedWorker(q.Spec) {
 		r.announce(ctx, q)
-		run := func() *eventv1.RecordReferee { return r.jobs.runOnTrustedWorker(wanted, q.Spec) }
+		run := func() *eventv1.RecordReferee { return r.jobs.runOnTrustedWorker(wanted, q.Spec, timeLimitOf(q)) }
 		if a := stored.Answer(wanted, r.blobs, q, run); a.Ruling != nil {
 			return a
 		}
@@ -57,6 +57,15 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	}
 	spend(a.Used)
 	return a
+}
+
+// timeLimitOf returns the limit for a trusted worker. After a state that was too large, one segment is the whole rest of
+// its chunk.
+func timeLimitOf(q sample.Request) timeLimit {
+	if _, t, ok := trailer.Cut(q.Input); ok && t.MinLength == trailer.Endless && q.Spec.GetSegment() != nil {
+		return byFuel
+	}
+	return byPolicy
 }
 
 // fasterAfter is the fuel, about a minute, after which a chunk is worth a second compilation.
