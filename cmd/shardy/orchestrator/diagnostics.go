@@ -42,6 +42,9 @@ func (o *Orchestrator) warnings() (all []string) {
 	if err := o.storage.archiveErr; err != nil {
 		all = append(all, err.Error())
 	}
+	if o.views.tree == nil {
+		return all
+	}
 	if err := o.views.tree.Err(); err != nil {
 		all = append(all, "no checkpoints are signed: "+err.Error())
 	}
