@@ -32,6 +32,9 @@ func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, ear
 		return err
 	}
 	m := mr.find(spec.Module)
+	if earlier == nil {
+		mr.warnIfOutdated(ctx, spec.Tenant, m)
+	}
 	if err := completeSegments(spec, earlier, m, p); err != nil {
 		return err
 	}

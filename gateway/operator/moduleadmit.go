@@ -62,15 +62,6 @@ func moduleAddress(original [32]byte) actors.Address {
 	return actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}
 }
 
-const (
-	// oldestProgramRewriter is the first wasm.RewriterVersion whose admissions of programs stand. The modules of earlier
-	// releases ignore some settings, and give wrong results if their stack overflows. Such a program is admitted again
-	// when it is next sent. Its old module stays, for the work that uses it.
-	oldestProgramRewriter = 10
-	// firstSourceRewriter is the first version whose records distinguish programs, by their source.
-	firstSourceRewriter = 6
-)
-
 // findModule returns an admitted module by the hash of its original. The record's name gives access to the module's
 // code, so a client finds only a module that it has sent itself. Every other case has the same error.
 func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*eventv1.ModuleAdmitted, error) {
@@ -81,10 +72,6 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 	if err != nil {
 		return nil, err
 	}
-	mayBeProgram := known.Source != nil || known.Rewriter < firstSourceRewriter
-	if mayBeProgram && known.Rewriter < oldestProgramRewriter {
-		return nil, errModule // The client then sends it.
-	}
 	if c := callerOf(ctx); c.Is(access.Client) {
 		if claimed, err := ma.owners.Claimed(ctx, c.owner, [32]byte(known.Name)); !claimed {
 			return nil, cmp.Or(err, errModule)
@@ -92,6 +79,9 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 	}
 	if stands, err := ma.modules.admissionStands(ctx, known); !stands {
 		return nil, cmp.Or(err, errModule)
+	}
+	if outdated, err := ma.modules.isOutdated(ctx, known); outdated || err != nil {
+		return nil, cmp.Or(err, errModule) // The client then sends it.
 	}
 	ma.modules.add(known)
 	return callerOf(ctx).viewModule(known, 0), nil

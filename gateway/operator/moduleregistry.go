@@ -25,7 +25,8 @@ type moduleRegistry struct {
 	clustered bool
 	content   *contentStore
 
-	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
+	storedModules *lru.Cache[[32]byte, uint64]   // the generation in which each was last found in the store
+	examined      *lru.Cache[[32]byte, struct{}] // see warnIfOutdated
 }
 
 func newModuleRegistry(c *components) *moduleRegistry {
@@ -36,6 +37,7 @@ func newModuleRegistry(c *components) *moduleRegistry {
 		clustered:     c.deps.Cluster != nil,
 		content:       c.content,
 		storedModules: newLRU[[32]byte, uint64](maxStoredModules),
+		examined:      newLRU[[32]byte, struct{}](maxStoredModules),
 	}
 }
 

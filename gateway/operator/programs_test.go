@@ -91,7 +91,8 @@ func TestInvalidProgramSettingsAreRefused(t *testing.T) {
 
 func TestOutdatedProgramIsAdmittedAgain(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
-	c, plain, old := dial(w, "ops"), echoProgram(t, link.Settings{}), w.Module(t)
+	c, plain := dial(w, "ops"), echoProgram(t, link.Settings{})
+	old := mustAdmit(t, c, &admitRequest{Module: plain})
 	for rewriter, outdated := range map[uint32]bool{4: true, 7: true, 10: false} {
 		args := []string{fmt.Sprint(rewriter)}
 		bound := echoProgram(t, link.Settings{Args: args, ChunkEnv: true})
@@ -100,7 +101,7 @@ func TestOutdatedProgramIsAdmittedAgain(t *testing.T) {
 		}
 		source := refOf(string(bound))
 		earlier := &eventv1.AdmitModule{
-			Original: source.Sha256, Name: old, Rewriter: rewriter, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, Size: 1,
+			Original: source.Sha256, Name: old.Name, Rewriter: rewriter, Class: old.Class, Size: old.Size,
 		}
 		if rewriter > 4 {
 			earlier.Source = source
@@ -115,7 +116,7 @@ func TestOutdatedProgramIsAdmittedAgain(t *testing.T) {
 		}
 		withSettings := &admitRequest{Module: plain, Program: &operatorv1.Program{Args: args, ChunkEnv: true}}
 		for _, req := range []*admitRequest{withSettings, {Module: bound}, lookup} {
-			if m := mustAdmit(t, c, req); bytes.Equal(m.Name, old) == outdated {
+			if m := mustAdmit(t, c, req); bytes.Equal(m.Name, old.Name) == outdated {
 				t.Errorf("rewriter %d: got %v", rewriter, m)
 			}
 		}
