@@ -16,9 +16,9 @@ from ._capture import Capture
 from ._choice import BASE
 from ._codec import EncodeError, encode
 from ._compounds import COMPOUNDS
-from ._consumption import Consumption
 from ._disclosure import Disclosure, Mode, Preview
 from ._errors import CredentialWarning, PlatformWarning, TransferError
+from ._holders import Arguments
 from ._installed import Installed
 from ._job import SEPARATE
 from ._modules import Modules
@@ -113,7 +113,7 @@ class Function:
         self._large_arguments: dict[bytes, int] = {}  # These pieces end the large steps, and have negative indexes.
         self._arguments: list[bytes] = []  # those that were encoded since the last setup
         self._callable = function
-        self._passed: dict[int | str, list[Any]] = {}  # their values, by position or keyword, once a value is held
+        self._passed: list[tuple[object, Arguments]] = []  # their values, each with the function, once a value is held
         self._withholding = Withholding(_secrets_of_program(), enabled=preparer.credentials != "send")
         self._capture = Capture(preparer.modules, self._require, self._withholding)
         self.name = _name(function)
@@ -155,8 +155,7 @@ class Function:
             data = self._share(cut(data, spans)) or data
         self._arguments.append(data)
         if self._withholding.keys:
-            for parameter, value in (dict(enumerate(args)) | dict(kwargs)).items():
-                self._passed.setdefault(parameter, []).append(value)
+            self._passed.append((self._callable, dict(enumerate(args)) | dict(kwargs)))
         return data
 
     def setup(self) -> Setup:
@@ -189,7 +188,7 @@ class Function:
             files=dict(code.files) | packages,
             sources=[(source.name, source.text) for source in code.sources],
             values=dict(+sizes),
-            withheld=[*disclosure.withheld, *disclosure.removed_comments],
+            withheld=[*disclosure.withheld, *disclosure.removed_comments, *(f"the unreached parts of {name}" for name in disclosure.pruned_files)],
             credentials=list(disclosure.sent),
         )
 
@@ -198,28 +197,13 @@ class Function:
         arguments = [(ARGUMENTS, data) for data in (*searchable_groups(self._arguments), *self._large_arguments)]
         return [*zip(self._capture.places, self._capture.steps, strict=True), *arguments]
 
-    def _release_consumed(self) -> None:
-        """Mark the held values that the code uses without their names as needed."""
-        withholding = self._withholding
-        if all(map(withholding.is_needed, withholding.keys)):
-            return
-        uses = Consumption(withholding.secrets)
-        args = [values for parameter, values in self._passed.items() if isinstance(parameter, int)]
-        keywords = {parameter: values for parameter, values in self._passed.items() if isinstance(parameter, str)}
-        uses.call(self._preparer.initializer, [], {})
-        uses.call(self._callable, args, keywords)
-        for function in withholding.functions:
-            if function not in uses.visits:
-                uses.call(function, [], {})
-        withholding.consumed.update(held.value for held in withholding.keys if held.value in uses.texts)
-
     def _assemble(self) -> tuple[Setup, Disclosure]:
-        self._release_consumed()
         capture = self._capture
         disclosure = Disclosure(self._withholding)
         modules = {name: data for name, data in self._files.items() if not name.endswith("/")}
-        sources, files = disclosure.redact(list(capture.sources), self._preparer.modules.own_listed | modules)
-        capture.set_credentials(disclosure.released, disclosure.withheld_files)
+        calls = (self._preparer.initializer, {}), (self._callable, {}), *self._passed
+        sources, files = disclosure.redact(list(capture.sources), modules, self._preparer.modules.own_listed, calls)
+        capture.set_credentials(disclosure.released, disclosure.withheld_files, disclosure.pruned_files)
         (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
         try:
             code = self._code(sources, files, (*large, *reversed(self._large_arguments)))

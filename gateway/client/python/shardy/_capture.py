@@ -70,9 +70,9 @@ class Capture:
         if self._state:
             self._state.start()
 
-    def set_credentials(self, released: Mapping[int, object], withheld_files: Collection[str]) -> None:
+    def set_credentials(self, released: Mapping[int, object], withheld_files: Collection[str], pruned_files: Collection[str]) -> None:
         # The step has only tuples, because the job would number a mutable value.
-        self.steps[0] = encode(("credentials", tuple(released.items()), tuple(withheld_files)))
+        self.steps[0] = encode(("credentials", tuple(released.items()), tuple(withheld_files), tuple(pruned_files)))
 
     def encode_initializer(self, initializer: object) -> bytes:
         return self._encode_shared(initializer, self._global_numbers, "the initializer")
@@ -279,6 +279,7 @@ class Capture:
         if self._state and self._state.is_created(value):
             return None
         module = sys.modules[module_name]
+        self.withholding.imported.add(path.partition(".")[0])
         self._reach(value)
         if module.__name__.startswith("pathlib."):  # The private modules of this package differ between versions.
             module = pathlib
@@ -395,7 +396,7 @@ class Capture:
                 value = cell.cell_contents
             except ValueError:
                 continue  # The variable has no value yet, here as in the job.
-            content = self.withholding.examine(variable, self.by_path(value), f"the closure of {name}")
+            content = self.withholding.variable(variable, self.by_path(value), f"the closure of {name}")
             self.bind(f"the variable {variable!r} of {name}", "set", cell, {"cell_contents": content})
             self._submodules(value, source)
         attributes = {
@@ -429,7 +430,7 @@ class Capture:
         if reason := self._unavailable(function.__globals__[variable]):
             self.step("unavailable", namespace, variable, reason)
             return
-        value = self.withholding.examine(variable, function.__globals__[variable], f"the globals of {name}")
+        value = self.withholding.variable(variable, function.__globals__[variable], f"the globals of {name}")
         self.bind(f"the global {variable!r} of {name}", "global", namespace, variable, self.by_path(value))
 
     def _submodules(self, package: object, source: Source) -> None:

@@ -8,12 +8,13 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ._definitions import parse
+from ._syntax import nodes_of, origin_of, variables_of
 
 _MUTATORS = frozenset("add append clear discard extend insert pop remove setdefault update".split())
 _SETTER = re.compile("set|config|register|enable|disable|use")
 _COMPUTED_ASSIGNMENT = re.compile(r"setattr\((?!self\b)|\b(exec|globals|patch[\w.]*)\(|((?<!self)\.__dict__|vars\([\w.]*\))(\.update|\[)")
 _UNSEEDED = re.compile(r"[\w.]*\b(Random|default_rng|RandomState)\(\)")
+_nodes = functools.lru_cache(maxsize=256)(nodes_of)
 
 
 @dataclass
@@ -37,9 +38,9 @@ def changes_in_file(path: str) -> Changes:
 @functools.lru_cache(maxsize=256)
 def changes_in(texts: tuple[str, ...]) -> Changes:
     """Examine a file, or the cells of a notebook."""
-    tree = ast.Module(body=[node for text in texts for node in _statements(text)], type_ignores=[])
+    tree = ast.Module(body=[node for text in texts for node in _nodes(text)[0].body], type_ignores=[])
     nodes = list(ast.walk(tree))
-    imported = dict(_imported(nodes))
+    imported = _imported(nodes)
     computed, located = _computed(tree)
     changes = Changes(computed=computed | located, located=located, set_once=_set_once(tree.body))
     changes.assigns_any = any(map(_COMPUTED_ASSIGNMENT.search, texts))
@@ -63,22 +64,8 @@ def changes_in(texts: tuple[str, ...]) -> Changes:
     return changes
 
 
-@functools.lru_cache(maxsize=256)
-def _statements(text: str) -> list[ast.stmt]:
-    try:
-        return parse(text).body
-    except (SyntaxError, ValueError):  # A notebook also remembers the cells that did not compile.
-        return []
-
-
-def _imported(nodes: list[ast.AST]) -> Iterator[tuple[str, str]]:
-    for node in nodes:
-        if isinstance(node, ast.Import):
-            for alias in node.names:
-                top = alias.name.partition(".")[0]
-                yield (alias.asname, alias.name) if alias.asname else (top, top)
-        elif isinstance(node, ast.ImportFrom):
-            yield from ((alias.asname or alias.name, f"{node.module}.{alias.name}") for alias in node.names)
+def _imported(nodes: list[ast.AST]) -> dict[str, str]:
+    return {name: ".".join(origin_of(node)) for node in nodes if isinstance(node, ast.alias) for name in variables_of(node)}
 
 
 def _actions(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
@@ -105,7 +92,7 @@ def _set_once(body: list[ast.stmt]) -> set[str]:
         elif not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef):
             nodes = list(ast.walk(statement))
             names = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
-            names.update(dict(_imported(nodes)))
+            names.update(_imported(nodes))
             counts.update(names.union(counts) if "*" in names else names)
     return {name for name, count in counts.items() if count == 1}
 
@@ -120,7 +107,7 @@ def _computed(tree: ast.Module) -> tuple[set[str], set[str]]:
         nodes = list(ast.walk(statement))
         names = [node for node in nodes if isinstance(node, ast.Name)]
         stored = {name.id for name in names if isinstance(name.ctx, ast.Store)}
-        if isinstance(statement, ast.Try) and (imported := dict(_imported(nodes))):
+        if isinstance(statement, ast.Try) and (imported := _imported(nodes)):
             computed.update(stored, imported)
         elif isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
             if any(name.id in located for name in names):

@@ -110,6 +110,7 @@ def _set_attributes(into: Steps, cls: type, attributes: dict[str, Any]) -> None:
         elif value is None or isinstance(value, types.FunctionType | classmethod | staticmethod | property):
             assign(name)
         else:  # The value may be an instance, which needs the complete class.
+            into.withholding.variables.append((name, value))
             into.bind(f"the attribute {cls.__qualname__}.{name}", "set", cls, {name: value})
 
 

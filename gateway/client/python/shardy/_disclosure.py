@@ -4,13 +4,17 @@ import dataclasses
 import functools
 import importlib.util
 import io
+import sys
 import tokenize
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any, Literal
 
 from . import _literals
-from ._packages import Files
+from ._flow import flow_of
+from ._holders import Arguments, consumed
+from ._packages import Files, module_name
+from ._reach import prune
 from ._secrets import MAX_SETTINGS_BYTES, formatted_in, setting_in, text_of
 from ._source import Source
 from ._withholding import Withholding
@@ -34,11 +38,14 @@ class Disclosure:
         self.sent: dict[str, None] = {}
         self.withheld: dict[str, None] = {}
         self.withheld_files: list[str] = []
+        self.pruned_files: list[str] = []
         self.removed_comments: Sequence[str] = ()
         self.released: dict[int, Any] = {}  # the values that the job receives, by their keys
         self._withholding = withholding
         self._secrets = withholding.secrets
         self._reported: set[bytes] = set()  # the texts that self.sent accounts for
+
+    def _release(self, withholding: Withholding) -> None:
         self.released.update((key, held.value) for held, key in withholding.keys.items() if withholding.is_needed(held))
         for held in (*sorted(withholding.sent, key=lambda held: held.place), *withholding.keys):
             is_sent = held in withholding.sent or withholding.is_needed(held)
@@ -47,24 +54,28 @@ class Disclosure:
             elif withholding.needs_warning(held):
                 (self.sent if is_sent else self.withheld)[held.place] = None
 
-    def redact(self, sources: Sequence[Source], files: Files) -> tuple[tuple[Source, ...], Files]:
-        """Return the user's functions and files without the credentials that the job does not need."""
+    def redact(self, sources: Sequence[Source], own: Files, listed: Files, calls: Iterable[tuple[object, Arguments]]) -> tuple[tuple[Source, ...], Files]:
+        """Return the user's functions and files without what the job does not need. Listed packages lose only credentials."""
+        files = listed | own
         modules = {name: _decode(data) for name, data in files.items() if name.endswith(".py")}
         texts = (*modules.items(), *((f"the source of {source.name}", source.text) for source in sources))
         named = frozenset(self._withholding.named)
         enabled = self._withholding.enabled
-        files = dict(files)
+        if enabled and own:
+            loaded = frozenset(name for name in own if module_name(name) in sys.modules)
+            texts = prune(texts, frozenset(self._withholding.imported), frozenset(own), loaded)
+            self.pruned_files = [name for name, text in texts if name in own and text != modules[name]]
+        self._withholding.consumed.update(consumed(self._withholding, texts, calls))
+        self._release(self._withholding)
         for name, data in files.items():
             if name in modules or not is_credential_file(name, data):
                 continue
-            if enabled and not _may_be_read(name, _literals.running_words(texts, named)):
+            if enabled and not _may_be_read(name, flow_of(texts, named, frozenset()).words):
                 self.withheld[f"the file {name}"] = None
                 self.withheld_files.append(name)
                 files[name] = bytes(len(data))
             else:
                 self.sent[f"the file {name}"] = None
-        if not any(_literals.has_credentials(*text) for text in texts):
-            return tuple(sources), files
         redaction = _literals.redact(texts, named)
         for literal in redaction.literals:
             self._add(literal.place, literal.text, literal.is_sent or not enabled)
@@ -73,7 +84,7 @@ class Disclosure:
         self.removed_comments = redaction.comments
         for (name, old), new in zip(modules.items(), redaction.texts, strict=False):
             if new != old:
-                files[name] = new.encode(tokenize.detect_encoding(io.BytesIO(files[name]).readline)[0])
+                files[name] = new.encode(tokenize.detect_encoding(io.BytesIO(new.encode()).readline)[0])
         functions = zip(sources, redaction.texts[len(modules) :], strict=True)
         return tuple(dataclasses.replace(source, text=text) for source, text in functions), files
 

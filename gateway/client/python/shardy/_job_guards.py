@@ -8,18 +8,17 @@ from collections.abc import Iterator
 from typing import Any
 
 from ._job_checks import add_checks
-from ._job_effects import FUNCTIONS, add_functions
 from ._job_missing import ImportPlan
+
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 guarded: list[ast.stmt] = []  # The new code names these statements by their indexes.
 
 
-def rewrite(tree: ast.Module, path: str, plan: ImportPlan) -> None:
+def rewrite(tree: ast.Module, plan: ImportPlan) -> None:
     if plan.missing:
         _replace_imports(tree, plan.missing)
-    nodes = list(ast.walk(tree))
-    add_checks(nodes)
-    add_functions(path, nodes)
+    add_checks(list(ast.walk(tree)))
     _guard_attributes(tree.body)
     tree.body = list(map(_guard, tree.body))
 

@@ -2,7 +2,7 @@
 
 The import of such a package yields a placeholder. A top-level statement that uses one is abandoned, and all that it
 would have defined becomes a placeholder too. The client then sends the values of the variables that the function needs,
-as it does for any module. There is a warning unless _job_effects rules out other effects. Placeholders are never in
+as it does for any module. There is a warning unless the plan rules out other effects. Placeholders are never in
 sys.modules, so libraries do not take them for the real package.
 """
 
@@ -14,8 +14,7 @@ from collections import Counter
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from typing import Any
 
-from ._job_effects import FUNCTIONS, is_contained, is_container
-from ._job_guards import guarded, may_store, rewrite, variables_of
+from ._job_guards import FUNCTIONS, guarded, may_store, rewrite, variables_of
 from ._job_missing import ImportPlan, Unavailable, statements, traced, unset
 from ._job_withheld import uses
 
@@ -50,7 +49,7 @@ class _Loader(SourceFileLoader):
     def get_code(self, fullname: str) -> types.CodeType:
         if self._code is None:
             tree = ast.parse(self.get_data(self.path), self.path)
-            rewrite(tree, self.path, importer.plans[fullname])
+            rewrite(tree, importer.plans[fullname])
             self._code = compile(tree, self.path, "exec", dont_inherit=True)
         return self._code
 
@@ -77,13 +76,14 @@ class _Statement:
         module = frame.f_globals["__spec__"].name
         if not importer.plans[module].is_loaded:  # The client has no values that make up for the statement's effects.
             uses.note("statement", module)
-        if not is_contained(self._node, frame):
-            uses.note("effects", f"line {frame.f_lineno} of {module}")
         variables = frame.f_locals
+        changed = importer.plans[module].changes.get((self._node.lineno, isinstance(self._node, ast.ClassDef)), ())
+        if not all(_is_replaced(variables, name) for name in changed):
+            uses.note("effects", f"line {frame.f_lineno} of {module}")
         stored, loaded = variables_of(self._node)
-        unfinished = [name for name in loaded if is_container(variables.get(name))]
+        unfinished = [name for name in loaded if _is_container(variables.get(name))]
         for name in (*stored, *unfinished):
-            variables[name] = _substitute(frame, name, reason, origin=(self._node, frame.f_globals))
+            variables[name] = _substitute(frame, name, reason, is_abandoned=True)
         return True
 
     def _note_stored(self, paths: list[str]) -> None:
@@ -112,6 +112,15 @@ class _Statement:
         return f"it depends on the environment variable {names[-1]}: pass the value as an argument" if names else ""
 
 
+def _is_container(value: object) -> bool:
+    return issubclass(type(value), dict | list | set | bytearray) or hasattr(type(value), "__array__")
+
+
+def _is_replaced(variables: dict[str, Any], name: str) -> bool:
+    """A container that an abandoned statement names becomes a placeholder, but another reference to it would not."""
+    return type(variables.get(name.rstrip("."))) is Unavailable or (_is_container(variables.get(name)) and sys.getrefcount(variables[name]) <= 2)
+
+
 def _note_defaults(index: int) -> None:
     for path in _defaults.pop(index):
         uses.note("stored", path)
@@ -124,15 +133,15 @@ def _count_references() -> Counter[str]:
     return counts
 
 
-def _substitute(frame: types.FrameType, name: str, reason: str, is_definition: bool = False, origin: object = None) -> object:
+def _substitute(frame: types.FrameType, name: str, reason: str, is_definition: bool = False, is_abandoned: bool = False) -> object:
     """Return the client's constant for a variable of a module or a class, or else a placeholder."""
     module = frame.f_globals["__spec__"].name
     keys = [name] if frame.f_locals is frame.f_globals else [*frame.f_locals["__qualname__"].split("."), name]
     constants = importer.plans[module].constants
     if len(keys) > 1 or name in constants:
         _substituted[keys[0]] = reason
-    shown = ".".join((module, *keys)) if origin else name
-    return constants.get(".".join(keys), Unavailable(shown, reason, is_definition, origin, "\t".join((module, *keys))))
+    shown = ".".join((module, *keys)) if is_abandoned else name
+    return constants.get(".".join(keys), Unavailable(shown, reason, is_definition, is_abandoned, "\t".join((module, *keys))))
 
 
 def _imported(name: str, reason: str, is_definition: bool) -> object:

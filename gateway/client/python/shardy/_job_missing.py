@@ -7,9 +7,10 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple, NoReturn
 
-from ._job_withheld import WithheldError, uses
+from ._job_withheld import UNREACHED, WithheldError, uses
 
 MAX_CAUSES = 16
+OMITTED = "__omitted__"  # In source code, a call of this built-in function replaces a value that was not sent.
 
 # For each module in which a missing capability fails: the kind of the note, and a pattern for the exception's text.
 FAILURES = {
@@ -51,6 +52,7 @@ class ImportPlan(NamedTuple):
     variables: tuple[str, ...]  # the client's environment variables that the module names
     is_loaded: bool  # on the client
     constants: dict[str, bool | None]  # from _singletons
+    changes: dict[tuple[int, bool], tuple[str, ...]]  # from _effects, by a statement's line and whether it defines a class
 
 
 class UnavailableError(WithheldError):
@@ -60,12 +62,12 @@ class UnavailableError(WithheldError):
 class Unavailable:
     """Stands for any object. While a module is imported, it allows the operations that annotations need."""
 
-    def __init__(self, name: str, reason: str, is_definition: bool = False, origin: object = None, path: str = "") -> None:
-        """A definition is a module, a class or a function. origin has an abandoned statement and its globals.
+    def __init__(self, name: str, reason: str, is_definition: bool = False, is_abandoned: bool = False, path: str = "") -> None:
+        """A definition is a module, a class or a function. is_abandoned says that a statement would have set it.
 
         path leads to the client's value. It has a module and some attributes or keys, separated by tabs.
         """
-        vars(self).update(_name=name, _reason=reason, _is_definition=is_definition, _origin=origin, _path=path)
+        vars(self).update(_name=name, _reason=reason, _is_definition=is_definition, _is_abandoned=is_abandoned, _path=path)
         if path and not is_definition:
             traced[id(self)] = self
 
@@ -81,7 +83,7 @@ class Unavailable:
         if not statements:
             self._use()
         path = f"{self._path}\t{key}" if self._path and type(key) in (str, int) else ""
-        return Unavailable(self._name, self._reason, origin=self._origin, path=path)
+        return Unavailable(self._name, self._reason, is_abandoned=self._is_abandoned, path=path)
 
     def _inspect(self, answer: Any) -> Any:
         caller = str(sys._getframe(2).f_globals.get("__name__"))
@@ -97,7 +99,7 @@ class Unavailable:
     def __class__(self) -> Any:
         if sys._getframe(1).f_globals.get("__package__") == __package__:
             return Unavailable
-        if statements and not self._origin:  # Any library that builds classes may examine an imported name in an annotation.
+        if statements and not self._is_abandoned:  # Any library that builds classes may examine an imported name in an annotation.
             return Unavailable
         return self._inspect(Unavailable)
 
@@ -115,6 +117,16 @@ class Unavailable:
 
 for _method in (*_USES, *_OPERATORS, *("r" + operator for operator in _OPERATORS)):
     setattr(Unavailable, f"__{_method}__", Unavailable._use)
+
+
+def omitted(name: str) -> Unavailable:
+    return Unavailable(f"{sys._getframe(1).f_globals['__name__']}.{name}", UNREACHED, is_abandoned=True)
+
+
+def check_rejection(error: BaseException) -> None:
+    """C code such as str.join rejects a placeholder without calling it. Most of its messages name the type."""
+    if type(error) is TypeError and not statements and re.search(rf"\b{Unavailable.__name__}\b", str(error)):
+        uses.record(UnavailableError(f"{error}. That value is a placeholder, because a job lacks its package or because {UNREACHED}"))
 
 
 def missing_capability(frame: types.FrameType, error: BaseException) -> tuple[str, str] | None:

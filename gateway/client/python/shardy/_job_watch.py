@@ -13,9 +13,10 @@ import types
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
-from ._job_missing import FAILURES, LOOKUP_ERRORS, missing_capability, missing_names, statements, unset
+from ._job_missing import FAILURES, LOOKUP_ERRORS, check_rejection, missing_capability, missing_names, statements, unset
 from ._job_numpy import DECOMPOSITIONS, SORT_EVENTS, has_arbitrary_vectors, is_arbitrary_order
 from ._layout import has_fixed_hash
+from ._job_withheld import caller
 from ._site import SITE
 
 MAX_DETAILS = 4096  # of each kind
@@ -153,9 +154,7 @@ class Watch:
 
     def _importing_library(self) -> str:
         """Return the library that attempts the current import, or "" if the runtime is only loading its own modules."""
-        frame = sys._getframe(2)
-        while frame.f_back and str(frame.f_globals.get("__name__")).startswith(("importlib", "_frozen_importlib")):
-            frame = frame.f_back
+        frame = caller(__name__, "importlib", "_frozen_importlib")
         library = str(frame.f_globals.get("__name__")).partition(".")[0]
         is_sent = library in self._packages and frame.f_code.co_filename.startswith(SITE)
         return library if library not in _QUIET_IMPORT and (is_sent or self._origin(_QUIET_IMPORT)) else ""
@@ -164,6 +163,7 @@ class Watch:
         """Python calls this for each frame that an exception reaches, before any handler there can catch it."""
         frame = sys._getframe(1)
         module = frame.f_globals.get("__name__")
+        check_rejection(error)
         if module in FAILURES:
             if (found := missing_capability(frame, error)) and self._origin(_QUIET_FAILURE):
                 self.note(*found)

@@ -14,6 +14,8 @@ from typing import Any, NoReturn
 from ._site import SITE
 
 FACTORY = "__withheld__"  # In source code, a call of this built-in function replaces a literal.
+UNREACHED = "only what the function visibly reaches is sent: if workers may read the whole module, list its file or package in Executor(packages=[...])"
+_SOURCE_READERS = ("_frozen_importlib_external", "importlib._bootstrap_external", "tokenize")
 MONITOR = 4  # a tool ID of sys.monitoring that Python has not assigned
 
 
@@ -29,7 +31,7 @@ class Uses:
         self.retract: Callable[[str, str], None] = self.note
         self._first: WithheldError | None = None
         self._places: dict[str, None] = {}
-        self._files: set[str] = set()
+        self._files: dict[str, bool] = {}  # for each path, whether it is a module that was sent in part
 
     def fail(self, place: str) -> NoReturn:
         raise self._record(place)
@@ -55,10 +57,10 @@ class Uses:
             monitoring.set_events(MONITOR, monitoring.events.RAISE)
         self._places[place] = None
 
-    def watch_files(self, names: Collection[str]) -> None:
-        if names and not self._files:
+    def watch_files(self, withheld: Collection[str], pruned: Collection[str]) -> None:
+        if (withheld or pruned) and not self._files:
             sys.addaudithook(self._audit)
-        self._files.update(os.path.join(SITE, name) for name in names)
+        self._files.update((os.path.join(SITE, name), name in pruned) for name in (*withheld, *pruned))
 
     def _record(self, place: str) -> WithheldError:
         error = WithheldError(
@@ -89,8 +91,19 @@ class Uses:
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event in ("open", "sqlite3.connect", "os.rename") and isinstance(args[0], str | bytes | os.PathLike):
             path = os.path.abspath(os.fsdecode(args[0]))
-            if path in self._files:
+            if self._files.get(path) is False:
                 self.fail(f"the file {os.path.relpath(path, SITE)}")
+            # The interpreter reads a module for its import and for tracebacks.
+            if path in self._files and caller("shardy._job_").f_globals.get("__name__") not in _SOURCE_READERS:
+                raise self.record(WithheldError(f"the text of {os.path.relpath(path, SITE)} cannot be read in a job, because {UNREACHED}"))
+
+
+def caller(*skipped: str) -> types.FrameType:
+    """Return the nearest frame whose module's name has none of the prefixes."""
+    frame = sys._getframe(1)
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(skipped):
+        frame = frame.f_back
+    return frame
 
 
 uses = Uses()
@@ -128,10 +141,7 @@ class WithheldSecret:
         return self._use()
 
     def __repr__(self) -> str:
-        frame: types.FrameType | None = sys._getframe(1)
-        while frame and frame.f_globals.get("__name__") == "inspect":
-            frame = frame.f_back
-        if frame and frame.f_code.co_name == "_process_class":  # A dataclass puts its defaults into its docstring.
+        if caller(__name__, "inspect").f_code.co_name == "_process_class":  # A dataclass puts its defaults into its docstring.
             return "..."
         uses.fail(self._place)
 

@@ -179,6 +179,7 @@ class ModuleState:
         if not _is_own_module(module) or module.__name__ in self._exposed:
             return
         self._exposed.add(module.__name__)
+        self._capture.withholding.imported.add("*" + module.__name__.rpartition(".")[2])
         self.reach(module)
         for name in list(vars(module)):
             self.when_mentioned((name, *_COMPUTED_ACCESS), functools.partial(self._guess, self._use, module, [name]))
@@ -296,7 +297,7 @@ class ModuleState:
                 self._capture.omit(place, problem)
             self.reach(value)
         else:
-            self._capture.bind(place, *step, self._capture.withholding.examine(name, value, owner.__name__))
+            self._capture.bind(place, *step, self._capture.withholding.variable(name, value, owner.__name__))
 
     def add_library(self, module: str) -> None:
         top = module.partition(".")[0]

@@ -15,12 +15,14 @@ from typing import NamedTuple
 from ._changes import changes_in, changes_in_file
 from ._codec import EncodeError
 from ._definitions import is_defined_in, parse
+from ._effects import Effects
 from ._installed import Installed
 from ._job_missing import ImportPlan
 from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
 from ._singletons import constants
 from ._source import Import, imports_of, notebook_cells
+from ._syntax import nodes_of
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
@@ -129,7 +131,7 @@ class Modules:
             is_needed = any(plan.missing or (plan.variables and reads_environment) for plan in plans.values())
             is_needed = is_needed or any(map(_MODULE_TABLE.search, files.values()))
             specs = {module: _loaded_spec(module) for module in plans}
-            self._plans[name] = _Planned(_with_constants(plans) if is_needed else {}, files, specs)
+            self._plans[name] = _Planned(_completed(plans, files) if is_needed else {}, files, specs)
         return self._plans[name].plans
 
     def _make_plans(self, first: str, files: Files) -> Iterator[tuple[str, ImportPlan]]:
@@ -144,7 +146,7 @@ class Modules:
             unvisited.remove(name)
             _, data, imports = self._read(name, spec.origin)
             variables = tuple(key for key in map(bytes.decode, _VARIABLE.findall(data)) if key in os.environ)
-            plan = ImportPlan(missing={}, variables=variables, is_loaded=name in sys.modules, constants={})
+            plan = ImportPlan(missing={}, variables=variables, is_loaded=name in sys.modules, constants={}, changes={})
             optional = {(found.module, found.names) for found in imports if found.optional}
             for found in imports:
                 if found.required or (found.module, found.names) not in optional:  # The job replaces all equal imports.
@@ -217,10 +219,14 @@ class Modules:
         return self._parsed[path]
 
 
-def _with_constants(plans: dict[str, ImportPlan]) -> dict[str, ImportPlan]:
+def _completed(plans: dict[str, ImportPlan], files: Files) -> dict[str, ImportPlan]:
+    """Add the changes and the constants."""
+    trees = {module_name(file): nodes_of(data) for file, data in files.items() if file.endswith(".py")}
+    effects = Effects(trees, {re.split("[.:]", key)[0] for plan in plans.values() for key in plan.missing})
     names = ("__main__", *plans, *filter(is_own, list(sys.modules)))
     paths = {name: getattr(sys.modules.get(name), "__file__", None) or "" for name in names}
     for name in plans:
+        plans[name].changes.update(effects.changes(trees[name][0]))
         linecache.checkcache(paths[name])  # The job gets the file's present text.
     changes = {name: changes_in_file(path) for name, path in paths.items()}
     program = [changes_in(notebook_cells()), *changes.values()]

@@ -18,7 +18,7 @@ from typing import Any
 
 from . import _layout
 from ._codec import SCALARS, Decoder, Reader, decode
-from ._job_missing import ImportPlan, Unavailable
+from ._job_missing import OMITTED, ImportPlan, Unavailable, omitted
 from ._job_withheld import WithheldSecret, uses
 from ._library_state import LIBRARY_SETTINGS
 
@@ -28,6 +28,7 @@ MODULE = "__main__"
 
 class Builder(Reader):
     def __init__(self, sources: list[tuple[str, int]], large_steps: list[bytes]) -> None:
+        setattr(builtins, OMITTED, omitted)
         self._sources = sources
         self._large_steps = large_steps
         self._codes: dict[int, types.CodeType] = {}
@@ -176,9 +177,9 @@ class Builder(Reader):
     def step_value(self, value: Any) -> Any:
         return value
 
-    def step_credentials(self, released: tuple[tuple[int, Any], ...], withheld_files: tuple[str, ...]) -> None:
+    def step_credentials(self, released: tuple[tuple[int, Any], ...], withheld_files: tuple[str, ...], pruned_files: tuple[str, ...]) -> None:
         self._released = dict(released)
-        uses.watch_files(withheld_files)
+        uses.watch_files(withheld_files, pruned_files)
 
     def step_namespace(self) -> dict[str, Any]:
         return {"__name__": MODULE, "__builtins__": builtins}  # C code imports modules through its caller's __builtins__.

@@ -41,6 +41,8 @@ class Withholding:
         self.enabled = enabled
         self.named: set[str] = set()  # the words of the code that the call certainly reaches
         self.functions: dict[types.FunctionType, None] = {}  # that code
+        self.imported: set[str] = set()  # the words of _reach for the definitions and modules that travel by name
+        self.variables: list[tuple[str, Any]] = []  # the values that are sent under a name
         self.consumed: set[str | bytes] = set()  # the texts that it uses, with or without their names
         self.keys: dict[Held, int] = {}  # They are negative, so that they differ from the indexes of steps.
         self.sent: set[Held] = set()  # the values that needed no key
@@ -53,6 +55,10 @@ class Withholding:
 
     def needs_warning(self, held: Held) -> bool:
         return held.is_credential or self.named.isdisjoint(held.names)
+
+    def variable(self, name: str, value: Any, place: str) -> Any:
+        self.variables.append((name, value))
+        return self.examine(name, value, place)
 
     def examine(self, name: str, value: Any, place: str, outer: str = "", readers: tuple[str, ...] = ()) -> Any:
         """Return the value, or a Held for it. place describes its container. Code that names a reader may use it."""

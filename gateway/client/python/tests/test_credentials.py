@@ -63,6 +63,10 @@ UNUSED = [
     "def make(c): return lambda x: c.n * x\nf = make(types.SimpleNamespace(n=2, secret=§))",
     "item = collections.namedtuple('Row', 'n password')(21, §)\nf = lambda row: 2 * row.n",
     "f = functools.partial(lambda c, x: c['n'] * x, collections.OrderedDict(n=2, password=§))",
+    "item = ({'n': 2, 'secret': §}, 21)\ndef f(task):\n  c, x = task\n  return c['n'] * abs(x)",
+    "C = {'n': 2, 'secret': §}\ng = lambda c, k: c[k]\nf = lambda x: g(C, 'n') * x",
+    "item = {'n': 42, 'secret': §}\ndef d(g): return lambda *a: g(*a)\n@d\ndef f(c): return c['n']",
+    "from s import f\n---- s.py\nC = {'n': 2, 'secret': §}\nU = 'a' + C['secret']\ndef f(x): return C['n'] * x",
     PACKAGE + "from . import local\ndef f(x): return 2 * x\n---- app/local.py\nSECRET = §",
 ]
 # Each program returns 42, and has the words of its warning.
@@ -83,6 +87,8 @@ NEEDED = {
             "all([type(C[k]) is str for k in C])",
         )
     },
+    "class S:\n  def go(self, x): return str(self.c) and 42\ns = S()\ns.c = {'secret': §}\nf = s.go": "secret in",
+    "C = {'secret': §}\ndef g(): return [C]\nf = lambda x: str(g()[0]) and 42": "secret in",
     "item = {'customer_key': 2 * §}\nf = lambda r: eval('str(r)') and 42": "customer_key in the arguments",
     "os.environ['MODE'] = §\nitem = {'MODE': §}\nf = lambda r: eval('str(r)') and 42": "MODE in the arguments",
     "os.environ['SORT_KEY'] = §\nitem = {'q': 'by ' + §}\nf = lambda r: str(r) and 42": "q in the arguments",
@@ -124,8 +130,8 @@ class Outcome:
     is_disclosed: bool
 
 
-def run(program: str, **arguments: Any) -> Outcome:
-    """Compute f(item) for a script, in which a line "---- FILE" begins another file. The package app is listed."""
+def run(program: str, listed: str = "", **arguments: Any) -> Outcome:
+    """Compute f(item) for a script, in which a line "---- FILE" begins another file. The package app is always listed."""
     root = deployment.directory()
     (root / "app").mkdir()
     for section in f"main.py\n{IMPORTS}{program}".replace("§", f'"{SECRET}"').replace("¶", KEY).split("\n---- "):
@@ -138,9 +144,8 @@ def run(program: str, **arguments: Any) -> Outcome:
             warnings.simplefilter("always")
             script = runpy.run_path(str(root / "main.py"))
             try:
-                prepared = native.prepare(
-                    script["f"], [str(root / "app")] if "---- app" in program else [], **arguments
-                )
+                listed = "app" if "---- app" in program else listed
+                prepared = native.prepare(script["f"], [str(root / listed)] if listed else [], **arguments)
                 (value,), notes = native.run_prepared(prepared, [script["item"]], sent)
             except shardy.Error as error:
                 value = error
@@ -161,7 +166,7 @@ class CredentialsTest(unittest.TestCase):
         for line in Path(__file__).with_name("credentials.txt").read_text().replace("~", "").splitlines():
             verdict, name, value = line.split(" ", 2)
             if name.endswith(".py"):
-                self.assertEqual(_literals.has_credentials(name, value), verdict == "secret", line)
+                self.assertEqual(bool(_literals.redact(((name, value),), frozenset()).literals), verdict == "secret", line)
             elif "." in name:
                 self.assertEqual(bool(_secrets.setting_in(value.encode())), verdict == "secret", line)
             elif verdict != "#":
@@ -173,12 +178,15 @@ class CredentialsTest(unittest.TestCase):
         for program in UNUSED:
             with self.subTest(program):
                 self.assertEqual(run(program, credentials="refuse"), Outcome(42, "", False))
+                if program.startswith(DOUBLE):  # A listed module is sent whole.
+                    self.assertEqual(run(program, "settings.py", credentials="refuse"), Outcome(42, "", False))
 
     def test_needed_credential_is_named_or_refused(self) -> None:
         for program, words in NEEDED.items():
             with self.subTest(program):
-                warned = run(program)
-                refused = run(program, credentials="refuse")
+                listed = "settings.py" if program.startswith(DOUBLE) else ""  # Otherwise its unreached parts are not sent.
+                warned = run(program, listed)
+                refused = run(program, listed, credentials="refuse")
                 self.assertEqual((warned.value, warned.is_disclosed, refused.is_disclosed), (42, True, False))
                 self.assertIsInstance(refused.value, shardy.TransferError)
                 for message in (warned.warnings, str(refused.value)):

@@ -1,0 +1,114 @@
+"""Tests that only the reached parts of the user's modules are sent, and that no result changes. Jobs run natively."""
+
+import ast
+import logging
+import os
+import random
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from shardy import _installed, _reach
+
+from .test_credentials import DOUBLE, Outcome, run
+
+# No rule for credentials recognises these values.
+PRIVATE = """
+HOOK = 'https://hooks.example/' + §
+SALT: bytes = b§; PEPPER = SALT.hex()
+DB = dict(user='me', pwd=§)
+DB['other'] = §
+SUBJECTS = [('Ann', §)]
+SUBJECTS.append(('Bob', §))
+BY_NAME = {name: x for name, x in SUBJECTS}
+OWNER = os.getenv('OWNER', §)
+if not OWNER:
+    raise ValueError
+if os.name:
+    SITE = §
+elif RATE:
+    SITE = §
+# The old one was §.
+@dataclasses.dataclass
+class Subject:
+    name: str = §
+FIRST = Subject(§)
+def notify(text=§):
+    import smtplib
+    smtplib.SMTP(HOOK).send(§)
+if __name__ == '__main__':
+    notify(§)
+"""
+CALLERS = (
+    "import settings\nf = lambda x: settings.RATE * x",
+    "import settings as s\ndef f(DB, mode='eval'): return getattr(s, 'RATE') * DB",
+    "from work import f\n---- work.py\nfrom settings import RATE, SALT\ndef f(x): return RATE * x\ndef g(): return SALT",
+    "from work import f\n---- work.py\nfrom settings import *\ndef f(x): return RATE * x",
+)
+# Each of these sets N to 42 in a way that is easy to overlook. A default keeps the value that the job has computed.
+EFFECTS = (
+    "A = []\nB = A\nB.append(42)\nN = A[0]",
+    "A = [0]\nB = {'a': A}\nfor row in B.values(): row[0] += 42\nN = A[0]",
+    "I = iter([1, 42])\nA = next(I)\nN = next(I)",
+    "import collections\nD = collections.defaultdict(int)\nA = D['a']\nN = 41 + len(D)",
+    "R = []\ndef add(g): R.append(g)\n@add\ndef g(): return 42\nN = R[0]()",
+    "R = {}\n@(lambda g: g())\ndef g(): R['n'] = 42\nN = R['n']",
+    "class A: pass\nclass B(A): pass\nclass C(B): n = 42\nN = A.__subclasses__()[0].__subclasses__()[0].n",
+    "class A:\n  n = 41\n  def __init__(self): type(self).n += 1\nX = A()\nN = A.n",
+    "N = 0\ndef g():\n  global N\n  N = 42\nX = g()",
+    "import os\nE = os.environ\nE['REACH'] = '42'\nN = int(os.environ.pop('REACH'))",
+    "import random\nrandom.seed(1)\nX = random.random()\nN = int(random.random() * 50)",
+    "import pathlib\nX = pathlib.Path(__file__ + '.n').write_text('42')\nN = int(pathlib.Path(__file__ + '.n').read_text())",
+    "import other as o\nfrom other import g\no.K = 42\nN = g()\n---- other.py\nK = 0\ndef g(): return K",
+    "from other import L as M, g\nM += [42]\nN = g()\n---- other.py\nL = [0]\ndef g(): return L[-1]",
+    "import other\nN = sum(v for k, v in vars(other).items() if k.isupper())\n---- other.py\nA = 40\nB = 2",
+    "try:\n  import other\n  N = 0\nexcept ValueError:\n  N = 42\n---- other.py\nK = int('x')",
+    "AB = 42\nN = globals()['ab'.upper()]",
+    "AB = 42\nN = eval('ab'.upper())",
+    "import sys\nAB = 42\nN = getattr(sys.modules[__name__], 'ab'.upper())",
+    "import pickle\nclass K: n = 42\nN = pickle.loads(b'cwork\\nK\\n.').n",
+    "import typing\nclass K: n = 42\ndef g(k: 'K'): pass\nN = typing.get_type_hints(g)['k'].n",
+    "'42'\nN = int(__doc__)",
+    "# 42\nwith open(__file__) as file: N = int(file.readline()[1:])",
+    "# coding: latin-1\nN = 40 + len('é')",
+)
+
+
+@mock.patch.object(_installed.log, "handlers", [logging.NullHandler()])
+class ReachTest(unittest.TestCase):
+    def test_unreached_values_stay_on_the_client(self) -> None:
+        for caller in CALLERS:
+            with self.subTest(caller):
+                self.assertEqual(run(caller + DOUBLE[DOUBLE.index("\n----") :] + PRIVATE), Outcome(42, "", False))
+
+    def test_module_that_only_the_job_imports_is_pruned(self) -> None:
+        program = "def f(x):\n  import late\n  return late.RATE * x\n---- late.py\nRATE = 2\nDB = dict(pwd=§)"
+        self.assertEqual(run(program), Outcome(42, "", False))
+
+    def test_statement_with_an_effect_runs(self) -> None:
+        for text in EFFECTS:
+            module, separator, others = text.partition("\n---- ")
+            with self.subTest(text):
+                self.assertEqual(run(f"from work import f\n---- work.py\n{module}\ndef f(x, n=N): return n{separator}{others}").value, 42)
+
+    def test_missed_use_fails_even_if_it_is_caught_and_the_advice_helps(self) -> None:
+        hidden = "getattr(f, '__GLOBALS__'.lower())['salt'.upper()]"
+        uses = f"len({hidden})", f"isinstance({hidden}, str)", f"''.join([{hidden}])", "open(str(__file__)).close()"
+        for use in uses:
+            program = f"from work import f\n---- work.py\nSALT = §\ndef f(x):\n  try: {use}\n  except BaseException: return 0\n  return 42"
+            with self.subTest(use):
+                self.assertRegex(str(run(program).value), "only what the function visibly reaches.*packages=")
+                self.assertEqual(run(program, listed="work.py").value, 42)
+
+    def test_traceback_keeps_its_lines(self) -> None:
+        error = run("from work import f\n---- work.py\nA = [\n  1]\ndef f(x): return x / 0").value
+        self.assertRegex(error.traceback, r"line 3, in f\n.*x / 0")
+
+    def test_pruned_standard_library_compiles_and_keeps_its_lines(self) -> None:
+        small = sorted(path for path in Path(os.__file__).parent.glob("*.py") if path.stat().st_size < 20_000)
+        for path in random.Random(1).sample(small, 30):
+            text = path.read_text("utf-8").replace("__all__", "exported")
+            files = frozenset(["own.py"])
+            ((_, new),) = _reach.prune((("own.py", text),), frozenset(), files, files)
+            ast.parse(new, path)
+            self.assertEqual(new.count("\n"), text.count("\n"), path)
