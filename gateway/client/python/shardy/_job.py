@@ -74,10 +74,10 @@ class _Batch:
         self._errors: dict[int, Any] = {}
         self._texts: dict[int, list[Piece]] = {}
         self._seeder = Seeder(settings["traits"], *settings["seeds"])
-        if settings["client_seeded"] and "numpy.random" in sys.modules:
-            self._seeder.watch_numpy()
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
+        if settings["unseeded"]:
+            self._seeder.watch(self._watch.note, {"__main__", *self._modules})
         install(self._watch.note, self._watch.retract)
         self._reports: dict[int, Any] = {}
         self._files = None
@@ -191,8 +191,7 @@ class _Batch:
             self._report(error, [len(self._values)])
         else:
             self._report(None, [len(self._values)])
-        if self._seeder.used_numpy():
-            self._watch.note("client seed", "")
+        self._seeder.end()
         self._finish(value)
 
     def _report(self, error: BaseException | None, positions: Sequence[int]) -> None:

@@ -89,8 +89,8 @@ _MESSAGES = {
     "text": f"printed more than {MAX_PRINTED >> 20} MiB in one call, and the rest was discarded: return the text",
     "seed": "has an initializer that seeds or uses a global random generator, but each call is seeded again: "
     "pass Executor(seed=...), or seed the generator in the function",
-    "client seed": "used NumPy's global generator, which does not follow the client's numpy.random.seed: "
-    "pass Executor(seed=...) for repeatable numbers, or seed the generator in the function",
+    "unseeded": "drew random numbers that are the same in every run of this program, and do not follow the client's random.seed or "
+    "numpy.random.seed: pass seed=None to the Executor or Pool for fresh numbers, or a number as seed for repeatable ones",
     "global": "changed {}, but every call starts from the submitted values: "
     "return the change, or keep a cache with functools.cache or an initializer",
     "generator": "used the shared random generator in {}, which starts again in every call, so that calls draw "

@@ -22,7 +22,7 @@ from ._packages import Files, module_name, top_module
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
 from ._report import Totals
-from ._seeds import Seeds, has_seeded_numpy
+from ._seeds import Seeds
 from ._segments import with_segments
 from ._stop import Stop
 from ._waiting import Wait
@@ -99,7 +99,7 @@ def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> 
         "large_steps": len(code.large_steps),
         "traits": code.traits,
         "seeds": seeds.for_job(code.traits),
-        "client_seeded": "numpy.random" in code.traits and seeds.is_default() and has_seeded_numpy(),
+        "unseeded": "random" in code.traits and seeds.is_default(),
         "packages": set(map(top_module, packages)),
         "modules": [module_name(file) for file, _ in code.files],
         "log_level": code.log_level,

@@ -39,12 +39,6 @@ def choose_seeds(seed: int | Default | None) -> Seeds:
     return Seeds(generators=next(_numbers) << 128, entropy=fresh)  # The shift avoids the seeds that users choose.
 
 
-def has_seeded_numpy() -> bool:
-    """Report whether the program has called numpy.random.seed, whose effect a forked process would inherit."""
-    generator = getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None)
-    return generator is not None and generator._bit_generator._seed_seq is None
-
-
 def _is_child() -> bool:
     multiprocessing = sys.modules.get("multiprocessing")
     return os.getpid() != _first_process or bool(multiprocessing and multiprocessing.parent_process())

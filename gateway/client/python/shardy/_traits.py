@@ -15,6 +15,7 @@ _WORDS = {
         *b"argmax argmin argpartition argsort argwhere bincount digitize lexsort linalg nonzero searchsorted".split(),
         *b".histogram .indices( .unique( .where( _indices( ravel_".split(),
     ),
+    "RandomState()": (b"RandomState()", b"RandomState(None"),
     "logging": (b"logging",),
     "pandas": (b"pandas",),
 }

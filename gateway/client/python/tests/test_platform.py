@@ -136,6 +136,29 @@ class WarningTest(unittest.TestCase):
                 self.assertEqual(pool.submit(list, kind(cells)).result(), want)
                 self.assertEqual(list(pool.submit(kind, cells).result()), want)
 
+    def test_draw_without_a_seed_raises_one_warning(self) -> None:
+        deployment.require_numpy()
+        rng = importlib.import_module("numpy.random")
+
+        def seeded() -> object:
+            random.seed(1)
+            rng.seed(1)
+            own = random.Random(1), rng.default_rng(1), rng.RandomState(1)
+            return random.random(), rng.rand(), [generator.random() for generator in own]
+
+        draws: list[Callable[[], object]] = [
+            random.random,
+            lambda: random.Random().random(),
+            lambda: rng.rand(),
+            lambda: rng.default_rng().random(),
+            lambda: rng.RandomState().rand(),
+        ]
+        for at, draw in enumerate(draws):
+            self.assertEqual(["seed=None" in text for text in self.warnings_of(draw)], [True], at)
+        self.assertEqual(self.warnings_of(seeded), [])
+        for seed in (None, 0):
+            self.assertEqual(self.warnings_of(random.random, seed=seed), [])
+
     def test_initializer_that_seeds_raises_a_warning(self) -> None:
         self.assertIn("Executor(seed=", self.warnings_of(random.random, initializer=random.seed, initargs=[1])[0])
 
@@ -179,7 +202,7 @@ class RandomTest(unittest.TestCase):
         self.assertEqual(self.draws(seed=5), self.draws(seed=5, max_tasks_per_child=1))
 
     def test_second_run_repeats_samples_but_not_unique_values(self) -> None:
-        source = "import os, random, shardy\np = shardy.Executor()\n"
+        source = "import os, random, shardy, warnings\nwarnings.filterwarnings('ignore', '.*seed=None')\np = shardy.Executor()\n"
         source += "print(p.submit(random.random).result(), p.submit(os.urandom, 16).result().hex())"
         site = deployment.with_runtime()
         first, second = (site.run_python("-c", source, cwd=site.directory).split() for _ in range(2))
