@@ -19,6 +19,11 @@ if TYPE_CHECKING:
 # The limits are those of "shardy run --package".
 MAX_BYTES = 128 << 20
 MAX_FILES = 50_000
+_OPEN_LICENCE = re.compile(
+    r"\b(OSI Approved|Apache|0?BSD|BSL|CC0|EPL|EUPL|[AL]?GPL|HPND|ISC|MIT|MPL|PSFL?|Python-2|Unlicense|Zlib|ZPL|Public Domain"
+    r"|Permission is hereby granted|Redistribution and use|General Public License)(v?\d)?\b",
+    re.IGNORECASE,
+)
 
 Files = dict[str, bytes]
 
@@ -176,8 +181,8 @@ def _read_distributions(names: list[str], provided: Collection[str], unasked: bo
             if current in names:  # The package works here without a missing requirement.
                 yield from _read_importable(current)
             continue
-        if unasked and _is_direct(distribution):
-            raise _unlisted(current, "was installed from a path or a URL")
+        if unasked and (reason := _why_private(distribution)):
+            raise _unlisted(current, reason)
         listed = [
             file
             for file in distribution.files or ()
@@ -199,10 +204,15 @@ def _read_distributions(names: list[str], provided: Collection[str], unasked: bo
         pending += [requirement for requirement in dict.fromkeys(required) if requirement not in pending]
 
 
-def _is_direct(distribution: "Distribution") -> bool:
-    """Report whether a distribution did not come from an index. Conda's packages name the directory of their build."""
+def _why_private(distribution: "Distribution") -> str:
+    """Installers do not record the index that a package came from, so only its licence shows that it may be passed on."""
     installer = (distribution.read_text("INSTALLER") or "").strip()
-    return installer != "conda" and distribution.read_text("direct_url.json") is not None
+    if installer != "conda" and distribution.read_text("direct_url.json") is not None:  # Conda names the directory of the build.
+        return "was installed from a path or a URL"
+    terms = "\n".join(line for key in ("Classifier", "License", "License-Expression") for line in distribution.metadata.get_all(key) or ())
+    if re.search(r"(?im)^Private ::", terms):
+        return "has the classifier Private"
+    return "" if _OPEN_LICENCE.search(terms) else "declares no open-source licence"
 
 
 def _unlisted(name: str, reason: str) -> TransferError:

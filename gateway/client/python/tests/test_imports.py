@@ -29,11 +29,11 @@ class ImportTest(unittest.TestCase):
         mock.patch.object(_installed, "_announced", set()).start()
         self.notice = mock.patch.object(_installed.log, "warning").start()
 
-    def install(self, name: str, source: str = "", requires: str = "", url: str = "", installer: str = "pip") -> None:
+    def install(self, name: str, source: str = "", requires: str = "", url: str = "", installer: str = "pip", terms: str = "License: MIT") -> None:
         (self.site / f"{name}.py").write_text(source)
         info = self.site / f"{name}-1.dist-info"
         info.mkdir()
-        (info / "METADATA").write_text(f"Name: {name}\n" + (requires and f"Requires-Dist: {requires}\n"))
+        (info / "METADATA").write_text(f"Name: {name}\n{terms}\n" + (requires and f"Requires-Dist: {requires}\n"))
         (info / "RECORD").write_text(f"{name}.py,,\n")
         (info / "INSTALLER").write_text(installer)
         if url:
@@ -88,7 +88,10 @@ class ImportTest(unittest.TestCase):
         self.install("pricing", url=DIRECT)
         self.install("wrapper", requires="pricing")
         (self.site / "copied.py").write_text("")
-        for module, private in {"pricing": "pricing", "wrapper": "pricing", "copied": "copied"}.items():
+        indexed = {"bare": "Version: 1", "closed": "License: UNLICENSED, limited", "marked": "License: MIT\nClassifier: Private :: Do Not Upload"}
+        for name, terms in indexed.items():
+            self.install(name, terms=terms)
+        for module, private in ({name: name for name in ("pricing", "copied", *indexed)} | {"wrapper": "pricing"}).items():
             with self.assertRaisesRegex(shardy.TransferError, rf"may be private.*packages=\['{private}'\]"):
                 self.code(module)
             self.assertEqual(self.code(module, private).installed, {module} - {private})
