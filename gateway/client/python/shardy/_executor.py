@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from types import TracebackType
 from typing import Any, ParamSpec, TypeVar, get_args
 
+from . import _termination
 from ._batching import MAX_SIZE
 from ._calls import Function, Preparer, Setup
 from ._choice import RUNTIME_OF
@@ -112,6 +113,7 @@ class Executor(concurrent.futures.Executor):
         self._lock = PerProcess(threading.RLock)  # It guards the fields below.
         self._preparer = PerProcess(lambda: Preparer(runtime.provides, installed, initialize, credentials))
         self._last_setup: Setup | None = None
+        _termination.update(expected=True)  # Another thread may submit the calls.
 
     def __enter__(self) -> "Executor":
         return self
@@ -200,6 +202,7 @@ class Executor(concurrent.futures.Executor):
         except KeyboardInterrupt:
             self._scheduler.get().cancel_all()
             raise
+        _termination.update()
         if self._owns_client:
             self._client.close()
         self._scheduler.get().notices.show()

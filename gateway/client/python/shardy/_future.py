@@ -3,6 +3,7 @@
 import concurrent.futures
 import os
 import threading
+import weakref
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -17,14 +18,16 @@ ITEM_BITS = 32  # An ordinal is the number of the submit or map, followed by the
 
 
 class _Waiters(list[Any]):
-    """Makes concurrent.futures.wait and as_completed interruptible.
+    """Makes concurrent.futures.wait and as_completed interruptible, and makes them fail for a call of the parent process.
 
     They append a waiter while they hold the locks of all its futures, so its event is still unused.
     """
 
-    __slots__ = ()
+    __slots__ = ("future",)
+    future: "Future[Any]"  # a weak proxy
 
     def append(self, waiter: Any) -> None:
+        self.future._require_reachable()
         if type(waiter.event) is threading.Event:
             waiter.event = _signals.Event()
         super().append(waiter)
@@ -41,7 +44,8 @@ class Future(concurrent.futures.Future[T]):
 
     def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
         super().__init__()
-        self._waiters = _Waiters()
+        self._waiters: _Waiters = _Waiters()
+        self._waiters.future = weakref.proxy(self)
         self.item = item  # the positional arguments of the call
         self.keywords = keywords
         self._argument = argument

@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Callable, Generator, Iterator
 from types import TracebackType
 
-from . import _signals, _submit
+from . import _signals, _submit, _termination
 from ._channel import Channel, Kind, log
 from ._errors import APIError, Error, Failure, NotFoundError, PipelineError, VerificationWarning
 from ._explain import pipeline_wait
@@ -187,6 +187,9 @@ class Pipeline:
             self._readers.add(stop)
             if self._upload_error:
                 stop.set()
+        if self._owned and not self._is_inherited():
+            _termination.actions.get()[stop] = lambda: self._abandon("the client was terminated")
+            _termination.update()
         try:
             yield stop
         except KeyboardInterrupt:
@@ -197,6 +200,8 @@ class Pipeline:
             if not self._upload_error:
                 raise
         finally:
+            if _termination.actions.get().pop(stop, None):
+                _termination.update()
             with self._lock.get():
                 self._readers.discard(stop)
         if self._upload and self._upload_error:

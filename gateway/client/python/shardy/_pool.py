@@ -4,6 +4,7 @@ import collections
 import concurrent.futures
 import itertools
 import multiprocessing
+import os
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sized
@@ -46,6 +47,7 @@ class Pool:
         arguments = {"max_workers": processes, "max_tasks_per_child": maxtasksperchild, **arguments}
         self._executor = Executor(initializer=initializer, initargs=initargs, **arguments)
         self._processes = self._executor._max_workers  # Programs read this attribute of multiprocessing.Pool.
+        self._pid = os.getpid()
         self._callbacks = Serial()
         self._changed = threading.Condition()  # It guards the fields below, and those of the results and iterators.
         self._open: set[Future[Any]] = set()
@@ -148,7 +150,7 @@ class Pool:
                 raise ValueError("Pool is still running: call close or terminate before join")
             self._joining = True
             self._changed.notify_all()
-            _signals.wait_for(self._changed, lambda: not self._busy or self._terminated)
+        self._wait(lambda: not self._busy, None)
         self._shutdown(cancel=False)
 
     def _require_running(self) -> None:
@@ -197,6 +199,8 @@ class Pool:
 
     def _wait(self, condition: Callable[[], object], timeout: float | None) -> bool:
         with self._changed:
+            for call in self._open if os.getpid() != self._pid and not condition() else ():
+                call._require_reachable()
             _signals.wait_for(self._changed, lambda: condition() or self._terminated, timeout)
             return bool(condition())
 

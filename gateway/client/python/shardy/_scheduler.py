@@ -18,7 +18,7 @@ import weakref
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from . import _signals
+from . import _signals, _termination
 from ._batching import STALL, Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
@@ -350,6 +350,8 @@ class Scheduler:
                 threading.Thread(target=self._dispatch, name="shardy-dispatcher", daemon=True).start()
                 self._dispatching = True
                 atexit.register(self._cancel_at_exit)
+                _termination.actions.get()[self] = self._cancel_at_exit
+                _termination.update()
 
     def end_series(self, series: int) -> None:
         """Stop waiting for further calls of a series."""
@@ -438,6 +440,7 @@ class Scheduler:
                 if self._is_idle():
                     self._dispatching = False
                     atexit.unregister(self._cancel_at_exit)
+                    del _termination.actions.get()[self]
                     self.changed.notify_all()
                     return
 

@@ -115,10 +115,10 @@ class Deployment:
 
         return wait_for(find, f"the pipeline {json.dumps(name)} to be {state}")
 
-    def interrupt(self, process: "subprocess.Popen[str]", name: str) -> str:
-        """Send Ctrl-C once the named pipeline runs, wait until it is cancelled, and return the process's standard error."""
+    def interrupt(self, process: "subprocess.Popen[str]", name: str, number: int = signal.SIGINT) -> str:
+        """Send a signal once the named pipeline runs, wait until it is cancelled, and return the process's standard error."""
         self.wait_for_pipeline(name, "running")
-        process.send_signal(signal.SIGINT)
+        process.send_signal(number)
         _, errors = process.communicate(timeout=TIMEOUT)
         self.wait_for_pipeline(name, "cancelled")
         return errors

@@ -76,6 +76,25 @@ class ForkTest(unittest.TestCase):
         """
         self.assertEqual(self.run_script(deployment.with_runtime(), script), ["True [2, 3]", "1"])
 
+    def test_child_cannot_wait_for_calls_of_its_parent(self) -> None:
+        script = """
+            with shardy.Pool() as pool:
+                with pool._executor._scheduler.get().changed:  # While this lock is held, the calls cannot be sent.
+                    pending = [pool._executor.submit(abs, -1)]
+                    result = pool.apply_async(abs, [-2])
+                    child = os.fork()
+                if not child:
+                    for wait in (lambda t: shardy.wait(pending, t), lambda t: next(shardy.as_completed(pending, t)), result.get):
+                        try:
+                            wait(5)
+                        except RuntimeError as error:
+                            print("before a fork" in str(error))
+                    os._exit(0)
+                os.wait()
+                print(result.get())
+        """
+        self.assertEqual(self.run_script(deployment.with_runtime(), script), ["True", "True", "True", "2"])
+
 
 class PickleTest(unittest.TestCase):
     def test_errors_can_leave_a_process(self) -> None:

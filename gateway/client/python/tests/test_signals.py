@@ -1,4 +1,4 @@
-"""Tests Ctrl-C when a thread other than the main one receives it."""
+"""Tests Ctrl-C when a thread other than the main one receives it, and the signals that end a program."""
 
 import signal
 import unittest
@@ -50,6 +50,28 @@ class InterruptTest(unittest.TestCase):
             (directory / "main.py").write_text(PRELUDE + statement)
             with self.subTest(kind), site.python("main.py", name, cwd=directory) as process:
                 self.assertIn("KeyboardInterrupt", site.interrupt(process, name))
+
+    def test_termination_cancels_and_keeps_the_exit_status(self) -> None:
+        site = deployment.with_runtime()
+        directory = deployment.directory()
+        program = site.client().admit(echo())
+        in_thread = "threading.Thread(target=shardy.Pool(options=options).map, args=(endless, [0])).start()"
+        reading = UPLOAD.replace('print("submitted", flush=True)', "results = pipeline.results(); next(results); print(flush=True)")
+        cases = (signal.SIGTERM, WAITS["shutdown"]), (signal.SIGHUP, in_thread), (signal.SIGTERM, reading)
+        for at, (number, statement) in enumerate(cases):
+            name = f"terminated {at}"
+            (directory / "main.py").write_text(f"{PRELUDE}signal.signal(signal.SIGHUP, signal.SIG_DFL)\n{statement}")
+            with self.subTest(at), site.python("main.py", name, program.name, cwd=directory) as process:
+                if process.stdout and statement == reading:
+                    process.stdout.readline()
+                site.interrupt(process, name, number)
+                self.assertEqual(process.returncode, -number)
+
+    def test_handlers_are_left_as_they_were(self) -> None:
+        site = deployment.with_runtime()
+        source = "import shardy, signal as s\ns.signal(s.SIGHUP, print)\nwith shardy.Executor() as pool: pool.submit(abs, 1)\n"
+        source += "print(s.getsignal(s.SIGHUP) is print, s.getsignal(s.SIGTERM) is s.SIG_DFL)"
+        self.assertEqual(site.run_python("-c", source, cwd=site.directory), "True True\n")
 
     def test_upload_is_cancelled(self) -> None:
         site = deployment.with_liar()
