@@ -8,13 +8,12 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ._syntax import nodes_of, origin_of, variables_of
+from ._syntax import cached_nodes, origin_of, variables_of
 
 _MUTATORS = frozenset("add append clear discard extend insert pop remove setdefault update".split())
 _SETTER = re.compile("set|config|register|enable|disable|use")
 _COMPUTED_ASSIGNMENT = re.compile(r"setattr\((?!self\b)|\b(exec|globals|patch[\w.]*)\(|((?<!self)\.__dict__|vars\([\w.]*\))(\.update|\[)")
 _UNSEEDED = re.compile(r"[\w.]*\b(Random|default_rng|RandomState)\(\)")
-_nodes = functools.lru_cache(maxsize=256)(nodes_of)
 
 
 @dataclass
@@ -38,7 +37,7 @@ def changes_in_file(path: str) -> Changes:
 @functools.lru_cache(maxsize=256)
 def changes_in(texts: tuple[str, ...]) -> Changes:
     """Examine a file, or the cells of a notebook."""
-    tree = ast.Module(body=[node for text in texts for node in _nodes(text)[0].body], type_ignores=[])
+    tree = ast.Module(body=[node for text in texts for node in cached_nodes(text)[0].body], type_ignores=[])
     nodes = list(ast.walk(tree))
     imported = _imported(nodes)
     computed, located = _computed(tree)

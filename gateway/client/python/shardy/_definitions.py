@@ -12,6 +12,8 @@ import warnings
 from collections.abc import Iterator
 from typing import Any
 
+from ._syntax import FUNCTIONS, around, cached_nodes
+
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 # Whether the compiler emits these depends on the layout of the lines, on the names that the module imports, or on
@@ -85,15 +87,8 @@ def mangled(name: str, class_name: str) -> str:
 @functools.lru_cache(maxsize=256)
 def _last_lines(module: bytes) -> dict[str, int]:
     """Return the last line on which each function or method is defined unconditionally, by its qualified name."""
-    lines: dict[str, int] = {}
-    with contextlib.suppress(SyntaxError):
-        pending = [("", node) for node in _tree(module).body]
-        for prefix, node in pending:
-            if isinstance(node, ast.ClassDef):
-                pending += [(f"{prefix}{node.name}.", child) for child in node.body]
-            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                lines[prefix + node.name] = node.lineno
-    return lines
+    paths = (list(around(node))[::-1] for node in cached_nodes(module) if isinstance(node, FUNCTIONS))
+    return {".".join(one.name for one in path): path[-1].lineno for path in paths if all(isinstance(one, ast.ClassDef) for one in path[:-1])}
 
 
 def defaults_of(function: types.FunctionType) -> dict[str, object]:
@@ -188,26 +183,12 @@ def _summary_of_constant(value: object) -> object:
 def definitions_in(text: str | bytes) -> dict[tuple[str, int], list[tuple[Definition, str]]]:
     """Index the definitions in a file by their name and the first line of their code."""
     index: dict[tuple[str, int], list[tuple[Definition, str]]] = {}
-    try:
-        pending: list[tuple[ast.AST, str]] = [(_tree(text), "")]
-    except (SyntaxError, ValueError):
-        return index
-    for node, class_name in pending:
-        if isinstance(node, ast.Lambda):
-            index.setdefault(("<lambda>", node.lineno), []).append((node, class_name))
-        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            index.setdefault((node.name, min(n.lineno for n in (node, *node.decorator_list))), []).append((node, class_name))
-        pending += [(child, node.name if isinstance(node, ast.ClassDef) else class_name) for child in ast.iter_child_nodes(node)]
+    for node in cached_nodes(text):
+        if isinstance(node, Definition):
+            line = min(one.lineno for one in (node, *getattr(node, "decorator_list", ())))
+            class_name = next((one.name for one in around(node) if isinstance(one, ast.ClassDef)), "")
+            index.setdefault((getattr(node, "name", "<lambda>"), line), []).append((node, class_name))
     return index
-
-
-def parse(text: str | bytes) -> ast.Module:
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # The interpreter has already shown them.
-        return ast.parse(text)
-
-
-_tree = functools.lru_cache(maxsize=256)(parse)
 
 
 def nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:

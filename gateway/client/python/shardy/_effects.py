@@ -96,7 +96,7 @@ class Effects:
         if followed and path[0] in self._modules and path[1:]:
             yield from self._resolve(path[1:], effect, followed)
         elif not setters:  # It is built in, or the variable of a class or a comprehension.
-            has_star = not all(map(self._is_own, self._setters["*"]))
+            has_star = any(isinstance(one, ast.alias) and not self._is_own(one) for one in self._setters["*"])
             effect.is_unknown |= bool(has_star or followed or _OUTWARD.fullmatch(path[0]))
         for setter in setters:
             value = getattr(setter, "value", None)

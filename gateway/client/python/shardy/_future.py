@@ -11,6 +11,7 @@ from . import _signals
 from ._calls import Setup
 from ._file_plan import Wishes
 from ._notices import Notices
+from ._process import require_process
 
 T = TypeVar("T")
 
@@ -44,7 +45,7 @@ class Future(concurrent.futures.Future[T]):
 
     def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
         super().__init__()
-        self._waiters: _Waiters = _Waiters()
+        self._waiters = _Waiters()
         self._waiters.future = weakref.proxy(self)
         self.item = item  # the positional arguments of the call
         self.keywords = keywords
@@ -79,9 +80,8 @@ class Future(concurrent.futures.Future[T]):
         super().exception(0)  # This raises CancelledError or TimeoutError.
 
     def _require_reachable(self) -> None:
-        """Refuse to wait in the child of a fork, which lacks the thread that would deliver the outcome."""
-        if self._state == "PENDING" and os.getpid() != self._pid:
-            raise RuntimeError(f"process {self._pid} submitted this call before a fork: wait for its result there")
+        if self._state == "PENDING":
+            require_process(self._pid)
 
     def cancel(self) -> bool:
         """Cancel the call unless it is done. Its pipeline is cancelled once none of its calls remain."""

@@ -10,7 +10,9 @@ EQUAL_WITHIN = 1e-10  # relative to the largest eigenvalue
 
 
 def is_arbitrary_order(caller: types.FrameType, event: str, args: tuple[Any, ...]) -> bool:
-    return not _is_internal_sort(caller) and (event == "numpy.argpartition" or has_ties(*args))
+    """The sorts inside NumPy do not depend on the order of ties, and _job_pandas watches those of pandas."""
+    is_internal = str(caller.f_globals.get("__name__")).partition(".")[0] in ("numpy", "pandas")
+    return not is_internal and (event == "numpy.argpartition" or has_ties(*args))
 
 
 def has_arbitrary_vectors(decomposition: str, result: Any) -> bool:
@@ -25,13 +27,6 @@ def has_arbitrary_vectors(decomposition: str, result: Any) -> bool:
         return True
     tolerance = EQUAL_WITHIN * abs(values).max(axis=-1, keepdims=True)
     return bool((abs(numpy.diff(values)) <= tolerance).any())
-
-
-def _is_internal_sort(frame: types.FrameType) -> bool:
-    """The sorts inside NumPy do not depend on the order of ties, and _job_pandas watches those of pandas."""
-    while frame.f_back and frame.f_globals.get("__name__") == "numpy._core.fromnumeric":
-        frame = frame.f_back
-    return str(frame.f_globals.get("__name__")).partition(".")[0] in ("numpy", "pandas")
 
 
 def has_ties(array: Any, order: Any, axis: int) -> bool:

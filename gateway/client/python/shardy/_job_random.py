@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Collection
 from typing import Any
 
-from ._job_withheld import caller
+from ._job_withheld import nearest_frame
 
 
 class Seeder:
@@ -20,6 +20,7 @@ class Seeder:
         self._entropy = entropy
         self._ordinal = 0
         self._note: Callable[[str, str], None] | None = None  # It is set while draws are watched.
+        self._modules: Collection[str] = ()
         self._starts: dict[str, object] = {}  # the states of the global generators that the call has not seeded itself
         seed_generator = random.Random.seed
 
@@ -75,7 +76,7 @@ class Seeder:
             raise ValueError("negative argument not allowed")
         self._draws += 1
         if self._note and self._entropy == self._seed:
-            frame = caller(__name__, "random")
+            frame = nearest_frame(__name__, "random")
             # RandomState(7) also asks for entropy, which it discards.
             is_discarded = "RandomState" in frame.f_code.co_names and "RandomState()" not in self._generators
             if frame.f_globals.get("__name__") in self._modules and not is_discarded:

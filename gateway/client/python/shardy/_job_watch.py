@@ -15,8 +15,8 @@ from typing import Any
 
 from ._job_missing import FAILURES, LOOKUP_ERRORS, check_rejection, missing_capability, missing_names, statements, unset
 from ._job_numpy import DECOMPOSITIONS, SORT_EVENTS, has_arbitrary_vectors, is_arbitrary_order
+from ._job_withheld import nearest_frame, uses
 from ._layout import has_fixed_hash
-from ._job_withheld import caller
 from ._site import SITE
 
 MAX_DETAILS = 4096  # of each kind
@@ -154,7 +154,7 @@ class Watch:
 
     def _importing_library(self) -> str:
         """Return the library that attempts the current import, or "" if the runtime is only loading its own modules."""
-        frame = caller(__name__, "importlib", "_frozen_importlib")
+        frame = nearest_frame(__name__, "importlib", "_frozen_importlib")
         library = str(frame.f_globals.get("__name__")).partition(".")[0]
         is_sent = library in self._packages and frame.f_code.co_filename.startswith(SITE)
         return library if library not in _QUIET_IMPORT and (is_sent or self._origin(_QUIET_IMPORT)) else ""
@@ -164,6 +164,7 @@ class Watch:
         frame = sys._getframe(1)
         module = frame.f_globals.get("__name__")
         check_rejection(error)
+        uses.raised(code, error)
         if module in FAILURES:
             if (found := missing_capability(frame, error)) and self._origin(_QUIET_FAILURE):
                 self.note(*found)
@@ -183,9 +184,7 @@ class Watch:
 
         The libraries act on their own behalf. With through, all others do. So does a package while it is imported.
         """
-        frame: types.FrameType | None = sys._getframe(1)
-        while frame and frame.f_globals.get("__name__") in _OBSERVERS:
-            frame = frame.f_back
+        frame: types.FrameType | None = nearest_frame(*_OBSERVERS)
         origin = "user"
         while frame:
             file = frame.f_code.co_filename
@@ -317,7 +316,7 @@ class Watch:
             elif event == "exec" and getattr(args[0], "co_filename", "").endswith(_WORKBOOK_PROPERTIES):
                 self._excuse_constructors(args[0])
             elif event in SORT_EVENTS and "order" not in self._notes:
-                if is_arbitrary_order(sys._getframe(1), event, args):
+                if is_arbitrary_order(nearest_frame(__name__, "numpy._core.fromnumeric"), event, args):
                     self.note("order", event)
 
         sys.addaudithook(audit)
@@ -329,6 +328,8 @@ class Watch:
     def _file_event(self, event: str, args: tuple[Any, ...]) -> None:
         if event == "sqlite3.connect" and args[0] == "":  # This names a temporary database.
             return
+        if event in ("open", "sqlite3.connect", "os.rename"):
+            uses.opened(_absolute(args[0]))
         path = _absolute(args[_CREATIONS.get(event, 0)])
         if not path or path.startswith(("/dev/", _SUPPORT)):
             return

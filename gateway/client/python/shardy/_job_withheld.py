@@ -8,7 +8,7 @@ import builtins
 import os
 import sys
 import types
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from ._site import SITE
@@ -16,7 +16,6 @@ from ._site import SITE
 FACTORY = "__withheld__"  # In source code, a call of this built-in function replaces a literal.
 UNREACHED = "only what the function visibly reaches is sent: if workers may read the whole module, list its file or package in Executor(packages=[...])"
 _SOURCE_READERS = ("_frozen_importlib_external", "importlib._bootstrap_external", "tokenize")
-MONITOR = 4  # a tool ID of sys.monitoring that Python has not assigned
 
 
 class WithheldError(BaseException):
@@ -30,8 +29,9 @@ class Uses:
         self.note: Callable[[str, str], None] = lambda kind, detail: None
         self.retract: Callable[[str, str], None] = self.note
         self._first: WithheldError | None = None
-        self._places: dict[str, None] = {}
-        self._files: dict[str, bool] = {}  # for each path, whether it is a module that was sent in part
+        self.places: dict[str, None] = {}
+        self.withheld_files: set[str] = set()
+        self.pruned_files: set[str] = set()
 
     def fail(self, place: str) -> NoReturn:
         raise self._record(place)
@@ -49,19 +49,6 @@ class Uses:
             self._first = None
         return self._first or error
 
-    def watch_value(self, place: str) -> None:
-        monitoring = getattr(sys, "monitoring", None)
-        if monitoring and not self._places:
-            monitoring.use_tool_id(MONITOR, "shardy")
-            monitoring.register_callback(MONITOR, monitoring.events.RAISE, self._raised)
-            monitoring.set_events(MONITOR, monitoring.events.RAISE)
-        self._places[place] = None
-
-    def watch_files(self, withheld: Collection[str], pruned: Collection[str]) -> None:
-        if (withheld or pruned) and not self._files:
-            sys.addaudithook(self._audit)
-        self._files.update((os.path.join(SITE, name), name in pruned) for name in (*withheld, *pruned))
-
     def _record(self, place: str) -> WithheldError:
         error = WithheldError(
             f"{place} may be a credential, and was not sent because the function does not name it: "
@@ -74,13 +61,13 @@ class Uses:
         return error
 
     def _candidates(self) -> str:
-        places = list(self._places)
+        places = list(self.places)
         return " or ".join(places[:3]) + (" or another value" if places[3:] else "")
 
-    def _raised(self, code: types.CodeType, _: int, error: BaseException) -> None:
+    def raised(self, code: types.CodeType, error: BaseException) -> None:
         """C code such as str.join rejects a placeholder without calling it. Most of its messages name the type."""
         message = error.args[0] if type(error.args) is tuple and error.args else None
-        if type(message) is not str:
+        if type(message) is not str or not self.places:
             return
         if WithheldSecret.__name__ in message or "type str is not" in message:  # json reads __class__.
             self._record(self._candidates())
@@ -88,17 +75,16 @@ class Uses:
             if code.co_filename.startswith((SITE, "<shardy")):
                 self.note("withheld", self._candidates())
 
-    def _audit(self, event: str, args: tuple[Any, ...]) -> None:
-        if event in ("open", "sqlite3.connect", "os.rename") and isinstance(args[0], str | bytes | os.PathLike):
-            path = os.path.abspath(os.fsdecode(args[0]))
-            if self._files.get(path) is False:
-                self.fail(f"the file {os.path.relpath(path, SITE)}")
-            # The interpreter reads a module for its import and for tracebacks.
-            if path in self._files and caller("shardy._job_").f_globals.get("__name__") not in _SOURCE_READERS:
-                raise self.record(WithheldError(f"the text of {os.path.relpath(path, SITE)} cannot be read in a job, because {UNREACHED}"))
+    def opened(self, path: str) -> None:
+        name = os.path.normpath(path).removeprefix(SITE)
+        if name in self.withheld_files:
+            self.fail(f"the file {name}")
+        # The interpreter reads a module for its import and for tracebacks.
+        if name in self.pruned_files and nearest_frame("shardy._job_").f_globals.get("__name__") not in _SOURCE_READERS:
+            raise self.record(WithheldError(f"the text of {name} cannot be read in a job, because {UNREACHED}"))
 
 
-def caller(*skipped: str) -> types.FrameType:
+def nearest_frame(*skipped: str) -> types.FrameType:
     """Return the nearest frame whose module's name has none of the prefixes."""
     frame = sys._getframe(1)
     while frame.f_back and str(frame.f_globals.get("__name__")).startswith(skipped):
@@ -121,7 +107,7 @@ class WithheldSecret:
         self._place = place
         self._kind = bytes if is_bytes else str
         self._key = key
-        uses.watch_value(place)
+        uses.places[place] = None
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
@@ -141,7 +127,7 @@ class WithheldSecret:
         return self._use()
 
     def __repr__(self) -> str:
-        if caller(__name__, "inspect").f_code.co_name == "_process_class":  # A dataclass puts its defaults into its docstring.
+        if nearest_frame(__name__, "inspect").f_code.co_name == "_process_class":  # A dataclass puts its defaults into its docstring.
             return "..."
         uses.fail(self._place)
 

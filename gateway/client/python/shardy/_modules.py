@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from ._changes import changes_in, changes_in_file
 from ._codec import EncodeError
-from ._definitions import is_defined_in, parse
+from ._definitions import is_defined_in
 from ._effects import Effects
 from ._installed import Installed
 from ._job_missing import ImportPlan
@@ -22,7 +22,7 @@ from ._native import ADVICE, ON_CLIENT, refusal
 from ._packages import Files, module_name, top_module
 from ._singletons import constants
 from ._source import Import, imports_of, notebook_cells
-from ._syntax import nodes_of
+from ._syntax import nodes_of, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]

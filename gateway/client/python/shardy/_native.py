@@ -5,7 +5,7 @@ import importlib.util
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-from ._definitions import parse
+from ._syntax import parse
 
 NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 
@@ -18,7 +18,7 @@ ADVICE = {
     "numpy": f"convert its values with tolist(), or {_REBUILD}",
     "PIL": _REBUILD,
     "pandas": "run `cmd/python-runtime/build.sh --runtime python-pandas` in Shardy's repository; `shardy dev` finds "
-    "the runtime by itself, and an operator registers it with `shardy runtime add DIRECTORY`",
+    "the runtime by itself, and an operator registers it with `shardy runtime add DIRECTORY`. The Debian package has it in /usr/share/shardy",
     "cv2": f"use Pillow or NumPy in the function, or {ON_CLIENT}",
     "lxml": f"use xml.etree or the parser html.parser in the function, or {ON_CLIENT}",
     "matplotlib": "return the data, and plot it on the client",

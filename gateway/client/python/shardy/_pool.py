@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar
 from . import _signals
 from ._executor import Executor, _remaining
 from ._future import Future
+from ._process import require_process
 from ._report import Report
 from ._scheduler import More
 from ._serial import Serial, when_done
@@ -47,11 +48,10 @@ class Pool:
         arguments = {"max_workers": processes, "max_tasks_per_child": maxtasksperchild, **arguments}
         self._executor = Executor(initializer=initializer, initargs=initargs, **arguments)
         self._processes = self._executor._max_workers  # Programs read this attribute of multiprocessing.Pool.
-        self._pid = os.getpid()
         self._callbacks = Serial()
         self._changed = threading.Condition()  # It guards the fields below, and those of the results and iterators.
         self._open: set[Future[Any]] = set()
-        self._busy: set[object] = set()  # the results that are not ready, and the iterators that are reading items
+        self._busy: set[Any] = set()  # the results that are not ready, and the iterators that are reading items
         self._error: BaseException | None = None  # the first from a callback, until it is raised
         self._closed = False
         self._joining = False
@@ -150,7 +150,9 @@ class Pool:
                 raise ValueError("Pool is still running: call close or terminate before join")
             self._joining = True
             self._changed.notify_all()
-        self._wait(lambda: not self._busy, None)
+            for holder in self._busy:
+                require_process(holder._pid)
+            _signals.wait_for(self._changed, lambda: not self._busy or self._terminated)
         self._shutdown(cancel=False)
 
     def _require_running(self) -> None:
@@ -197,15 +199,15 @@ class Pool:
         if error:
             raise error
 
-    def _wait(self, condition: Callable[[], object], timeout: float | None) -> bool:
+    def _wait(self, pid: int, condition: Callable[[], object], timeout: float | None) -> bool:
         with self._changed:
-            for call in self._open if os.getpid() != self._pid and not condition() else ():
-                call._require_reachable()
+            if not condition():
+                require_process(pid)
             _signals.wait_for(self._changed, lambda: condition() or self._terminated, timeout)
             return bool(condition())
 
-    def _require(self, condition: Callable[[], object], timeout: float | None) -> None:
-        if not self._wait(condition, timeout):
+    def _require(self, pid: int, condition: Callable[[], object], timeout: float | None) -> None:
+        if not self._wait(pid, condition, timeout):
             raise multiprocessing.TimeoutError(_TERMINATED) if self._terminated else multiprocessing.TimeoutError()
 
 
@@ -214,6 +216,7 @@ class AsyncResult(Generic[T]):
 
     def __init__(self, pool: Pool, calls: list[Future[Any]], callback: Callback, error_callback: Callback, *, is_map: bool) -> None:
         self._pool = pool
+        self._pid = os.getpid()
         self._calls = calls
         self._callback = callback
         self._error_callback = error_callback
@@ -233,10 +236,10 @@ class AsyncResult(Generic[T]):
         return self._failure() is None
 
     def wait(self, timeout: float | None = None) -> None:
-        self._pool._wait(self.ready, timeout)
+        self._pool._wait(self._pid, self.ready, timeout)
 
     def get(self, timeout: float | None = None) -> T:
-        self._pool._require(self.ready, timeout)
+        self._pool._require(self._pid, self.ready, timeout)
         self._pool._check()
         return self._value()
 
@@ -281,6 +284,7 @@ class IMapIterator(Generic[T]):
     def __init__(self, pool: Pool, func: Callable[[Any], T], items: Iterable[Any], *, ordered: bool) -> None:
         pool._require_running()
         self._pool = pool
+        self._pid = os.getpid()
         self._ordered = ordered
         self._queue: collections.deque[Future[T]] = collections.deque()  # Without an order, calls join when they are done.
         self._unread = 0
@@ -302,7 +306,7 @@ class IMapIterator(Generic[T]):
     def next(self, timeout: float | None = None) -> T:
         pool = self._pool
         deadline = None if timeout is None else time.monotonic() + timeout
-        pool._require(self._has_outcome, timeout)
+        pool._require(self._pid, self._has_outcome, timeout)
         # A caller such as zip never asks for a value after the last one, so that one waits for the checks.
         if self not in pool._busy and self._unread <= 1:
             try:
@@ -312,7 +316,7 @@ class IMapIterator(Generic[T]):
             pool._executor._scheduler.get().notices.show(-1)
         pool._check()
         with pool._changed:
-            pool._require(self._has_outcome, _remaining(deadline))  # Another thread may have taken it.
+            pool._require(self._pid, self._has_outcome, _remaining(deadline))  # Another thread may have taken it.
             if not self._queue:
                 end = self._error or StopIteration()
                 self._error = None
@@ -333,7 +337,7 @@ class IMapIterator(Generic[T]):
         try:
             for calls in pool._executor._slices(func, [items], 1, More.AFTER_RESULTS):
                 self._add(calls)
-                pool._wait(lambda: self._unread < MAX_UNREAD or pool._joining, None)
+                pool._wait(self._pid, lambda: self._unread < MAX_UNREAD or pool._joining, None)
                 if pool._terminated:
                     return
         except BaseException as error:

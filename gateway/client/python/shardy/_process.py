@@ -7,6 +7,12 @@ from typing import Generic, TypeVar
 T = TypeVar("T")
 
 
+def require_process(pid: int) -> None:
+    """Refuse to wait in the child of a fork, which lacks the thread that would deliver an outcome."""
+    if os.getpid() != pid:
+        raise RuntimeError(f"process {pid} submitted this call before a fork: wait for its result there")
+
+
 class PerProcess(Generic[T]):
     """A value that each process makes for itself on first use. It is safe for concurrent use.
 

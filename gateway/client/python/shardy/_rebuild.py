@@ -179,7 +179,8 @@ class Builder(Reader):
 
     def step_credentials(self, released: tuple[tuple[int, Any], ...], withheld_files: tuple[str, ...], pruned_files: tuple[str, ...]) -> None:
         self._released = dict(released)
-        uses.watch_files(withheld_files, pruned_files)
+        uses.withheld_files.update(withheld_files)
+        uses.pruned_files.update(pruned_files)
 
     def step_namespace(self) -> dict[str, Any]:
         return {"__name__": MODULE, "__builtins__": builtins}  # C code imports modules through its caller's __builtins__.

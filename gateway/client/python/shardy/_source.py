@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ._codec import EncodeError
-from ._definitions import Definition, definitions_in, equal_definitions, mangled, nested_codes, parse, summary_of
+from ._definitions import Definition, definitions_in, equal_definitions, mangled, nested_codes, summary_of
+from ._syntax import parse
 
 _GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 # In getattr(module, "NAME") and getattr(module, "NAME", 0), one of these operations follows the string.

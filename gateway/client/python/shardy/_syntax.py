@@ -5,16 +5,21 @@ import contextlib
 import functools
 import io
 import tokenize
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
-
-from ._definitions import parse
 
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 DEFINITIONS = (*FUNCTIONS, ast.ClassDef)
 
 Node = Any  # an ast.AST that also has its parent, the parent's field, and its index in that field
 Texts = tuple[tuple[str, str], ...]  # each a file's name or a function's description, and its source
+
+
+def parse(text: str | bytes) -> ast.Module:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # The interpreter has already shown them.
+        return ast.parse(text)
 
 
 def nodes_of(text: str | bytes) -> list[Node]:
@@ -30,6 +35,9 @@ def nodes_of(text: str | bytes) -> list[Node]:
                     vars(child).update(parent=node, field=field, index=index)
                     nodes.append(child)
     return nodes
+
+
+cached_nodes = functools.lru_cache(maxsize=256)(nodes_of)
 
 
 def around(node: Node) -> Iterator[Node]:
