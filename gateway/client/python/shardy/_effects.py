@@ -5,6 +5,7 @@ the statements that set or change them in turn, lead only to libraries without s
 """
 
 import ast
+import builtins
 import collections
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -38,7 +39,7 @@ class Effect:
 
 
 class Effects:
-    """modules has the nodes of the user's modules by name. missing names the packages that are placeholders in the job."""
+    """modules has the nodes of the user's modules by name. missing names the packages that are placeholders, and their exports."""
 
     def __init__(self, modules: Mapping[str, list[Node]], missing: Collection[str] = ()) -> None:
         self._missing = missing
@@ -96,8 +97,8 @@ class Effects:
         if followed and path[0] in self._modules and path[1:]:
             yield from self._resolve(path[1:], effect, followed)
         elif not setters:  # It is built in, or the variable of a class or a comprehension.
-            has_star = any(isinstance(one, ast.alias) and not self._is_own(one) for one in self._setters["*"])
-            effect.is_unknown |= bool(has_star or followed or _OUTWARD.fullmatch(path[0]))
+            may_be_imported = not hasattr(builtins, path[0]) and not self._libraries("*").issubset(self._missing)
+            effect.is_unknown |= bool(may_be_imported or followed or _OUTWARD.fullmatch(path[0]))
         for setter in setters:
             value = getattr(setter, "value", None)
             if not isinstance(setter, ast.alias):
@@ -115,9 +116,13 @@ class Effects:
     def _is_own(self, alias: Node) -> bool:
         return bool(getattr(alias.parent, "level", 0)) or origin_of(alias)[0] in self._tops
 
+    def _libraries(self, name: str) -> set[str]:
+        return {origin_of(one)[0] for one in self._setters[name] if isinstance(one, ast.alias) and not self._is_own(one)}
+
     def _is_missing(self, node: Node) -> bool:
-        origins = [origin_of(one)[0] for one in self._setters[getattr(_root(node), "id", "")] if isinstance(one, ast.alias)]
-        return bool(origins) and all(origin in self._missing for origin in origins)
+        name = getattr(_root(node), "id", "")
+        origins = self._libraries(name) if self._setters[name] else {name}
+        return bool(name and origins) and origins.issubset(self._missing)
 
     def _evaluated(self, statement: Node, calls: bool) -> Iterator[Node]:
         """Yield the parts of a statement that run with it. With calls, so do the bodies of its functions."""

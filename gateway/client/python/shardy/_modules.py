@@ -222,7 +222,7 @@ class Modules:
 def _completed(plans: dict[str, ImportPlan], files: Files) -> dict[str, ImportPlan]:
     """Add the changes and the constants."""
     trees = {module_name(file): nodes_of(data) for file, data in files.items() if file.endswith(".py")}
-    effects = Effects(trees, {re.split("[.:]", key)[0] for plan in plans.values() for key in plan.missing})
+    effects = Effects(trees, {name for plan in plans.values() for key, (_, names) in plan.missing.items() for name in (re.split("[.:]", key)[0], *names)})
     names = ("__main__", *plans, *filter(is_own, list(sys.modules)))
     paths = {name: getattr(sys.modules.get(name), "__file__", None) or "" for name in names}
     for name in plans:
