@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 
 from ._syntax import DEFINITIONS, FUNCTIONS, Node, around, in_main_block, name_of, origin_of, scope_of, statements_of, variables_of
 
+MAX_SETTERS = 256  # The effect of a statement that depends on more is unknown, which bounds the time.
+
 _STATELESS = re.compile(
     r"""(abc|base64|builtins|collections|dataclasses|datetime|decimal|enum|fractions|functools|hashlib|json|math|numpy|pathlib|re|types|typing)\.
     |os\.(path\.|getenv|environ|cpu_count) |pandas\.(DataFrame|Series|read_) |itertools\.(product|chain|combinations) |contextlib\.(suppress|contextmanager)
@@ -56,18 +58,23 @@ class Effects:
                 if (target := _changed(node)) and not scope_of(_root(target)) and not any(map(in_main_block, around(node))):
                     # A function may store anything that it receives, as it may in a variable that it declares global.
                     setter = ast.Global([]) if _function_of(node) else list(around(node))[-1]
+                    if (isinstance(node, ast.Subscript) or name_of(node) in _MUTATORS) and sum(isinstance(part, ast.Name) for part in ast.walk(setter)) == 1:
+                        continue  # It only adds constants, as thousands of lines of a table may.
                     for name in {name_of(target), name_of(_root(target)), getattr(node, "attr", "")} - {""}:
                         self._setters[name].append(setter)
 
     def of(self, statement: Node) -> Effect:
         effect = Effect()
-        seen = set()
+        seen: set[Node] = set()  # paths and setters
         pending = list(self._evaluated(statement, calls=False))
         for node in pending:
             if isinstance(node, ast.Name) and (type(node.ctx) is ast.Load or type(vars(node)["parent"]) is ast.AugAssign) and not scope_of(node):
-                for setter in self._resolve(_path(node), effect, ()):
-                    pending += () if setter in seen else self._evaluated(setter, calls=True)
-                    seen.add(setter)
+                path = tuple(_path(node))
+                setters = set() if path in seen else set(self._resolve(list(path), effect, ())) - seen
+                seen.update(setters, [path])
+                if len(seen) > MAX_SETTERS:
+                    return Effect(is_unknown=True)
+                pending += (part for setter in setters for part in self._evaluated(setter, calls=True))
             elif not self._is_missing(node):
                 effect.is_unknown |= _is_outward(node)
             if effect.is_unknown:
@@ -99,7 +106,7 @@ class Effects:
         elif not setters:  # It is built in, or the variable of a class or a comprehension.
             may_be_imported = not hasattr(builtins, path[0]) and not self._libraries("*").issubset(self._missing)
             effect.is_unknown |= bool(may_be_imported or followed or _OUTWARD.fullmatch(path[0]))
-        for setter in setters:
+        for setter in {(*origin_of(one), self._is_own(one)) if isinstance(one, ast.alias) else one: one for one in setters}.values():
             value = getattr(setter, "value", None)
             if not isinstance(setter, ast.alias):
                 effect.variables.update(() if isinstance(value, ast.Constant) and path[0] in variables_of(setter) else path[:1])

@@ -85,6 +85,10 @@ class ReachTest(unittest.TestCase):
         program = "def f(x):\n  import late\n  return late.RATE * x\n---- late.py\nRATE = 2\nDB = dict(pwd=§)"
         self.assertEqual(run(program), Outcome(42, "", False))
 
+    def test_long_table_stays_on_the_client(self) -> None:
+        rows = "".join(f"T[{n}] = §\n" for n in range(1000))
+        self.assertEqual(run(DOUBLE + "T = {}\n" + rows), Outcome(42, "", False))
+
     def test_statement_with_an_effect_runs(self) -> None:
         for text in EFFECTS:
             module, separator, others = text.partition("\n---- ")
