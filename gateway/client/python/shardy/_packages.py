@@ -19,10 +19,15 @@ if TYPE_CHECKING:
 # The limits are those of "shardy run --package".
 MAX_BYTES = 128 << 20
 MAX_FILES = 50_000
-_OPEN_LICENCE = re.compile(
-    r"\b(OSI Approved|Apache|0?BSD|BSL|CC0|EPL|EUPL|[AL]?GPL|HPND|ISC|MIT|MPL|PSFL?|Python-2|Unlicense|Zlib|ZPL|Public Domain"
-    r"|Permission is hereby granted|Redistribution and use|General Public License)(v?\d)?\b",
-    re.IGNORECASE,
+_OPEN_CLASSIFIERS = ("License :: OSI Approved", "License :: Public Domain", "License :: CC0")
+_OPEN_NAMES = re.compile(
+    r"\b(apache|boost|bsd|cc0|epl|eupl|[al]?gpl|hpnd|isc|mit|mpl|psfl?|python-2|unlicense|zlib|zpl|0bsd|bsl-1\.0"
+    r"|public domain|python software foundation|(eclipse|general|mozilla) public)(?=v?\d|\b)"
+)
+_QUALIFIERS = frozenset("affero and clause cmu gnu later lesser licence license modified new only or revised simplified software the v version".split())
+_OPEN_GRANTS = (
+    "Permission is hereby granted, free of charge, to any person",
+    "Redistribution and use in source and binary forms, with or without modification, are permitted",
 )
 
 Files = dict[str, bytes]
@@ -209,10 +214,19 @@ def _why_private(distribution: "Distribution") -> str:
     installer = (distribution.read_text("INSTALLER") or "").strip()
     if installer != "conda" and distribution.read_text("direct_url.json") is not None:  # Conda names the directory of the build.
         return "was installed from a path or a URL"
-    terms = "\n".join(line for key in ("Classifier", "License", "License-Expression") for line in distribution.metadata.get_all(key) or ())
-    if re.search(r"(?im)^Private ::", terms):
+    classifiers = distribution.metadata.get_all("Classifier") or ()
+    if any(one.lower().startswith("private ::") for one in classifiers):
         return "has the classifier Private"
-    return "" if _OPEN_LICENCE.search(terms) else "declares no open-source licence"
+    licences = (text for key in ("License", "License-Expression") for text in distribution.metadata.get_all(key) or ())
+    is_open = any(one.startswith(_OPEN_CLASSIFIERS) for one in classifiers) or any(map(_is_open, licences))
+    return "" if is_open else "declares no known open-source licence"
+
+
+def _is_open(licence: str) -> bool:
+    """Report whether the first line only names open licences, or the text has the grant of the MIT or BSD licence."""
+    rest, names = _OPEN_NAMES.subn(" ", licence.strip().partition("\n")[0].lower())
+    is_named = names > 0 and _QUALIFIERS.issuperset(re.findall(r"[^\W\d]+", rest))
+    return is_named or any(grant in " ".join(licence.split()) for grant in _OPEN_GRANTS)
 
 
 def _unlisted(name: str, reason: str) -> TransferError:

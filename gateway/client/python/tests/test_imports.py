@@ -84,11 +84,26 @@ class ImportTest(unittest.TestCase):
             self.code("outer", "named")
         self.assertEqual([call.args[1] for call in self.notice.call_args_list], ["inner, outer"])
 
+    def test_open_package_need_not_be_listed(self) -> None:
+        declarations = (
+            "License: Python Software Foundation License",
+            "License: Mozilla Public License 2.0",
+            "License: GNU LGPLv3+",
+            "License: Copyright Ann\n        Permission is hereby granted, free of\n        charge, to any person",
+            "License-Expression: Apache-2.0 OR BSD-3-Clause",
+            "License: Dual\nClassifier: License :: OSI Approved :: BSD License",
+        )
+        for at, terms in enumerate(declarations):
+            self.install(f"open{at}", terms=terms)
+            self.assertEqual(self.code(f"open{at}").installed, {f"open{at}"})
+
     def test_private_package_must_be_listed(self) -> None:
         self.install("pricing", url=DIRECT)
         self.install("wrapper", requires="pricing")
         (self.site / "copied.py").write_text("")
         indexed = {"bare": "Version: 1", "closed": "License: UNLICENSED, limited", "marked": "License: MIT\nClassifier: Private :: Do Not Upload"}
+        closed = "Proprietary. Redistribution and use outside Acme are prohibited", "Nur mit Genehmigung", "Copyright MIT Lincoln Lab, internal", "BSL-1.1"
+        indexed |= {f"closed{at}": f"License: {text}" for at, text in enumerate(closed)}
         for name, terms in indexed.items():
             self.install(name, terms=terms)
         for module, private in ({name: name for name in ("pricing", "copied", *indexed)} | {"wrapper": "pricing"}).items():
