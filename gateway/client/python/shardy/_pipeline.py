@@ -4,6 +4,7 @@ import atexit
 import contextlib
 import itertools
 import os
+import signal
 import threading
 import warnings
 from collections.abc import Callable, Generator, Iterator
@@ -188,7 +189,7 @@ class Pipeline:
             if self._upload_error:
                 stop.set()
         if self._owned and not self._is_inherited():
-            _termination.actions.get()[stop] = lambda: self._abandon("the client was terminated")
+            _termination.actions.get()[stop] = self._terminate
             _termination.update()
         try:
             yield stop
@@ -207,6 +208,11 @@ class Pipeline:
         if self._upload and self._upload_error:
             self._upload.join()  # The thread may still be cancelling the pipeline.
             raise self._upload_error
+
+    def _terminate(self, number: int) -> None:
+        """A pipeline that has its whole input outlives the terminal, because the user can attach to it again."""
+        if number == signal.SIGTERM or (self._upload and self._upload.is_alive()):
+            self._abandon("the client was terminated")
 
     def _abandon(self, reason: str) -> None:
         self._upload_stop.set()

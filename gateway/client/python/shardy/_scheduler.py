@@ -350,7 +350,7 @@ class Scheduler:
                 threading.Thread(target=self._dispatch, name="shardy-dispatcher", daemon=True).start()
                 self._dispatching = True
                 atexit.register(self._cancel_at_exit)
-                _termination.actions.get()[self] = self._cancel_at_exit
+                _termination.actions.get()[self] = lambda _: self._cancel_at_exit()
                 _termination.update()
 
     def end_series(self, series: int) -> None:

@@ -10,7 +10,7 @@ from ._process import PerProcess
 
 SECONDS = 8.0  # An action may wait for a lock that the interrupted code holds, so the process ends after this time in any case.
 
-actions = PerProcess[dict[object, Callable[[], object]]](dict)  # by owner
+actions = PerProcess[dict[object, Callable[[int], object]]](dict)  # by owner; each receives the signal
 
 
 def update(expected: bool = False) -> None:
@@ -22,11 +22,13 @@ def update(expected: bool = False) -> None:
 
 
 def _terminate(number: int, _: object) -> None:
+    if signal.getsignal(number) is not _terminate:
+        return  # The program's own handler has called the previous one.
     signal.signal(number, signal.SIG_DFL)
     try:
         threading.Timer(SECONDS, os._exit, [128 + number]).start()
         for action in list(actions.get().values()):
-            action()
+            action(number)
     finally:
         os.kill(os.getpid(), number)
         os._exit(128 + number)  # The first process of a container ignores the signal.

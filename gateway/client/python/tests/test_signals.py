@@ -57,7 +57,7 @@ class InterruptTest(unittest.TestCase):
         program = site.client().admit(echo())
         in_thread = "threading.Thread(target=shardy.Pool(options=options).map, args=(endless, [0])).start()"
         reading = UPLOAD.replace('print("submitted", flush=True)', "results = pipeline.results(); next(results); print(flush=True)")
-        cases = (signal.SIGTERM, WAITS["shutdown"]), (signal.SIGHUP, in_thread), (signal.SIGTERM, reading)
+        cases = (signal.SIGTERM, WAITS["shutdown"]), (signal.SIGHUP, in_thread), (signal.SIGTERM, reading), (signal.SIGHUP, reading)
         for at, (number, statement) in enumerate(cases):
             name = f"terminated {at}"
             (directory / "main.py").write_text(f"{PRELUDE}signal.signal(signal.SIGHUP, signal.SIG_DFL)\n{statement}")
@@ -66,6 +66,24 @@ class InterruptTest(unittest.TestCase):
                     process.stdout.readline()
                 site.interrupt(process, name, number)
                 self.assertEqual(process.returncode, -number)
+
+    def test_pipeline_with_its_whole_input_outlives_the_terminal(self) -> None:
+        site = deployment.Deployment("serve")
+        self.addCleanup(site.stop)
+        program = site.client().admit(echo())
+        source = "import shardy, signal as s, sys\ns.signal(s.SIGHUP, s.SIG_DFL)\np = shardy.Client().submit(shardy.Program(sys.argv[1]), [b'a'])\n"
+        source += "p.finish_upload()\nprint(p.id, flush=True)\np.wait(lambda _: s.raise_signal(int(sys.argv[2])))"
+        for number, state in ((signal.SIGTERM, "cancelled"), (signal.SIGHUP, "running")):
+            with site.python("-c", source, program.name, str(number.value), cwd=site.directory) as process:
+                output, errors = process.communicate(timeout=deployment.TIMEOUT)
+            self.assertEqual(process.returncode, -number, errors)
+            self.assertEqual(site.client().pipeline(output.strip()).status().state, state)
+
+    def test_own_handler_may_call_the_previous_one(self) -> None:
+        site = deployment.with_runtime()
+        source = "import shardy, signal as s\npool = shardy.Executor()\nold = s.signal(s.SIGTERM, lambda *args: old(*args))\n"
+        source += "s.raise_signal(s.SIGTERM)\nprint('alive')"
+        self.assertEqual(site.run_python("-c", source, cwd=site.directory), "alive\n")
 
     def test_handlers_are_left_as_they_were(self) -> None:
         site = deployment.with_runtime()
