@@ -12,6 +12,7 @@ WEAKEST_BOUND = 990_000  # As in the orchestrator's statements, a higher bound c
 PIPELINE_RISK = 0.05  # the probability that the bound of one pipeline is false
 LATER_RISK = 0.01  # In a combined bound, all pipelines after the first share this risk.
 COMBINED_CONFIDENCE_PERCENT = round(100 * (1 - PIPELINE_RISK - LATER_RISK))
+AGREED = "independent workers agreed on the results; the referee's bound is for the case that they collude: "
 VOTES_ALONE = "checked no chunk at random: the result rests on votes alone"
 
 _WARNING = "results rest on votes alone, because "
@@ -95,6 +96,7 @@ class Totals:
         self._lock = PerProcess(threading.Lock)  # It guards the fields below.
         self._pipelines = 0
         self._unbounded = 0  # pipelines that have not completed, or have too few sampled chunks
+        self._unagreed = 0  # pipelines that were not checked in full, and whose statements do not begin with AGREED
         self._right = 0  # the least number of right chunks, according to most_wrong
         self._unchecked = False  # A pipeline has ended with chunks that the referee has not computed.
         self._void = False
@@ -110,6 +112,7 @@ class Totals:
         with self._lock.get():
             self._pipelines += 1
             self._unbounded += 1
+            self._unagreed += 1
             self._sum = replace(self._sum, chunks=self._sum.chunks + chunks)
             return self._pipelines
 
@@ -118,14 +121,15 @@ class Totals:
         with self._lock.get():
             self._sum = replace(self._sum, chunks=self._sum.chunks + chunks)
 
-    def ended(self, number: int, chunks: int, report: Report | None) -> None:
-        """Add the report of a pipeline for which so many chunks were counted."""
+    def ended(self, number: int, chunks: int, report: Report | None, statement: str = "") -> None:
+        """Add the report and the statement of a pipeline for which so many chunks were counted."""
         if report is None:
             return
         with self._lock.get():
             old = self._sum
             self._right += report.chunks - most_wrong(report, number)
             self._unchecked |= report.checked < report.chunks
+            self._unagreed -= statement.startswith(AGREED) or report.sampled == report.chunks
             self._unbounded -= report.max_wrong_per_million <= WEAKEST_BOUND
             self._sum = Report(
                 chunks=old.chunks - chunks + report.chunks,
@@ -192,6 +196,9 @@ class Totals:
                 text = f"{checked} at random, which gives no bound: the result rests on votes alone"
             elif self._unbounded or total.max_wrong_per_million:
                 text = f"{checked} at random, 0 wrong: {self._describe_bounds()}"
+                has_bound = not self._unbounded or self._combined() <= WEAKEST_BOUND
+                if has_bound and not (self._unagreed or total.wrong or total.caught_workers):
+                    text = AGREED + text
             elif total.unconfirmed_omissions:
                 text = f"{checked}, 0 wrong"
             else:

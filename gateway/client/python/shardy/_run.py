@@ -30,7 +30,8 @@ from ._outcomes import RemoteError, decode_value, remote_error, split_output
 from ._outputs import Outputs
 from ._pages import MAX_PAGES, join_pages, read_page
 from ._pipeline import Pipeline, abandon
-from ._report import CAUGHT, NOT_COMPLETED, Report, Totals
+from ._progress import Progress
+from ._report import CAUGHT, NOT_COMPLETED, Totals
 from ._results import Result, job_failure
 from ._stop import Stop, Stopped
 from ._wave import Batch, Input, Upload, Wave
@@ -178,7 +179,7 @@ class Run:
                     for result in results:
                         self._receive_early(pipeline, result)
             self.input.end()
-            self._count(upload.number, upload.chunks, hold.status.report)
+            self._count(upload.number, upload.chunks, hold.status)
             self._receive_rest(pipeline, hold)
         except BaseException:
             if self.open or not upload.complete:
@@ -207,11 +208,11 @@ class Run:
         if any(delivery.output and any(delivery.calls) for delivery in self._delivered.values()):
             self._owner.notices.add_unverified(self._warning)
 
-    def _count(self, number: int, chunks: int, report: Report | None) -> None:
+    def _count(self, number: int, chunks: int, status: Progress) -> None:
         """Add a pipeline that has ended to the totals. Its catches have corrected none of those that ended before it."""
-        if report and report.caught_workers and self._totals.has_unchecked():
+        if status.report and status.report.caught_workers and self._totals.has_unchecked():
             self._owner.notices.add_unverified(CAUGHT)
-        self._totals.ended(number, chunks, report)
+        self._totals.ended(number, chunks, status.report, status.statement)
 
     def _note_arrival(self, result: Result) -> None:
         # Dividing a failed batch delivers nothing, so it need not be held. Its parts can then still join this pipeline.
@@ -404,7 +405,7 @@ class Run:
         except BaseException:
             abandon(self._channel, submitted, "the calls were cancelled")
             raise
-        self._count(number, len(chunks), hold.status.report)
+        self._count(number, len(chunks), hold.status)
         if hold.status.state != "completed":
             raise DecodeError(f"pipeline {submitted}, which computes the rest of this large result, did not complete")
         self._owner.notices.add_unverified(self._totals.warning_for(hold.status.report))

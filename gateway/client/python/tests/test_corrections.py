@@ -14,7 +14,7 @@ from shardy._hold import may_release
 from shardy._options import pipeline_spec
 from shardy._pages import with_lengths, write_page
 from shardy._progress import parse_progress
-from shardy._report import Totals, most_wrong
+from shardy._report import AGREED, Totals, most_wrong
 from shardy._stop import Stop
 from shardy._submit import submit
 from shardy._wire import BlobRef, Message, to_base64
@@ -191,6 +191,16 @@ class StatementTest(unittest.TestCase):
         self.assertEqual(totals.statement(), want)
         totals.submitted(1000)
         self.assertEqual(totals.report().combined_wrong_per_million, 519_000)
+
+    def test_totals_claim_agreement_only_if_it_holds_for_all(self) -> None:
+        sampled = shardy.Report(chunks=1000, checked=100, sampled=100, max_wrong_per_million=30_000)
+        full = shardy.Report(chunks=1, checked=1, sampled=1, max_wrong_per_million=0)
+        replaced = shardy.Report(chunks=1, checked=1, sampled=1, max_wrong_per_million=0, wrong=1)
+        for report, statement, want in ((sampled, AGREED, True), (full, "", True), (sampled, "", False), (replaced, "", False), (None, "", False)):
+            totals = Totals()
+            totals.ended(totals.submitted(1000), 1000, sampled, AGREED + "checked")
+            totals.ended(totals.submitted(1), 1, report, statement)
+            self.assertEqual(totals.statement().startswith(AGREED + "checked"), want, report)
 
     def test_totals_claim_the_weakest_bound(self) -> None:
         totals = Totals()

@@ -20,6 +20,7 @@ from shardy._batching import MAX_SIZE, TARGET_FUEL
 from shardy._codec import decode, encode
 from shardy._hold import HOLD_SECONDS
 from shardy._pages import with_lengths, write_page
+from shardy._report import AGREED
 from shardy._stop import Stop
 from shardy._wire import BlobRef, Message, from_base64, to_base64
 
@@ -65,6 +66,7 @@ class FakeOrchestrator(test_corrections.ScriptedChannel):
     def __init__(self, batch_calls: int = 4, **sample: int) -> None:
         self.fuel = TARGET_FUEL // batch_calls
         self.sample = {"sampled": 10, "maxWrongPerMillion": 250_000, "confidencePercent": 95, **sample}
+        self.statement: Message = {}
         self.pipelines: list[FakePipeline] = []
         self.refusals: list[Exception] = []  # for the next calls of AddChunks
         self.blobs: dict[BlobRef, bytes] = {}
@@ -98,6 +100,7 @@ class FakeOrchestrator(test_corrections.ScriptedChannel):
             case "GetPipeline":
                 p = self.pipelines[number]
                 status = {"state": f"PIPELINE_STATE_{p.state}", "chunks": len(p.batches), "settled": p.settled, "moreChunks": p.more}
+                status |= self.statement
                 return {"pipeline": {**status, "requestedMaxWrongPerMillion": p.bound, "sample": {"chunks": len(p.batches), **self.sample}}}
         return None
 
@@ -141,6 +144,13 @@ class RunTest(unittest.TestCase):
             self.assertEqual(site.states(), ["COMPLETED"])
             self.assertGreater(site.pipelines[0].parts, 2)
             self.assertEqual(pool.statement, "checked 10 of 129 chunks at random, 0 wrong: fewer than 25% are wrong, with 95% confidence")
+
+    def test_statement_repeats_that_workers_agreed(self) -> None:
+        site = FakeOrchestrator()
+        site.statement = {"statement": AGREED + "checked"}
+        with site.executor(0) as pool:
+            self.check_map(pool, 500)
+        self.assertRegex(pool.statement, "^independent workers agreed .* collude: checked 10 of")
 
     def test_input_ends_with_the_last_wave(self) -> None:
         for count, parts in ((1, 1), (200, 2)):
