@@ -169,7 +169,8 @@ class Function:
             cause = f"{self.name} may apply type() to the placeholder for {next(iter(disclosure.withheld))}"
             preparer.warn_once([f"{cause}, which is withheld as a credential: use isinstance, or remove the value"])
         code = setup.code
-        preparer.installed.announce(code.installed, code.runtime, [*dict(code.files), *preparer.modules.own_listed])
+        own = [name if name in disclosure.pruned_files else f"{name} (whole)" for name in (*dict(code.files), *preparer.modules.own_listed)]
+        preparer.installed.announce(code.installed, code.runtime, own)
         self._import_value_types()
         self._arguments.clear()
         self._passed.clear()

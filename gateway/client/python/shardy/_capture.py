@@ -251,6 +251,8 @@ class Capture:
             raise EncodeError("the module __main__ cannot be imported in a job: refer to its functions and values directly")
         self._require(module.__name__, True)
         self._plan(module.__name__)
+        if not is_own(module.__name__):  # The code may not have this name, as with loads from _pickle.
+            self.withholding.imported.add(module.__name__.partition(".")[0].lstrip("_"))
         self._reach(module)
         return self.step("import", module.__name__, makes=module)
 

@@ -8,6 +8,7 @@ import ast
 import builtins
 import collections
 import re
+import sys
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
@@ -29,6 +30,8 @@ _OUTWARD = re.compile(
 )
 _MUTATORS = "add append appendleft clear copyto discard extend fill fill_diagonal insert pop popitem popleft put remove reverse setdefault sort update".split()
 _ITERATORS = "chain combinations enumerate filter finditer glob iter iterdir map open product reversed zip".split()  # Reading one changes it.
+_IMMUTABLE = "Path abspath dirname float int str".split()  # Their results cannot be changed.
+_CALL = "()"  # It ends the path of a value that is called.
 _WRAPPERS = frozenset("cache cached_property classmethod contextmanager dataclass lru_cache property staticmethod".split())
 
 
@@ -39,6 +42,10 @@ class Effect:
     has_library: bool = False
     is_unknown: bool = False
 
+    def add_library(self, path: list[str]) -> None:
+        self.has_library = True
+        self.is_unknown |= not _STATELESS.match(".".join(path)) or any(map(_OUTWARD.fullmatch, path))
+
 
 class Effects:
     """modules has the nodes of the user's modules by name. missing names the packages that are placeholders, and their exports."""
@@ -46,6 +53,8 @@ class Effects:
     def __init__(self, modules: Mapping[str, list[Node]], missing: Collection[str] = ()) -> None:
         self._missing = missing
         self._modules = {part for name in modules for part in name.split(".")}
+        self._module_paths = {tuple(name.split(".")[at:]) for name in modules for at in range(name.count(".") + 1)}  # also relative ones
+        self._parts: dict[Node, list[Node]] = {}  # by setter, those that can matter; a table has few
         self._tops = {name.partition(".")[0] for name in modules}
         self._setters = collections.defaultdict(list)  # by variable, in all modules
         for root, *nodes in modules.values():
@@ -74,7 +83,11 @@ class Effects:
                 seen.update(setters, [path])
                 if len(seen) > MAX_SETTERS:
                     return Effect(is_unknown=True)
-                pending += (part for setter in setters for part in self._evaluated(setter, calls=True))
+                for setter in setters:
+                    if setter not in self._parts:
+                        parts = self._evaluated(setter, calls=True)
+                        self._parts[setter] = [one for one in parts if type(one) is ast.Name or _is_outward(one) or _changed(one)]
+                    pending += self._parts[setter]
             elif not self._is_missing(node):
                 effect.is_unknown |= _is_outward(node)
             if effect.is_unknown:
@@ -101,34 +114,52 @@ class Effects:
         if self._is_missing(ast.Name(path[0])):
             return
         setters = [one for one in self._setters[path[0]] if one not in followed]
-        if followed and path[0] in self._modules and path[1:]:
+        if followed and path[0] in self._modules and path[1:] not in ([], [_CALL]):
             yield from self._resolve(path[1:], effect, followed)
-        elif not setters:  # It is built in, or the variable of a class or a comprehension.
-            may_be_imported = not hasattr(builtins, path[0]) and not self._libraries("*").issubset(self._missing)
-            effect.is_unknown |= bool(may_be_imported or followed or _OUTWARD.fullmatch(path[0]))
+        elif not setters or hasattr(builtins, path[0]):  # The setters may be in other modules, where they hide nothing.
+            effect.is_unknown |= bool((followed and not setters) or _OUTWARD.fullmatch(path[0]))
+        for star in (one for one in self._setters["*"] if isinstance(one, ast.alias)):
+            library = origin_of(star)[:-1]
+            if not self._is_own(star) and library[0] not in self._missing and _may_export(".".join(library), path[0]):
+                effect.add_library(library + path)
         for setter in {(*origin_of(one), self._is_own(one)) if isinstance(one, ast.alias) else one: one for one in setters}.values():
             value = getattr(setter, "value", None)
             if not isinstance(setter, ast.alias):
-                effect.variables.update(() if isinstance(value, ast.Constant) and path[0] in variables_of(setter) else path[:1])
+                effect.variables.update(() if self._is_constant(setter, path) and path[0] in variables_of(setter) else path[:1])
                 effect.is_unknown |= isinstance(value, ast.GeneratorExp) or name_of(value) in _ITERATORS
                 yield setter
             elif self._is_own(setter):
+                effect.is_unknown |= (*origin_of(setter), *path[1:]) in self._module_paths
                 aliases = (one for one in setters if isinstance(one, ast.alias))
                 yield from self._resolve(origin_of(setter) + path[1:], effect, (*followed, *aliases))
             else:
-                full = origin_of(setter) + path[1:]
-                effect.has_library = True
-                effect.is_unknown |= not _STATELESS.match(".".join(full)) or any(map(_OUTWARD.fullmatch, full))
+                effect.add_library(origin_of(setter) + path[1:])
+
+    def _is_constant(self, node: Node, path: list[str]) -> bool:
+        """Report whether the use of a path cannot change the value of a setter or an expression."""
+        match node:
+            case ast.FunctionDef(decorator_list=[], args=args):  # The variables in its body are followed separately.
+                return path[1:] == [_CALL] and all(isinstance(one, ast.Constant | None) for one in (*args.defaults, *args.kw_defaults))
+            case ast.Assign() | ast.AnnAssign() | ast.AugAssign() | ast.Attribute(attr="parent" | "resolve"):
+                return self._is_constant(node.value, path)
+            case ast.Call():
+                return self._is_standard(node, _IMMUTABLE) or self._is_constant(node.func, path)
+            case ast.BinOp(op=ast.Div(), right=ast.Constant(value=str())):
+                return True
+        return isinstance(node, ast.Constant)
+
+    def _is_standard(self, node: Node, names: Collection[str]) -> bool:
+        """Report whether a node has one of the names, and the user has given that name no other meaning."""
+        name = name_of(node)
+        return name in names and all(isinstance(one, ast.alias) and one.name == name for one in self._setters[name])
 
     def _is_own(self, alias: Node) -> bool:
         return bool(getattr(alias.parent, "level", 0)) or origin_of(alias)[0] in self._tops
 
-    def _libraries(self, name: str) -> set[str]:
-        return {origin_of(one)[0] for one in self._setters[name] if isinstance(one, ast.alias) and not self._is_own(one)}
-
     def _is_missing(self, node: Node) -> bool:
         name = getattr(_root(node), "id", "")
-        origins = self._libraries(name) if self._setters[name] else {name}
+        setters = self._setters[name]
+        origins = {origin_of(one)[0] for one in setters if isinstance(one, ast.alias) and not self._is_own(one)} if setters else {name}
         return bool(name and origins) and origins.issubset(self._missing)
 
     def _evaluated(self, statement: Node, calls: bool) -> Iterator[Node]:
@@ -136,14 +167,20 @@ class Effects:
         pending = [statement]
         is_foreign = any(map(self._is_missing, getattr(statement, "bases", ())))  # A job can make no instance of this class.
         for node in pending:
+            if isinstance(node, ast.Constant):
+                continue
             yield node
             if isinstance(node, DEFINITIONS):  # A decorator, a base or the class's own body may call a function at once.
-                calls |= not all(name_of(one) in _WRAPPERS or self._is_missing(one) for one in node.decorator_list)
+                calls |= not all(self._is_standard(one, _WRAPPERS) or self._is_missing(one) for one in node.decorator_list)
             if isinstance(node, ast.ClassDef) and not is_foreign:
                 calls |= bool(node.bases or node.keywords) or any(type(p) is ast.Call for one in node.body for p in self._evaluated(one, calls))
             is_deferred = isinstance(node, FUNCTIONS) and (not calls or (is_foreign and node.name != "__init__"))
             skipped = "", "annotation", "returns", "body" if is_deferred else ""
             pending += (child for child in ast.iter_child_nodes(node) if getattr(child, "field", "") not in skipped)
+
+
+def _may_export(library: str, name: str) -> bool:
+    return library not in sys.modules or name in getattr(sys.modules[library], "__all__", vars(sys.modules[library]))
 
 
 def _is_outward(node: Node) -> bool:
@@ -176,4 +213,6 @@ def _root(node: Node) -> Node:
 
 def _path(node: Node) -> list[str]:
     """Return a name and the attributes that are read from it."""
+    if node.field == "func":
+        return [name_of(node), _CALL]
     return [name_of(node), *(_path(node.parent) if isinstance(node.parent, ast.Attribute) else ())]

@@ -44,6 +44,8 @@ def reach(roots: Iterable[Node], words: Iterable[str], conditions: Mapping[Node,
 def _words(node: Node) -> Iterator[str]:
     yield from getattr(node, "exposes", ())
     match node:
+        case ast.Attribute(value=ast.Name(id="sys"), attr="modules") if vars(node)["field"] == "comparators":
+            pass  # A test for a name gives no access to a module.
         case ast.Name(id=name) | ast.Attribute(attr=name) | ast.keyword(arg="allow_pickle" as name):
             yield "" if scope_of(node) else name
         case ast.alias():
@@ -60,18 +62,25 @@ def prune(sources: Texts, words: frozenset[str], files: frozenset[str], loaded: 
     trees = [(label, nodes_of(text)) for label, text in sources]
     effects = Effects({module_name(label): nodes for label, nodes in trees if label.endswith(".py")})
     conditions: dict[Node, Collection[str]] = {}
+    roots = [nodes[0] for _, nodes in trees]
     for label, (root, *nodes) in trees:
         whole = _whole(label)
         aliases = [node for node in nodes if isinstance(node, ast.alias)]
-        imports = {name: origin_of(alias)[-1] for alias in aliases for name in variables_of(alias)}
-        conditions.update((alias, (*variables_of(alias), *whole)) for alias in aliases)
+        imports = {name for alias in aliases for name in variables_of(alias)}
+        for alias in aliases:
+            conditions[alias] = *variables_of(alias), *whole
+            if alias.asname:  # After "import settings as cfg", any module may expose settings as cfg.
+                link: Node = ast.Pass()
+                link.exposes = [f"*{origin_of(alias)[-1]}"]
+                conditions[link] = [f"*{alias.asname}"]
+                roots.append(link)
         root.exposes = whole[-1:] if _READS_ITSELF.search(texts[label]) else ()
         for node in nodes:
             node.exposes = _exposed(node, whole[-1], imports)
         for node in statements_of(root) if label in files else ():
             if (names := _condition(node, effects, label in loaded)) is not None:
                 conditions[node] = *names, *whole
-    reached = reach((nodes[0] for _, nodes in trees), words, conditions)
+    reached = reach(roots, words, conditions)
     for label, nodes in trees:
         if label in files and reached.isdisjoint(_whole(label)):
             calls = {node: _placeholders(node) for node in statements_of(nodes[0]) if node not in reached}
@@ -89,12 +98,15 @@ def _placeholders(statement: Node) -> str:
     return "; ".join(f"{name} = {OMITTED}({name!r})" for name in names) or "()"
 
 
-def _exposed(node: Node, own: str, imports: Mapping[str, str]) -> Collection[str]:
+def _exposed(node: Node, own: str, imports: Collection[str]) -> Collection[str]:
     """Return the words for the modules whose variables a node makes accessible without their names."""
     name = name_of(node)
     parent = node.parent
     if getattr(node, "id", "") in ("eval", "exec"):
         return ["*"]
+    call = parent if node.field == "func" else node
+    if name == "query" and isinstance(call, ast.Call) and call.args and isinstance(call.args[0], ast.Constant):
+        return ()  # The variables that pandas reads are among the literal's words.
     if name in ("globals", "locals", "query", "eval") or (name in ("dir", "vars") and getattr(node, "args", None) == []):
         return () if isinstance(node, ast.Constant | ast.Subscript) or scope_of(node) else [own]
     if name == "__name__" and isinstance(parent, ast.Call) and name_of(parent) != "getLogger" and isinstance(node, ast.Name):
@@ -109,7 +121,7 @@ def _exposed(node: Node, own: str, imports: Mapping[str, str]) -> Collection[str
     while isinstance(node, ast.Attribute):
         node = node.value
     is_imported = isinstance(node, ast.Name) and (node.id in imports or "*" in imports) and not scope_of(node)
-    return [f"*{imports.get(name, name)}"] if is_imported else ()
+    return [f"*{name}"] if is_imported else ()
 
 
 def _condition(statement: Node, effects: Effects, is_loaded: bool) -> Collection[str] | None:

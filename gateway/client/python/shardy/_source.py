@@ -133,6 +133,8 @@ def names_in(code: types.CodeType) -> Names:
             import_paths |= {origin + path[1:] for alias, origin in aliases if alias == path[0]}
     strings = frozenset(text for nested in codes for text in nested.co_consts if type(text) is str)
     words = {name for nested in codes for name in nested.co_names}
+    if all(operations[at - 1].argval == "sys" and operations[at + 1].opname == "CONTAINS_OP" for at, i in enumerate(operations) if i.argval == "modules"):
+        words.discard("modules")  # A test for a name gives no access to a module.
     if not words.isdisjoint(("getattr", "hasattr", "attrgetter")):
         words |= strings
     if not words.isdisjoint(("query", "eval")):  # pandas looks for @LIMIT among the caller's variables.

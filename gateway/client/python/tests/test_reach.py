@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from shardy import _installed, _reach
+from shardy import _effects, _installed, _reach
 
 from .test_credentials import DOUBLE, Outcome, run
 
@@ -28,6 +28,15 @@ if os.name:
     SITE = §
 elif RATE:
     SITE = §
+def env(name, default=None): return os.environ.get(name, default)
+RATE = int(env('R', '2'))
+SEED = env('S', §)
+from pathlib import Path
+BASE = Path(__file__).resolve().parent
+DATA = BASE / 'data'
+STORE = dict(file=DATA / 'a', pwd=§)
+class Table:
+    def query(self, text): return 2
 # The old one was §.
 @dataclasses.dataclass
 class Subject:
@@ -40,6 +49,10 @@ if __name__ == '__main__':
     notify(§)
 """
 CALLERS = (
+    "import settings\nf = lambda x: settings.DATA.name and 42",
+    "import settings, sys\nf = lambda x: 'ipykernel' in sys.modules or settings.RATE * x",
+    "from work import f\n---- work.py\nfrom settings import Table\nK = §\ndef f(x): return Table().query('a > 1') * x",
+    "from work import f\n---- work.py\nfrom random import *\nfrom settings import RATE\ndef f(x): return RATE * x",
     "import settings\nf = lambda x: settings.RATE * x",
     "import settings as s\ndef f(DB, mode='eval'): return getattr(s, 'RATE') * DB",
     "from work import f\n---- work.py\nfrom settings import RATE, SALT\ndef f(x): return RATE * x\ndef g(): return SALT",
@@ -47,6 +60,14 @@ CALLERS = (
 )
 # Each of these sets N to 42 in a way that is easy to overlook. A default keeps the value that the job has computed.
 EFFECTS = (
+    "from common import cfg\nN = 41 + sum(type(v) is int for v in vars(cfg).values())\n---- common.py\nimport other as cfg\n---- other.py\nA = 1",
+    "import other\nfrom random import *\nseed(1)\nN = 42 * (random() == Random(1).random())\n---- other.py\nseed = 5",
+    "import other\nN = 0\nexec('N = 42')\n---- other.py\nexec = 5",
+    "import other\ndef g(m): m.K = 42\ng(other)\nN = other.K\n---- other.py\nK = 0\nother = 5",
+    "R = [0]\ndef cache(g): g()\n@cache\ndef h(): R.append(42)\nN = R[-1]",
+    "def g(seen=[]):\n  seen.append(1)\n  return len(seen)\nA = g()\nN = 40 + g()",
+    "def g(): pass\ndef mark(h): h.n = 42\nmark(g)\nN = g.n",
+    "def Path(): return [0]\nA = Path()\nA.append(42)\nN = A[-1]",
     "A = []\nB = A\nB.append(42)\nN = A[0]",
     "A = [0]\nB = {'a': A}\nfor row in B.values(): row[0] += 42\nN = A[0]",
     "I = iter([1, 42])\nA = next(I)\nN = next(I)",
@@ -88,6 +109,24 @@ class ReachTest(unittest.TestCase):
     def test_long_table_stays_on_the_client(self) -> None:
         rows = "".join(f"T[{n}] = §\n" for n in range(1000))
         self.assertEqual(run(DOUBLE + "T = {}\n" + rows), Outcome(42, "", False))
+
+    def test_table_is_not_examined_again_for_each_reader(self) -> None:
+        rows = 500
+        readers = "".join(f"V{n} = T[{n}]\n" for n in range(20))
+        with mock.patch.object(_effects, "_is_outward", wraps=_effects._is_outward) as examine:
+            self.assertEqual(run(f"{DOUBLE}T = [{'(1, §),' * rows}]\n{readers}"), Outcome(42, "", False))
+        self.assertLess(examine.call_count, 5 * rows)
+
+    def test_unpickler_is_recognised_under_any_name(self) -> None:
+        for statement, name in (("from pickle import loads", "loads"), ("import pickle as pkl", "pkl.loads")):
+            script = f"import pickle, work\n{statement}\nitem = pickle.dumps(work.K())\ndef f(b): return work.g({name}(b).n)"
+            self.assertEqual(run(script + "\n---- work.py\nclass K: n = 42\ndef g(x): return x").value, 42)
+
+    def test_user_is_told_when_a_file_is_sent_whole(self) -> None:
+        with mock.patch.object(_installed, "_announced", set()), self.assertLogs(_installed.log) as logs:
+            for value in ("42", "len(globals())"):
+                run(f"from work import f\n---- work.py\nA = 1\ndef f(x): return {value}")
+        self.assertEqual([record.args for record in logs.records], [("work.py",), ("work.py (whole)",)])
 
     def test_statement_with_an_effect_runs(self) -> None:
         for text in EFFECTS:
