@@ -31,12 +31,12 @@ const (
 // when it is read.
 func (cs *contentStore) checkTable(ctx context.Context, spec *eventv1.PipelineSpec) error {
 	tasks := uint64(0)
-	for _, part := range spec.Table {
+	for i, part := range spec.Table {
 		tasks += uint64(part.GetTasks())
-		if part.GetTasks() == 0 || tasks > pipeline.MaxStageChunks {
-			return invalidField("table", "must have a task in each part, and at most 1,000,000 in all")
+		if part.GetTasks() == 0 && i > 0 || tasks > pipeline.MaxStageChunks {
+			return invalidField("table", "must have a task in each part after the first, and at most 1,000,000 in all")
 		}
-		if err := cs.checkContent(ctx, spec.Tenant, "table", part.Rows, tasktable.MaxPartBytes); err != nil {
+		if err := cs.checkContent(ctx, spec.Tenant, "table", part.GetRows(), tasktable.MaxPartBytes); err != nil {
 			return err
 		}
 	}

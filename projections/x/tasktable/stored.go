@@ -3,7 +3,6 @@ package tasktable
 import (
 	"cmp"
 	"errors"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,6 +26,9 @@ type Snapshot struct {
 }
 
 // Encode passes the parts of a description to store, with their numbers of tasks. layout has no parameters and values.
+//
+// The first part has only the layout. A command that joins a pipeline with another layout thus uploads no second copy
+// of the values, which the pipeline's deletion would miss.
 func Encode(layout *eventv1.TableRows, tasks Tasks, store func(part []byte, tasks int) error) error {
 	layout = proto.CloneOf(layout)
 	layout.Parameters = tasks.Names
@@ -34,21 +36,27 @@ func Encode(layout *eventv1.TableRows, tasks Tasks, store func(part []byte, task
 	if err != nil {
 		return err
 	}
-	part := slices.Clone(head)
-	first, parts := 0, 1
+	if len(head) > MaxPartBytes {
+		return ErrTooLarge
+	}
+	if err := store(head, 0); err != nil {
+		return err
+	}
+	var part []byte
+	first, parts := 0, 2
 	for task := range tasks.Len {
 		row, err := encodeTask(tasks, task)
 		if err != nil {
 			return err
 		}
 		if len(part)+len(row) > MaxPartBytes {
-			if len(head)+len(row) > MaxPartBytes || parts == MaxParts {
+			if len(row) > MaxPartBytes || parts == MaxParts {
 				return ErrTooLarge
 			}
 			if err := store(part, task-first); err != nil {
 				return err
 			}
-			part = slices.Clone(head)
+			part = nil
 			first = task
 			parts++
 		}
@@ -69,7 +77,7 @@ func encodeTask(tasks Tasks, task int) ([]byte, error) {
 	return proto.Marshal(row)
 }
 
-// FromStored returns the table that a part describes, without the number and the values of its tasks.
+// FromStored returns the table that the first part describes, without the number and the values of its tasks.
 func FromStored(rows *eventv1.TableRows) (t Table, err error) {
 	t.Tasks.Names = rows.GetParameters()
 	t.Stderr = rows.GetKeepStderr()

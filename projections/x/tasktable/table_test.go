@@ -143,11 +143,11 @@ func TestDescriptionSurvivesItsDivisionIntoParts(t *testing.T) {
 	var got []string
 	store := func(part []byte, tasks int) error {
 		rows := new(eventv1.TableRows)
-		if err := proto.Unmarshal(part, rows); err != nil || len(part) > MaxPartBytes || !rows.KeepStderr {
+		if err := proto.Unmarshal(part, rows); err != nil || len(part) > MaxPartBytes || rows.KeepStderr != (tasks == 0) {
 			t.Errorf("a part of %d bytes is invalid: %v", len(part), err)
 		}
 		for n := range tasks {
-			got = append(got, must(must(FromStored(rows)).StoredValues(rows, n))...)
+			got = append(got, must(Table{Tasks: tasksOf()}.StoredValues(rows, n))...)
 		}
 		return nil
 	}
@@ -157,5 +157,23 @@ func TestDescriptionSurvivesItsDivisionIntoParts(t *testing.T) {
 	}
 	if err := Encode(layout, tasksOf(long+long), store); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestStoredValuesDoNotDependOnTheLayout(t *testing.T) {
+	copies := map[string]bool{}
+	for _, parse := range []string{"", "csv"} {
+		err := Encode(&eventv1.TableRows{Parse: parse}, tasksOf("private"), func(part []byte, _ int) error {
+			if strings.Contains(string(part), "private") {
+				copies[string(part)] = true
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(copies) != 1 {
+		t.Errorf("%d different blobs have the value", len(copies))
 	}
 }

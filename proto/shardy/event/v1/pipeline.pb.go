@@ -359,7 +359,7 @@ func (x *TablePart) GetTasks() uint32 {
 	return 0
 }
 
-// TableRows is stored as a blob. The parts of one table differ only in their values.
+// TableRows is stored as a blob. Only the first part of a table needs fields other than the values.
 type TableRows struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Parameters    []string               `protobuf:"bytes,1,rep,name=parameters,proto3" json:"parameters,omitempty"`
