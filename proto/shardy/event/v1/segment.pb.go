@@ -245,7 +245,7 @@ func (x *Segment) GetReleased() bool {
 type SegmentsRecorded struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segments      []*Segment             `protobuf:"bytes,1,rep,name=segments,proto3" json:"segments,omitempty"`
-	Diagnosis     *Diagnosis             `protobuf:"bytes,2,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // For a FAILURE.
+	Diagnosis     *Diagnosis             `protobuf:"bytes,2,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // For a FAILURE, or for a segment that has passed the limit.
 	Held          []*BlobRef             `protobuf:"bytes,3,rep,name=held,proto3" json:"held,omitempty"`           // States, and the result.
 	Released      []*BlobRef             `protobuf:"bytes,4,rep,name=released,proto3" json:"released,omitempty"`
 	Length        uint32                 `protobuf:"varint,5,opt,name=length,proto3" json:"length,omitempty"` // The number of segments that the chain now has.

@@ -659,7 +659,7 @@ type ChunkProgress struct {
 	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`         // The fuel that the program has used in them.
 	FuelLimit     uint64                 `protobuf:"varint,5,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
 	StateBytes    uint64                 `protobuf:"varint,6,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"` // The size of the latest state.
-	Warning       string                 `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`                          // Set if that state was too large, with the remedy.
+	Warning       string                 `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`                          // Set if that state was too large or the program could not stop, with the remedy.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1977,7 +1977,7 @@ type Pipeline struct {
 	SuspectChunks uint32 `protobuf:"varint,36,opt,name=suspect_chunks,json=suspectChunks,proto3" json:"suspect_chunks,omitempty"`
 	// The first 100 open chunks of the current stage that have finished a segment. ListPipelines does not set this.
 	Progress       []*ChunkProgress `protobuf:"bytes,37,rep,name=progress,proto3" json:"progress,omitempty"`
-	SegmentWarning string           `protobuf:"bytes,38,opt,name=segment_warning,json=segmentWarning,proto3" json:"segment_warning,omitempty"` // Set if the state of any chunk was too large. ListPipelines does not set this.
+	SegmentWarning string           `protobuf:"bytes,38,opt,name=segment_warning,json=segmentWarning,proto3" json:"segment_warning,omitempty"` // Set if any chunk has had a ChunkProgress.warning. ListPipelines does not set this.
 	HasTable       bool             `protobuf:"varint,39,opt,name=has_table,json=hasTable,proto3" json:"has_table,omitempty"`                  // See PipelineRunService.GetTable. ListPipelines does not set this.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
