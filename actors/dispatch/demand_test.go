@@ -42,5 +42,5 @@ func TestExplanationNamesTheReasonForNoCredits(t *testing.T) {
 	expectExplanation(t, m, prefix+"being benchmarked")
 	m.Ready(w)
 	m.Credits(w.Key, 0)
-	expectExplanation(t, m, prefix+"asking for no tasks (paused by the owner, or objecting to the pay)")
+	expectExplanation(t, m, prefix+"asking for no tasks (paused, on a busy machine, or objecting to the pay)")
 }

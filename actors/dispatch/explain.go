@@ -217,7 +217,7 @@ func (m *Matcher) explainWait(j *job) string {
 		{n: t.outdated, text: "in need of an upgrade (their release may compute this module wrongly)"},
 		{n: t.quarantined, text: "quarantined"},
 		{n: t.draining, text: "draining"},
-		{n: t.paused, text: "asking for no tasks (paused by the owner, or objecting to the pay)"},
+		{n: t.paused, text: "asking for no tasks (paused, on a busy machine, or objecting to the pay)"},
 		{n: t.late, text: "held back after a task was late"},
 		{n: t.barred, text: "excluded (same worker, owner or network as another replica)"},
 		{n: t.lost, text: "excluded after losing a slot of this job"},
