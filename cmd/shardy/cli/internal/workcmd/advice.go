@@ -115,6 +115,9 @@ func (r failureReport) printWithLimit(purpose string, limit raisedLimit) {
 	switch {
 	case r.canResume() && limit.stage == p.Stage && !gainsSegments:
 		a.Logf("%s: %s", purpose, r.resumeWith(limit.String()))
+		if r.attach != "" {
+			a.Logf("  a later run with other values needs%s too, and no --request-id", limit)
+		}
 		if limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks {
 			a.Logf("  with other memory, the unfinished chunks of this stage start again")
 		}
