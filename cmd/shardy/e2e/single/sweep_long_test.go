@@ -108,6 +108,7 @@ func TestCredentialsAreFoundInAllThatIsSent(t *testing.T) {
 	u.shell(4, "cat long | "+solve+"--credentials refuse --split lines --detach", "", "a key in lines")
 	u.shell(0, solve+"--params cases.csv --detach >id", "", "warning: solver.wasm sends")
 	u.shell(0, solve+"--params cases.csv --local-column password --credentials refuse --detach >id", "")
+	u.shell(0, solve+"--param note=a --local-column note -- spin 1", "note,status,output\na,ok,\n")
 }
 
 func (u sweepUser) checkOwnFiles() {
@@ -119,6 +120,10 @@ func (u sweepUser) checkOwnFiles() {
 		"0/saved:w\n1/note:0\n1/saved:x\n2/saved:z\nshardy-kept/a=y/note:1\nshardy-kept/a=z/saved:edited\n", "shardy-kept/a=y")
 	// An earlier release has left no records.
 	u.shell(0, "rm -r own-files/.shardy-written; "+sweep("w,x"), "0/saved:w\n1/saved:x\nshardy-kept/1/note:0\nshardy-kept/2/saved:z\n")
+
+	const inside = solve + "--param a=x --output-files -o inside -- save {a}; "
+	u.shell(0, inside+inside+"ls inside", "0\nresults.csv\n")
+	u.shell(0, "echo edited >inside/results.csv; "+inside+"grep -r edited inside", "inside/shardy-kept/results.csv:edited\n", "were moved")
 
 	const shared = solve + "--param a=1..60 --output-files -o both.csv -- save {a}"
 	u.shell(0, shared+" & "+shared+"; wait $!; ls both-files | wc -l; wc -l <both.csv", "60\n61\n")

@@ -91,7 +91,7 @@ func (s *Set) Remove(name, next string) error {
 
 var unsafeInName = regexp.MustCompile(`[^\pL\pN=.,+-]+`)
 
-// keep moves a directory that has only the user's files to a new one in KeptDir.
+// keep moves a file of the user's, or a directory of such files, to a new name in KeptDir.
 func (s *Set) keep(dir, task string, identity [sha256.Size]byte) error {
 	label := unsafeInName.ReplaceAllString(task, "_")
 	label = strings.Trim(strings.ToValidUTF8(label[:min(len(label), maxLabelBytes)], ""), "._")
@@ -141,6 +141,38 @@ func (s *Set) Install(name, unpacked, task string) error {
 		_ = os.Remove(filepath.Join(s.Dir, KeptDir)) // It stays unless it is empty.
 	}
 	return err
+}
+
+// RecordFile records the present content of a file beside the tasks' directories, such as their table.
+func (s *Set) RecordFile(name string) error {
+	path := filepath.Join(s.Dir, name)
+	if !hasContent(path) {
+		return nil
+	}
+	key, err := fileKey(path, name)
+	if err := cmp.Or(err, os.MkdirAll(filepath.Join(s.Dir, recordDir), 0o755)); err != nil {
+		return err
+	}
+	return os.WriteFile(s.recordPath(name), []byte(key), 0o666)
+}
+
+// KeepEdited moves such a file to KeptDir, unless it has the recorded content.
+func (s *Set) KeepEdited(name string) error {
+	path := filepath.Join(s.Dir, name)
+	if !hasContent(path) {
+		return nil
+	}
+	recorded, _ := written.File(s.recordPath(name), maxRecordBytes) // Without a record, the file is kept.
+	key, err := fileKey(path, name)
+	if err != nil || key == string(recorded) {
+		return err
+	}
+	return s.keep(path, name, sha256.Sum256(recorded))
+}
+
+func hasContent(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
 }
 
 // describe returns the record of a directory's present files.

@@ -54,6 +54,6 @@ func (w *dirWriter) replaceWithArchive(name, task string, archive []byte) error 
 // reportKept tells the user where their files are, if any had to leave the directories of tasks.
 func reportKept(a *core.App, dirs *taskdir.Set) {
 	if kept := dirs.Kept(); len(kept) > 0 {
-		warn(a, "files that are not recorded as results were moved out of the directories of tasks, to "+firstNames(kept))
+		warn(a, "files that are not recorded as results were moved to "+firstNames(kept))
 	}
 }

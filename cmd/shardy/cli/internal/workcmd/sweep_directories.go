@@ -55,10 +55,8 @@ func (o *sweepOutput) writeDirectories(ctx context.Context) error {
 		if err := o.unpackAll(ctx, staging); err != nil {
 			return err
 		}
-		if isRegular(o.file) {
-			if err := os.Truncate(o.file, 0); err != nil {
-				return err
-			}
+		if err := o.clearTable(); err != nil {
+			return err
 		}
 		w := &dirWriter{app: o.app, dir: o.dir, archives: o.dirs}
 		old, err := w.leftovers()
@@ -70,6 +68,21 @@ func (o *sweepOutput) writeDirectories(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// hasTableInside reports whether the user has named only the directory as the output, and not the table's file.
+func (o *sweepOutput) hasTableInside() bool { return o.table.Directory == "." }
+
+func (o *sweepOutput) clearTable() error {
+	if o.hasTableInside() {
+		if err := o.dirs.KeepEdited(filepath.Base(o.file)); err != nil {
+			return err
+		}
+	}
+	if !isRegular(o.file) {
+		return nil
+	}
+	return os.Truncate(o.file, 0)
 }
 
 // install moves the directory of a task out of staging, if it has one.

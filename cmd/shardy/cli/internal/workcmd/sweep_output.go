@@ -170,7 +170,10 @@ func (o *sweepOutput) write(ctx context.Context) error {
 	if err == nil && o.dir != "" {
 		err = o.writeDirectories(ctx)
 	}
-	return out.Finish(err)
+	if err := out.Finish(err); err != nil || !o.hasTableInside() {
+		return err
+	}
+	return o.dirs.RecordFile(filepath.Base(o.file))
 }
 
 // collect fills the store. It returns a contentError if an outcome has changed while it was read.
