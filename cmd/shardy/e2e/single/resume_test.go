@@ -88,7 +88,7 @@ func wantFiles(t *testing.T, dir string, want map[string]string) {
 	t.Helper()
 	got := map[string]string{}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || name == ".shardy-outputs" {
+		if err != nil || entry.IsDir() || name == ".shardy-outputs" || strings.HasPrefix(name, ".shardy-written/") {
 			return err
 		}
 		data, err := os.ReadFile(filepath.Join(dir, name))
