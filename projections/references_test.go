@@ -53,7 +53,7 @@ func everyMessage(t *testing.T, do func(protoreflect.MessageDescriptor)) {
 func TestReferencesSupportsEventSchema(t *testing.T) {
 	content := map[protoreflect.Name]bool{
 		"input": true, "shared": true, "output": true, "verification_key": true, "source": true,
-		"held": true, "released": true, "result": true, "state": true,
+		"held": true, "released": true, "result": true, "state": true, "rows": true,
 	}
 	refs := 0
 	everyMessage(t, func(d protoreflect.MessageDescriptor) {
