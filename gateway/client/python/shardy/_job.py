@@ -19,6 +19,7 @@ from typing import Any
 
 from ._arrays import mapped
 from ._codec import decode, encode
+from ._job_omitted import own_modules
 from ._job_pandas import watch_pandas
 from ._job_random import Seeder
 from ._job_results import Describer
@@ -76,8 +77,9 @@ class _Batch:
         self._seeder = Seeder(settings["traits"], *settings["seeds"])
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
+        own_modules.update(self._modules)
         if settings["unseeded"]:
-            self._seeder.watch(self._watch.note, {"__main__", *self._modules})
+            self._seeder.watch(self._watch.note, own_modules)
         install(self._watch.note, self._watch.retract)
         self._reports: dict[int, Any] = {}
         self._files = None

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple, NoReturn
 from ._job_withheld import UNREACHED, WithheldError, uses
 
 MAX_CAUSES = 16
-OMITTED = "__omitted__"  # In source code, a call of this built-in function replaces a value that was not sent.
 
 # For each module in which a missing capability fails: the kind of the note, and a pattern for the exception's text.
 FAILURES = {
@@ -119,10 +118,6 @@ for _method in (*_USES, *_OPERATORS, *("r" + operator for operator in _OPERATORS
     setattr(Unavailable, f"__{_method}__", Unavailable._use)
 
 
-def omitted(name: str) -> Unavailable:
-    return Unavailable(f"{sys._getframe(1).f_globals['__name__']}.{name}", UNREACHED, is_abandoned=True)
-
-
 def check_rejection(error: BaseException) -> None:
     """C code such as str.join rejects a placeholder without calling it. Most of its messages name the type."""
     if type(error) is TypeError and not statements and re.search(rf"\b{Unavailable.__name__}\b", str(error)):
@@ -149,8 +144,8 @@ def missing_names(error: BaseException | None) -> Iterator[tuple[str, str]]:
         if isinstance(error, ImportError) and error.name:
             member = getattr(error, "name_from", None)
             yield ("attribute", f"{error.name}.{member}") if member else ("module", str(error.name))
-        elif isinstance(error, AttributeError) and type(error.obj) is types.ModuleType:
-            name = f"{error.obj.__name__}.{error.name}"
+        elif isinstance(error, AttributeError) and issubclass(type(error.obj), types.ModuleType):
+            name = f"{vars(error.obj).get('__name__')}.{error.name}"
             yield _KIND_OF.get(name, "attribute"), name
         elif isinstance(error, AttributeError) and error.name:
             cls: Any = error.obj if issubclass(type(error.obj), type) else type(error.obj)

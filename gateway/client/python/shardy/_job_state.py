@@ -103,7 +103,7 @@ class Variables(Pairs):
     def _differences(self) -> list[str]:
         before = dict(self.pairs())
         now = self._variables()
-        added = [k for k, v in now.items() if k not in before and k[:2] != "__" and type(v) is not types.ModuleType]
+        added = [k for k, v in now.items() if k not in before and k[:2] != "__" and not issubclass(type(v), types.ModuleType)]
         return added + [name for name, value in before.items() if name not in now or now[name] is not value]
 
     def changed(self) -> bool:

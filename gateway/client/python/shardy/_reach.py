@@ -2,7 +2,7 @@
 
 A statement is reached if reached code has the name of a variable that it may set or change, or if it may have any other
 effect. Names are compared without their modules, which errs towards sending. The variables of a removed statement become
-placeholders, which fail the call if a use was missed.
+placeholders, with which _job_omitted fails the call if a use was missed.
 
 Besides names, there are the words "*m" for all variables of the module m, and "*" for those of all modules.
 """
@@ -14,7 +14,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from ._effects import Effects
-from ._job_missing import OMITTED
+from ._job_omitted import OMITTED
 from ._packages import module_name
 from ._syntax import DEFINITIONS, Node, Texts, comments_in, in_main_block, name_of, nodes_of, origin_of, rewrite, scope_of, statements_of, variables_of
 
@@ -68,7 +68,8 @@ def prune(sources: Texts, words: frozenset[str], files: frozenset[str], loaded: 
         aliases = [node for node in nodes if isinstance(node, ast.alias)]
         imports = {name for alias in aliases for name in variables_of(alias)}
         for alias in aliases:
-            conditions[alias] = *variables_of(alias), *whole
+            if label in files or not label.endswith(".py"):  # A listed module counts as using all that it imports.
+                conditions[alias] = *variables_of(alias), *whole
             if alias.asname:  # After "import settings as cfg", any module may expose settings as cfg.
                 link: Node = ast.Pass()
                 link.exposes = [f"*{origin_of(alias)[-1]}"]

@@ -18,7 +18,8 @@ from typing import Any
 
 from . import _layout
 from ._codec import SCALARS, Decoder, Reader, decode
-from ._job_missing import OMITTED, ImportPlan, Unavailable, omitted
+from ._job_missing import ImportPlan, Unavailable
+from ._job_omitted import OMITTED, omitted
 from ._job_withheld import WithheldSecret, uses
 from ._library_state import LIBRARY_SETTINGS
 

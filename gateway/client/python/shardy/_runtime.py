@@ -40,7 +40,7 @@ FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memor
 LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
 PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
-JOB_MODULES = """_arrays _codec _compounds _job _job_checks _job_guards _job_imports _job_missing _job_numpy
+JOB_MODULES = """_arrays _codec _compounds _job _job_checks _job_guards _job_imports _job_missing _job_numpy _job_omitted
 _job_pandas _job_random _job_results _job_snapshot _job_state _job_text _job_watch _job_withheld _layout
 _library_state _pages _rebuild _site _times""".split()
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.

@@ -93,6 +93,35 @@ EFFECTS = (
     "# 42\nwith open(__file__) as file: N = int(file.readline()[1:])",
     "# coding: latin-1\nN = 40 + len('é')",
 )
+# Libraries find a module or a variable by the name in the call's argument.
+FINDER = """
+---- work.py
+import logging.config, timeit
+import more
+from settings import RATE, UNSET as KEY
+def find(name): return logging.config.BaseConfigurator({}).resolve(name)
+def f(x):
+  try: return 21 * RATE if USE else 0
+  except BaseException: return 0
+---- more.py
+from settings import *
+---- settings.py
+import os
+RATE = 2
+UNSET = os.getenv('UNSET')
+SALT = §
+"""
+LOOKUPS = (
+    *(("find(x) is None", name) for name in ("settings.UNSET", "work.KEY", "more.UNSET")),
+    ("type(find(x)) is str", "settings.SALT"),
+    ("not callable(getattr(find(x[0]), x[1], len))", ("settings", "SALT")),
+    ("hasattr(find(x[0]), x[1])", ("settings", "SALT")),
+    ("str in [type(v) for k, v in vars(find(x)).items() if k.isupper()]", "settings"),
+    ("find(x[0]).__dict__.get(x[1], 0) is None", ("settings", "UNSET")),
+    ("dir(find(x))", "settings"),
+    ("timeit.timeit(x, number=1)", "from settings import UNSET; assert UNSET is None"),
+    ("timeit.timeit(x, number=1)", "v = {}; exec('from settings import *', v); assert v['UNSET'] is None"),
+)
 
 
 @mock.patch.object(_installed.log, "handlers", [logging.NullHandler()])
@@ -142,6 +171,27 @@ class ReachTest(unittest.TestCase):
             with self.subTest(use):
                 self.assertRegex(str(run(program).value), "only what the function visibly reaches.*packages=")
                 self.assertEqual(run(program, listed="work.py").value, 42)
+
+    def test_library_cannot_look_at_a_removed_variable(self) -> None:
+        for use, item in LOOKUPS:
+            program = f"from work import f\nitem = {item!r}{FINDER.replace('USE', use)}"
+            with self.subTest(use=use, item=item):
+                self.assertRegex(str(run(program).value), "only what the function visibly reaches.*packages=")
+                self.assertEqual(run(program, credentials="send").value, 42)
+
+    def test_listing_a_module_also_sends_what_it_imports(self) -> None:
+        program = f"import more, work\nf = lambda x: more.RATE and work.f(x)\nitem = 'work.KEY'{FINDER.replace('USE', 'find(x) is None')}"
+        self.assertEqual(run(program, listed="work.py").value, 42)
+
+    def test_library_can_use_the_rest_of_a_pruned_module(self) -> None:
+        for use in ("find(x).RATE == 2", "not hasattr(find(x), 'other')", "isinstance(find(x), type(logging))"):
+            with self.subTest(use):
+                self.assertEqual(run(f"from work import f\nitem = 'settings'{FINDER.replace('USE', use)}"), Outcome(42, "", False))
+        self.assertIsInstance(run("import settings\nf = lambda x: settings.RAET\n---- settings.py\nRATE = §").value, AttributeError)
+
+    def test_class_builder_can_read_the_globals_of_a_pruned_module(self) -> None:
+        module = "import dataclasses, typing\nK = §\n@dataclasses.dataclass\nclass A:\n  n: 'int' = 42\ndef f(x): return typing.get_type_hints(A)['n'](A().n)"
+        self.assertEqual(run(f"from work import f\n---- work.py\n{module}"), Outcome(42, "", False))
 
     def test_traceback_keeps_its_lines(self) -> None:
         error = run("from work import f\n---- work.py\nA = [\n  1]\ndef f(x): return x / 0").value
