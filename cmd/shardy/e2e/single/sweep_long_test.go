@@ -108,7 +108,8 @@ func TestCredentialsAreFoundInAllThatIsSent(t *testing.T) {
 	u.shell(4, "cat long | "+solve+"--credentials refuse --split lines --detach", "", "a key in lines")
 	u.shell(0, solve+"--params cases.csv --detach >id", "", "warning: solver.wasm sends")
 	u.shell(0, solve+"--params cases.csv --local-column password --credentials refuse --detach >id", "")
-	u.shell(0, solve+"--param note=a --local-column note -- spin 1", "note,status,output\na,ok,\n")
+	u.shell(0, `printf 'note\na\n' >notes.csv; `+solve+"--params notes.csv --local-column note -- spin 1", "note,status,output\na,ok,\n")
+	u.shell(2, solve+"--param note=a --local-column note -- spin 1", "", "names a column of --params")
 }
 
 func (u sweepUser) checkOwnFiles() {
