@@ -152,15 +152,20 @@ func (js *jobSubmitter) checkData(ctx context.Context, spec *eventv1.JobSpec, pa
 	case uint64(len(payload)) > limit:
 		return invalidField("payload", "exceeds the deployment's max_input_bytes")
 	}
-	isPayload := func(b *eventv1.BlobRef) bool {
-		if len(payload) == 0 || b.GetSize() != uint64(len(payload)) {
-			return false
-		}
-		sum := sha256.Sum256(payload)
-		return slices.Equal(b.Sha256, sum[:])
-	}
-	if err := js.content.checkShared(ctx, spec.Tenant, slices.DeleteFunc(slices.Clone(spec.Shared), isPayload)); err != nil {
+	if err := js.content.checkShared(ctx, spec.Tenant, withoutPayload(spec.Shared, payload)); err != nil {
 		return err
 	}
 	return js.content.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
+}
+
+// withoutPayload returns the references that do not name the payload. It hashes the payload only if one has its size.
+func withoutPayload(refs []*eventv1.BlobRef, payload []byte) []*eventv1.BlobRef {
+	hasSize := func(b *eventv1.BlobRef) bool { return b.GetSize() == uint64(len(payload)) }
+	if len(payload) == 0 || !slices.ContainsFunc(refs, hasSize) {
+		return refs
+	}
+	sum := sha256.Sum256(payload)
+	return slices.DeleteFunc(slices.Clone(refs), func(b *eventv1.BlobRef) bool {
+		return hasSize(b) && slices.Equal(b.Sha256, sum[:])
+	})
 }
