@@ -121,6 +121,9 @@ func (svc *deadLetterService) prepareEdit(
 	if err := svc.modules.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
 		return nil, err
 	}
+	if err := svc.modules.legacy.checkStack(ctx, svc.modules.find(e.spec.Module)); err != nil {
+		return nil, err
+	}
 	if err := svc.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}

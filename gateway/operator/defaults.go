@@ -33,7 +33,9 @@ func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, ear
 	}
 	m := mr.find(spec.Module)
 	if earlier == nil {
-		mr.warnIfOutdated(ctx, spec.Tenant, m)
+		if err := mr.legacy.checkStack(ctx, m); err != nil {
+			return err
+		}
 	}
 	if err := completeSegments(spec, earlier, m, p); err != nil {
 		return err

@@ -39,6 +39,7 @@ var (
 	errCorrected    = errors.New("the output that was already sent has changed, for example because it was found to be wrong, so the download must start again")
 	errNotCompleted = errors.New("the pipeline is not completed")
 	errModule       = errors.New("the module is not admitted for this tenant: admit it first")
+	errUnsafeStack  = errors.New("an earlier release admitted this program without checking its stack, whose overflow would change results: admit the program again, and use its new module")
 	errBlob         = errors.New("the content is not in the store for this tenant: upload it first")
 	errClosing      = errors.New("the server is shutting down")
 	errDiscarded    = fmt.Errorf("%w: all chunks, because an earlier stage had a wrong output", errCorrected)
@@ -111,6 +112,7 @@ var commonMappings = []mapping{
 	{err: errNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
 	{err: errRestored, code: connect.CodeFailedPrecondition, reason: "RESTORED"},
 	{err: errModule, code: connect.CodeFailedPrecondition, reason: "MODULE_UNKNOWN"},
+	{err: errUnsafeStack, code: connect.CodeFailedPrecondition, reason: "MODULE_UNKNOWN"}, // Clients then send the program.
 	{err: errBlob, code: connect.CodeFailedPrecondition, reason: "BLOB_UNKNOWN"},
 	{err: errHidden, code: connect.CodePermissionDenied, reason: "RESULT_HIDDEN"},
 	{err: errDeadline, code: connect.CodeDeadlineExceeded, reason: "DEADLINE"},

@@ -78,9 +78,6 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 		}
 	}
 	if stands, err := ma.modules.admissionStands(ctx, known); !stands {
-		return nil, cmp.Or(err, errModule)
-	}
-	if outdated, err := ma.modules.isOutdated(ctx, known); outdated || err != nil {
 		return nil, cmp.Or(err, errModule) // The client then sends it.
 	}
 	ma.modules.add(known)
@@ -95,7 +92,7 @@ func (ma *moduleAdmitter) admit(
 	sum := sha256.Sum256(req.Module)
 	at := moduleAddress(sum)
 	// Trials can take minutes on a busy machine, and a known module does not wait for them.
-	known, stands, err := ma.standingModule(ctx, at, req.Module)
+	known, stands, err := ma.standingModule(ctx, at)
 	if stands || err != nil {
 		return known, nil, err
 	}
@@ -104,7 +101,7 @@ func (ma *moduleAdmitter) admit(
 		return nil, nil, err
 	}
 	defer release()
-	known, stands, err = ma.standingModule(ctx, at, req.Module)
+	known, stands, err = ma.standingModule(ctx, at)
 	if stands || err != nil {
 		return known, nil, err
 	}
@@ -118,15 +115,10 @@ func (ma *moduleAdmitter) admit(
 }
 
 // standingModule is like knownModule, and also reports whether the module can be used without a new admission.
-func (ma *moduleAdmitter) standingModule(
-	ctx context.Context, at actors.Address, original []byte,
-) (*eventv1.ModuleAdmitted, bool, error) {
+func (ma *moduleAdmitter) standingModule(ctx context.Context, at actors.Address) (*eventv1.ModuleAdmitted, bool, error) {
 	known, err := ma.knownModule(ctx, at)
 	if known == nil {
 		return nil, false, err
-	}
-	if known.Rewriter < oldestProgramRewriter && link.IsProgram(original) {
-		return known, false, nil
 	}
 	stands, err := ma.modules.admissionStands(ctx, known)
 	if stands {

@@ -24,9 +24,9 @@ type moduleRegistry struct {
 	catalogue Catalogue
 	clustered bool
 	content   *contentStore
+	legacy    *legacyModules
 
-	storedModules *lru.Cache[[32]byte, uint64]   // the generation in which each was last found in the store
-	examined      *lru.Cache[[32]byte, struct{}] // see warnIfOutdated
+	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
 }
 
 func newModuleRegistry(c *components) *moduleRegistry {
@@ -37,7 +37,7 @@ func newModuleRegistry(c *components) *moduleRegistry {
 		clustered:     c.deps.Cluster != nil,
 		content:       c.content,
 		storedModules: newLRU[[32]byte, uint64](maxStoredModules),
-		examined:      newLRU[[32]byte, struct{}](maxStoredModules),
+		legacy:        newLegacyModules(c.content),
 	}
 }
 
@@ -114,11 +114,18 @@ func (mr *moduleRegistry) lookUpInStore(ctx context.Context, name []byte) (bool,
 	return err == nil, err
 }
 
-// admissionStands reports whether the content of an admission is still in the store.
+// admissionStands reports whether a module can be used without a new admission: its content is still in the store, and
+// it is not outdated.
 func (mr *moduleRegistry) admissionStands(ctx context.Context, m *eventv1.ModuleAdmitted) (bool, error) {
-	stored, err := mr.lookUpInStore(ctx, m.Name)
-	if !stored || m.Source == nil {
-		return stored, err
+	if stored, err := mr.lookUpInStore(ctx, m.Name); !stored {
+		return false, err
+	}
+	outdated, err := mr.legacy.isOutdated(ctx, m)
+	switch {
+	case outdated || isLost(err):
+		return false, nil
+	case err != nil || m.Source == nil:
+		return err == nil, err
 	}
 	return mr.lookUpInStore(ctx, m.Source.Sha256)
 }

@@ -227,11 +227,13 @@ func FuzzPrepare(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(bound)
+	f.Add(program(f, "legacy/323810d-large"))
 	f.Add(append(bytes.Clone(bound), 0, 11, 10, 'g', 'o', ':', 'b', 'u', 'i', 'l', 'd', 'i', 'd'))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if plain, _, err := Unbind(b); err == nil && len(plain) > len(b) {
 			t.Fatal("Unbind made the program larger")
 		}
+		_, _ = ExamineLegacy(b) // It must not panic.
 		form, err := Prepare(b, false)
 		if err != nil {
 			if _, typed := errors.AsType[*wasm.Error](err); !typed {

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
@@ -58,7 +59,10 @@ const (
 // findStack sets l.stack. A module does not state its layout, and data segments are no evidence: they omit variables
 // that start as zero, and those of a snapshot cover the stack. The loads from constant addresses show on which side the
 // global variables lie, and roughly where they end, because those of the C library usually come last.
-func (l *linker) findStack() {
+func (l *linker) findStack() { l.findStackBelow(math.MaxUint32) }
+
+// findStackBelow is like findStack, and ignores the loads from end and above.
+func (l *linker) findStackBelow(end uint32) {
 	if l.isGo || l.frozen || len(l.Globals) == 0 {
 		return
 	}
@@ -66,7 +70,7 @@ func (l *linker) findStack() {
 	if g.Type != wasmbin.I32 || !g.Mutable || g.I32() == 0 || g.I32()%stackAlign != 0 {
 		return
 	}
-	survey := stackSurvey{top: g.I32(), isStack: l.GlobalNames()[stackPointer] == "__stack_pointer"}
+	survey := stackSurvey{top: g.I32(), end: end, isStack: l.GlobalNames()[stackPointer] == "__stack_pointer"}
 	for f := range l.Functions {
 		l.stack.uses = append(l.stack.uses, survey.visit(l.Code(f)))
 	}
@@ -84,6 +88,7 @@ func (l *linker) findStack() {
 
 type stackSurvey struct {
 	top          uint32 // the initial stack pointer
+	end          uint32 // the end of the program's own memory
 	isStack      bool   // the global has the name of LLVM's stack pointer, or is used like it
 	above, below int    // the numbers of loads from constant addresses on each side of top
 	highest      uint32 // the highest of those addresses below top
@@ -106,7 +111,7 @@ func (s *stackSurvey) visit(c *wasmbin.Code) (use stackUse) {
 			}
 		case i.Op == op.GlobalSet && i.Index == stackPointer:
 			use = max(use, published)
-		case i.Op != op.I32Load || previous != op.I32Const:
+		case i.Op != op.I32Load || previous != op.I32Const || address >= s.end:
 		case address >= s.top:
 			s.above++
 		default:
