@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from ._choice import RUNTIME_OF
 from ._errors import TransferError
 from ._native import ADVICE, NATIVE, NativeImports, refusal
+from ._origin import why_private
 
 if TYPE_CHECKING:
     from importlib.metadata import Distribution
@@ -19,16 +20,6 @@ if TYPE_CHECKING:
 # The limits are those of "shardy run --package".
 MAX_BYTES = 128 << 20
 MAX_FILES = 50_000
-_OPEN_CLASSIFIERS = ("License :: OSI Approved", "License :: Public Domain", "License :: CC0")
-_OPEN_NAMES = re.compile(
-    r"\b(apache|boost|bsd|cc0|epl|eupl|[al]?gpl|hpnd|isc|mit|mpl|psfl?|python-2|unlicense|zlib|zpl|0bsd|bsl-1\.0"
-    r"|public domain|python software foundation|(eclipse|general|mozilla) public)(?=v?\d|\b)"
-)
-_QUALIFIERS = frozenset("affero and clause cmu gnu later lesser licence license modified new only or revised simplified software the v version".split())
-_OPEN_GRANTS = (
-    "Permission is hereby granted, free of charge, to any person",
-    "Redistribution and use in source and binary forms, with or without modification, are permitted",
-)
 
 Files = dict[str, bytes]
 
@@ -186,7 +177,7 @@ def _read_distributions(names: list[str], provided: Collection[str], unasked: bo
             if current in names:  # The package works here without a missing requirement.
                 yield from _read_importable(current)
             continue
-        if unasked and (reason := _why_private(distribution)):
+        if unasked and (reason := why_private(distribution)):
             raise _unlisted(current, reason)
         listed = [
             file
@@ -207,26 +198,6 @@ def _read_distributions(names: list[str], provided: Collection[str], unasked: bo
             if not re.search(r";.*\bextra\b", line)
         )
         pending += [requirement for requirement in dict.fromkeys(required) if requirement not in pending]
-
-
-def _why_private(distribution: "Distribution") -> str:
-    """Installers do not record the index that a package came from, so only its licence shows that it may be passed on."""
-    installer = (distribution.read_text("INSTALLER") or "").strip()
-    if installer != "conda" and distribution.read_text("direct_url.json") is not None:  # Conda names the directory of the build.
-        return "was installed from a path or a URL"
-    classifiers = distribution.metadata.get_all("Classifier") or ()
-    if any(one.lower().startswith("private ::") for one in classifiers):
-        return "has the classifier Private"
-    licences = (text for key in ("License", "License-Expression") for text in distribution.metadata.get_all(key) or ())
-    is_open = any(one.startswith(_OPEN_CLASSIFIERS) for one in classifiers) or any(map(_is_open, licences))
-    return "" if is_open else "declares no known open-source licence"
-
-
-def _is_open(licence: str) -> bool:
-    """Report whether the first line only names open licences, or the text has the grant of the MIT or BSD licence."""
-    rest, names = _OPEN_NAMES.subn(" ", licence.strip().partition("\n")[0].lower())
-    is_named = names > 0 and _QUALIFIERS.issuperset(re.findall(r"[^\W\d]+", rest))
-    return is_named or any(grant in " ".join(licence.split()) for grant in _OPEN_GRANTS)
 
 
 def _unlisted(name: str, reason: str) -> TransferError:

@@ -33,7 +33,7 @@ def directory() -> Path:
 
 
 # The tests never see the settings of the user who runs them, and never use the default address.
-for _name in ("SHARDY_TOKEN", "SHARDY_CONTEXT", "SSL_CERT_FILE"):
+for _name in ("SHARDY_TOKEN", "SHARDY_CONTEXT", "SSL_CERT_FILE", *(name for name in os.environ if name.startswith(("PIP_", "UV_")))):
     os.environ.pop(_name, None)
 os.environ.update(XDG_CONFIG_HOME=str(directory()), SHARDY_RUNTIMES=str(directory()), SHARDY_ADDRESS="unset://")
 

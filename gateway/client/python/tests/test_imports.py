@@ -1,9 +1,12 @@
 """Tests which runtime and which installed packages a function's imports select."""
 
+import contextlib
 import importlib
+import json
+import os
 import sys
 import unittest
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
@@ -17,6 +20,24 @@ from . import deployment
 BASE = frozenset(sys.stdlib_module_names)
 CATALOG = {"python": BASE, "python-pandas": BASE | {"pandas", "six"}, "python-all": BASE | {"pandas", "scipy", "six"}}
 DIRECT = '{"url": "file:///src", "dir_info": {}}'
+# Each of these gives an installer an index. A key is a variable, or a file below the home directory.
+INDEXES = (
+    ("PIP_INDEX_URL", "URL"),
+    ("PIP_EXTRA_INDEX_URL", "https://pypi.org/simple URL"),
+    ("PIP_FIND_LINKS", "URL"),
+    ("UV_DEFAULT_INDEX", "URL"),
+    ("UV_INDEX", "URL"),
+    (".config/pip/pip.conf", "[global]\nextra-index-url =\n    https://pypi.org/simple\n    URL\ntimeout = 5"),
+    (".pip/pip.conf", "[install]\nindex_url: URL  # ours"),
+    (".config/uv/uv.toml", '[[index]]\nname = "ours"\nurl = "URL"\ndefault = true'),
+    ("project/.venv/pip.conf", "[global]\nindex-url = URL"),
+    ("project/pyproject.toml", '[tool.uv]\nextra-index-url = [\n  "URL",\n]'),
+    ("project/pyproject.toml", '[[tool.poetry.source]]\nname = "ours"\nurl = "URL"'),
+    ("project/Pipfile", '[[source]]\nurl = "URL"'),
+    ("project/uv.lock", '[[package]]\nname = "pricing"\nsource = { registry = "URL" }'),
+    ("project/requirements-dev.txt", "--extra-index-url=URL\npricing"),
+    ("project/src/requirements.txt", "-i URL\npricing"),
+)
 
 
 class ImportTest(unittest.TestCase):
@@ -96,6 +117,41 @@ class ImportTest(unittest.TestCase):
         for at, terms in enumerate(declarations):
             self.install(f"open{at}", terms=terms)
             self.assertEqual(self.code(f"open{at}").installed, {f"open{at}"})
+
+    @contextlib.contextmanager
+    def configured(self, place: str, text: str) -> Iterator[None]:
+        home = deployment.directory()
+        variables = {"HOME": str(home), "XDG_CONFIG_HOME": ""}
+        if place.isupper():
+            variables[place] = text
+        else:
+            (home / place).parent.mkdir(parents=True)
+            (home / place).write_text(text)
+        with mock.patch.dict(os.environ, variables), mock.patch.object(sys, "prefix", f"{home}/project/.venv"):
+            with mock.patch.object(os, "getcwd", lambda: f"{home}/project/src"):
+                yield
+
+    def test_open_package_must_be_listed_if_it_may_come_from_a_private_index(self) -> None:
+        self.install("pricing")
+        for place, text in INDEXES:
+            with self.subTest(place=place, text=text):
+                with self.configured(place, text.replace("URL", "https://me:tiger@pypi.org.example/simple")):
+                    with self.assertRaisesRegex(shardy.TransferError, rf"{place}.*may be private.*packages=\['pricing'\]") as caught:
+                        self.code("pricing")
+                    self.assertNotIn("tiger", str(caught.exception))
+                    self.code("pricing", "pricing")
+                with self.configured(place, text.replace("URL", "https://pypi.org/simple/")):
+                    self.assertEqual(self.code("pricing").installed, {"pricing"})
+
+    def test_channel_decides_for_a_package_from_conda(self) -> None:
+        (self.root / "conda-meta").mkdir()
+        for name, channel, terms in (("public", "conda-forge", "Version: 1"), ("pricing", "acme", "License: MIT")):
+            self.install(name, url=DIRECT, installer="conda", terms=terms)
+            record = {"url": f"https://conda.anaconda.org/{channel}/noarch/{name}.conda", "files": [f"site-packages/{name}-1.dist-info/RECORD"]}
+            (self.root / "conda-meta" / f"python-{name}-1-0.json").write_text(json.dumps(record))
+        self.assertRaisesRegex(shardy.TransferError, r"conda channel.*packages=\['pricing'\]", self.code, "pricing")
+        with self.configured("PIP_INDEX_URL", "https://index.example"):
+            self.assertEqual(self.code("public").installed, {"public"})
 
     def test_private_package_must_be_listed(self) -> None:
         self.install("pricing", url=DIRECT)
