@@ -20,7 +20,8 @@ from ._syntax import DEFINITIONS, Node, Texts, comments_in, in_main_block, name_
 
 _ANY_MODULE = """* __globals__ __import__ f_globals f_locals getmodule getsource getsourcelines import_module linecache
 modules pkgutil pydoc runpy spec_from_file_location""".split()
-_UNPICKLERS = ("allow_pickle", "cloudpickle", "dill", "joblib", "pickle", "read_pickle", "shelve")  # Their data names definitions.
+# With these, code can obtain a definition that it does not name: from data, or from the definition's base.
+_FINDERS = ("__subclasses__", "allow_pickle", "cloudpickle", "dill", "joblib", "pickle", "read_pickle", "shelve")
 _READS_ITSELF = re.compile(r"open\(__file__|__file__\)\.(read|open)")
 
 
@@ -105,6 +106,8 @@ def _exposed(node: Node, own: str, imports: Collection[str]) -> Collection[str]:
     parent = node.parent
     if getattr(node, "id", "") in ("eval", "exec"):
         return ["*"]
+    if getattr(node, "id", "") == "__annotations__":
+        return [own]
     call = parent if node.field == "func" else node
     if name == "query" and isinstance(call, ast.Call) and call.args and isinstance(call.args[0], ast.Constant):
         return ()  # The variables that pandas reads are among the literal's words.
@@ -142,7 +145,7 @@ def _condition(statement: Node, effects: Effects, is_loaded: bool) -> Collection
     # The changed object may be a library's, as os.environ is. Python itself reads variables such as __all__.
     if effect.is_unknown or (effect.changed and effect.has_library) or any(name[:2] == "__" for name in names):
         return None
-    return names.union(_UNPICKLERS if isinstance(statement, DEFINITIONS) else ())
+    return names.union(_FINDERS if isinstance(statement, DEFINITIONS) else ())
 
 
 def _cannot_fail(node: Node) -> bool:

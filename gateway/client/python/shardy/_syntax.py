@@ -86,7 +86,9 @@ def variables_of(statement: Node) -> Iterator[str]:
                 yield node.id
         elif type(name := getattr(node, "name", None) or getattr(node, "rest", None)) is str:  # a definition, a handler or a pattern
             yield name
-        if not isinstance(node, DEFINITIONS):
+        if isinstance(node, FUNCTIONS):
+            pending.append(node.args)  # A default may have an assignment expression.
+        elif not isinstance(node, ast.ClassDef):
             pending += ast.iter_child_nodes(node)
 
 
