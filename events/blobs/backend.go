@@ -27,6 +27,9 @@ type backend struct {
 	writeFailed atomic.Bool            // whether the last write to the bucket failed
 	ifMatch     atomic.Int32           // an ifMatchSupport
 	failures    failureCounts
+
+	needsReserve     bool                      // whether removals usually need marks; see removal.go
+	reserveCheckedAt atomic.Pointer[time.Time] // nil before the first check
 }
 
 // openBackend opens the bucket at an address that has one of the forms listed for [Open].

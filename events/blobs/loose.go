@@ -49,6 +49,7 @@ func (s *looseStore) upload(ctx context.Context, sum [32]byte, data []byte) erro
 		return fmt.Errorf("put blob: %w", err)
 	}
 	s.written.Add(sum, struct{}{})
+	s.backend.keepReserve(ctx)
 	return nil
 }
 

@@ -120,8 +120,13 @@ func unavailable(ctx context.Context, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
+	return fmt.Errorf("%w: %v", ErrUnavailable, withoutPath(err))
+}
+
+// withoutPath reduces the error of a file operation to its cause.
+func withoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		err = e.Err
+		return e.Err
 	}
-	return fmt.Errorf("%w: %v", ErrUnavailable, err)
+	return err
 }

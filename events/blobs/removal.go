@@ -3,11 +3,12 @@ package blobs
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
@@ -25,8 +26,8 @@ import (
 //     for that copy. A remover whose mark is not listed makes its check after the write.
 //   - A reader that finds the blob nowhere else looks for a spare copy.
 //
-// A full store refuses marks, and only removals can free it, so they then proceed without one. Such a removal can harm
-// a writer only if space is freed and the blob is put again between the check and the removal.
+// A full store may refuse even an empty object, and only removals can free it. Writers therefore keep a reserve in the
+// store, which a remover gives up to make space for its first marks. If that is not enough, the removal fails.
 const (
 	removalSuffix = ".removing"
 	spareSuffix   = ".spare"
@@ -38,6 +39,12 @@ const (
 	removalMarkLife = 30 * 24 * time.Hour
 	// writeAttempts limits how often one upload writes a blob. Each removal can cause two further writes.
 	writeAttempts = 8
+
+	reserveKey = "removal-reserve"
+	// reserveBytes allows one block of a file system for each of the marks that an erasure writes at once.
+	reserveBytes = parallelPuts * 4 << 10
+	// reserveCheckEvery is the interval at which a writer looks whether a remover has given up the reserve.
+	reserveCheckEvery = 10 * time.Minute
 )
 
 // shortHash returns a part of a key that identifies the given names.
@@ -64,7 +71,7 @@ func (s *looseStore) removeIf(ctx context.Context, sum [32]byte, key string, che
 	stripe.Lock()
 	defer stripe.Unlock()
 	mark := key[:stemLen] + "-" + shortHash(s.id, key) + removalSuffix
-	if err := s.backend.writeMark(ctx, mark); err != nil && !isFull(err) {
+	if err := s.backend.markRemoval(ctx, mark); err != nil {
 		return err
 	}
 	refusal := check(ctx)
@@ -76,12 +83,37 @@ func (s *looseStore) removeIf(ctx context.Context, sum [32]byte, key string, che
 	return cmp.Or(ignoreNotFound(s.backend.bucket.Delete(ctx, mark)), refusal)
 }
 
-// fullStore matches the errors of file systems and object stores that have no space. They share no code for that.
-var fullStore = regexp.MustCompile(
-	`(?i)no space left|not enough space|(quota|cap)[ _]?exceeded|storage ?full|insufficient ?(storage|capacity)`,
-)
+// markRemoval writes a removal mark, if necessary in the space of the reserve. Stores share no error code for a lack of
+// space, so it gives up the reserve after any failure.
+func (b *backend) markRemoval(ctx context.Context, key string) error {
+	if b.writeMark(ctx, key) == nil {
+		return nil
+	}
+	_ = b.bucket.Delete(ctx, reserveKey) // If it is gone already, other removals may have freed space.
+	err := b.writeMark(ctx, key)
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot write the empty file that must precede a removal: %w; if the store is full, "+
+		"raise its quota or free some space in it, and try again", withoutPath(err))
+}
 
-func isFull(err error) bool { return fullStore.MatchString(err.Error()) }
+// keepReserve writes the reserve if it is missing. It is called only after a successful write, so that it does not take
+// back the space of a store that is still full.
+func (b *backend) keepReserve(ctx context.Context) {
+	if !b.needsReserve {
+		return
+	}
+	last := b.reserveCheckedAt.Load()
+	if last != nil && time.Since(*last) < reserveCheckEvery || !b.reserveCheckedAt.CompareAndSwap(last, new(time.Now())) {
+		return
+	}
+	if exists, err := b.bucket.Exists(ctx, reserveKey); exists || err != nil {
+		return
+	}
+	filler := io.LimitReader(rand.Reader, reserveBytes) // A store could compress zeros.
+	_ = b.write(ctx, reserveKey, filler, "")            // The next check tries again.
+}
 
 // writeMark creates an empty object. In a directory it is not synced, since only a running process needs it.
 func (b *backend) writeMark(ctx context.Context, key string) error {

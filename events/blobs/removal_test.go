@@ -6,7 +6,6 @@ import (
 	"errors"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -154,36 +153,87 @@ func TestReplacedEraserLeavesNewPacks(t *testing.T) {
 	must(t, err)
 }
 
-// An unwritableBucket fails every write.
-type unwritableBucket struct {
+// A quotaBucket refuses even an empty object while the bucket has as many objects as its quota allows.
+type quotaBucket struct {
 	pausingBucket
-	err error
+	quota int
 }
 
-func (b unwritableBucket) NewTypedWriter(context.Context, string, string, *driver.WriterOptions) (driver.Writer, error) {
-	return nil, b.err
+func (b quotaBucket) NewTypedWriter(ctx context.Context, key, kind string, o *driver.WriterOptions) (driver.Writer, error) {
+	all, err := b.ListPaged(ctx, new(driver.ListOptions))
+	if err != nil || len(all.Objects) >= b.quota {
+		return nil, errors.New("api error QuotaExceeded")
+	}
+	return b.pausingBucket.NewTypedWriter(ctx, key, kind, o)
 }
 
-func TestOnlyAFullStoreIsFreedWithoutMarks(t *testing.T) {
-	for refusal, full := range map[error]bool{
-		syscall.ENOSPC:                        true,
-		syscall.EDQUOT:                        true,
-		errors.New("api error QuotaExceeded"): true,
-		errors.New("api error SlowDown"):      false,
-	} {
-		s := openDir(t, "mem://")
-		ref, err := s.Put(t.Context(), content(1, 100))
-		must(t, err)
-		remover := openDir(t, "mem://")
-		must(t, remover.backend.bucket.Close())
-		view := pausingBucket{shared: s.backend.bucket, pause: func() {}}
-		remover.backend.bucket = blob.NewBucket(unwritableBucket{pausingBucket: view, err: refusal})
-		fenced, _ := newFence(t)
-		if err := remover.Delete(fenced, ref.Sum); (err == nil) != full {
-			t.Errorf("%v: the erasure returns %v", refusal, err)
+// removerWithQuota is like pausedRemover, for a bucket that is above its quota by the given number of objects.
+func removerWithQuota(t *testing.T, s *Store, excess int, pause func()) *Store {
+	all, err := s.backend.list(t.Context(), "")
+	must(t, err)
+	remover := openDir(t, "mem://")
+	must(t, remover.backend.bucket.Close())
+	view := pausingBucket{shared: s.backend.bucket, pause: sync.OnceFunc(pause)}
+	remover.backend.bucket = blob.NewBucket(quotaBucket{pausingBucket: view, quota: len(all) - excess})
+	return remover
+}
+
+// openWithRemoteLog opens a store whose log other processes can reach.
+func openWithRemoteLog(t *testing.T) *Store {
+	log := memlog.New()
+	t.Cleanup(func() { log.Close() })
+	s, err := Open(t.Context(), "mem://", Options{Log: struct{ events.Log }{log}})
+	must(t, err)
+	t.Cleanup(func() { s.Close() })
+	return s
+}
+
+func TestBlobThatIsPutDuringItsRemovalFromAFullStoreSurvives(t *testing.T) {
+	ctx, s, data := t.Context(), openWithRemoteLog(t), content(1, events.MaxStagedBytes+1)
+	ref, err := s.Put(ctx, data)
+	must(t, err)
+	fenced, pass := newFence(t)
+	paused := false
+	replaced := removerWithQuota(t, s, 0, func() {
+		paused = true
+		pass()
+		eraseErr := s.Delete(ctx, ref.Sum)
+		if _, err := s.Put(ctx, data); err != nil || eraseErr != nil {
+			t.Error(err, eraseErr)
 		}
-		if full {
+	})
+	if err := replaced.Delete(fenced, ref.Sum); !paused {
+		t.Fatalf("the removal has not begun: %v", err)
+	}
+	_, err = s.Get(ctx, ref.Sum, int64(len(data)))
+	must(t, err)
+}
+
+func TestDeletionFreesAStoreThatBecomesFullRepeatedly(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		ctx, s := t.Context(), openWithRemoteLog(t)
+		for range 2 {
+			ref, err := s.Put(ctx, content(1, events.MaxStagedBytes+1))
+			must(t, err)
+			fenced, _ := newFence(t)
+			must(t, removerWithQuota(t, s, 0, func() {}).Delete(fenced, ref.Sum))
 			wantNoObjects(t, s)
+			time.Sleep(time.Hour)
+		}
+	})
+}
+
+func TestRemovalWithoutSpaceForItsMarkIsRefused(t *testing.T) {
+	ctx, s := t.Context(), openWithRemoteLog(t)
+	ref, err := s.Put(ctx, content(1, events.MaxStagedBytes+1))
+	must(t, err)
+	fenced, _ := newFence(t)
+	err = removerWithQuota(t, s, 1, func() {}).Delete(fenced, ref.Sum)
+	for _, want := range []string{"QuotaExceeded", "raise its quota"} {
+		if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), want) {
+			t.Errorf("the erasure returns %v, want an error with %q", err, want)
 		}
 	}
+	_, err = s.Get(ctx, ref.Sum, int64(ref.Size))
+	must(t, err)
 }

@@ -110,6 +110,9 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	// With an embedded log, erasures have no fence, and a sweep renames the files of a directory instead of marking them.
+	_, embedded := opts.Log.(events.Ahead)
+	b.needsReserve = opts.Log != nil && (!embedded || b.slack > 0)
 	s := &Store{max: opts.MaxBytes, readers: opts.Readers, backend: b}
 	s.stager, _ = opts.Log.(events.Stager)
 	s.loose = newLooseStore(b, opts.MaxBytes)
