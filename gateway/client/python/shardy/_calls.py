@@ -210,7 +210,7 @@ class Function:
             code = self._code(sources, files, (*large, *reversed(self._large_arguments)))
         except EncodeError as error:
             raise TransferError(f"{self.name} cannot run in a job: {error}") from None
-        disclosure.search_values(self._values()[1:])  # The first step has only credentials that are accounted for.
+        disclosure.search(self._values()[1:], settings=True)  # The first step has only credentials that are accounted for.
         disclosure.search_code(sources, files, self._preparer.installed.files_with_keys(code.installed))
         setup = Setup(
             code=code,

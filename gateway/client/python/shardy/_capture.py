@@ -46,7 +46,7 @@ class Capture:
         self, modules: Modules, require: Callable[[str, bool], object], withholding: Withholding, *, trial: bool = False
     ) -> None:
         self.withholding = withholding
-        self.steps = [b""]  # set_credentials supplies the first.
+        self.steps = [b""]  # set_credentials supplies the first, so the index of any other step is true.
         self.places = [DEFINITIONS]  # for each step, the value of the user's that it holds
         self.sources: dict[Source, int] = {}
         self.classes: dict[int, Any] = {}  # by step, with the other definitions and constants that a result may name
@@ -238,13 +238,7 @@ class Capture:
             return call(getattr, type(value), value._name_) if is_member else call(type(value), value._value_)
         if isinstance(value, _METHODS + _DESCRIPTORS):
             return self._method(value)
-        if (step := self._numpy_function(value)) is not None:
-            return step
-        if (step := self._constant(value)) is not None:
-            return step
-        if (step := self._exported(value, type(value).__module__)) is not None:
-            return step
-        return self._instance(value)
+        return self._numpy_function(value) or self._constant(value) or self._exported(value, type(value).__module__) or self._instance(value)
 
     def _module(self, module: types.ModuleType) -> int:
         if module.__name__ == "__main__":
@@ -316,14 +310,13 @@ class Capture:
         return self.step("constant", object, (), makes=value)
 
     def _definition(self, value: Any) -> int:
-        if (step := self._by_name(value, getattr(value, "__module__", None), getattr(value, "__qualname__", None))) is not None:
-            return step
-        if (step := self._exported(value, value.__module__)) is not None:
+        module = getattr(value, "__module__", None)
+        if step := self._by_name(value, module, getattr(value, "__qualname__", None)) or self._exported(value, module):
             return step
         if isinstance(value, type):
             if value.__module__ == "builtins":
                 name = next((name for name, kind in vars(types).items() if kind is value), None)
-                if (step := self._by_name(value, "types", name)) is not None:
+                if step := self._by_name(value, "types", name):
                     return step
             if reducer := copyreg.dispatch_table.get(type(value)):  # SymPy's undefined functions are such classes.
                 return self.step("constant", *reducer(value)[:2], makes=value)
@@ -353,9 +346,9 @@ class Capture:
             self._state.mention([method.__name__])
         # Functions such as random.gauss are methods of a hidden instance, whose state must not travel.
         for module in (getattr(method, "__module__", None), type(owner).__module__, getattr(owner, "__name__", None)):
-            if (step := self._by_name(method, module, method.__name__)) is not None:
+            if step := self._by_name(method, module, method.__name__):
                 return step
-        if (step := self._exported(method, type(owner).__module__)) is not None:
+        if step := self._exported(method, type(owner).__module__):
             return step
         # The function of an imported class's classmethod has no name of its own, but must use its module's globals.
         is_imported = isinstance(owner, type) and self.has_name(owner) and getattr(owner, method.__name__, 0) == method

@@ -89,9 +89,7 @@ def _set_once(body: list[ast.stmt]) -> set[str]:
         if isinstance(statement, ast.ClassDef):
             counts.update(f"{statement.name}.{name}" for name in _set_once(statement.body))
         elif not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef):
-            nodes = list(ast.walk(statement))
-            names = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
-            names.update(_imported(nodes))
+            names = set(variables_of(statement))
             counts.update(names.union(counts) if "*" in names else names)
     return {name for name, count in counts.items() if count == 1}
 

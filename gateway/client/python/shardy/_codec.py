@@ -89,6 +89,11 @@ def type_name(value: object) -> str:
     return f"{kind.__module__}.{kind.__qualname__}"
 
 
+def has_types(value: Any, *types: type) -> bool:
+    """Report whether a decoded value is a tuple whose items have exactly these types."""
+    return type(value) is tuple and tuple(map(type, value)) == types
+
+
 def _refuse_object(value: object) -> Any:
     raise EncodeError(f"a value of type {type_name(value)} cannot be sent")
 
@@ -403,7 +408,7 @@ class Decoder:
         name, *parts = items
         compound = COMPOUNDS[name]
         for part, allowed in zip(parts, compound.types, strict=True):
-            if type(part) not in allowed and object not in allowed:
+            if allowed is not object and type(part) not in (allowed if type(allowed) is tuple else (allowed,)):
                 raise DecodeError(f"a {name} has a part of the wrong type")
         cls = getattr(self._reader.library(compound.module), name)
         try:

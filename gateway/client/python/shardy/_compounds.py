@@ -10,7 +10,7 @@ import importlib
 import numbers
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _arrays, _times
 from ._times import zone_key
@@ -20,22 +20,14 @@ MAX_FACTOR_BITS = 1 << 16  # Fractions and ranges divide their parts, which take
 _NONE = type(None)
 
 
-class Compound:
+class Compound(NamedTuple):
     """split returns the parts of a value. build takes the class and parts that have exactly the listed types."""
 
-    def __init__(
-        self,
-        module: str,
-        types: tuple[Any, ...],
-        split: Callable[[Any], tuple[Any, ...]],
-        build: Callable[..., Any] = lambda cls, *parts: cls(*parts),
-        mutable: bool = False,
-    ) -> None:
-        self.module = module
-        self.types = [kind if type(kind) is tuple else (kind,) for kind in types]  # object stands for any type.
-        self.split = split
-        self.build = build
-        self.mutable = mutable
+    module: str
+    types: tuple[Any, ...]  # for each part, a type or a tuple of types; object stands for any
+    split: Callable[[Any], tuple[Any, ...]]
+    build: Callable[..., Any] = lambda cls, *parts: cls(*parts)
+    mutable: bool = False
 
 
 def compound_name(value: Any) -> str:
@@ -62,6 +54,11 @@ def _class_name(cls: type) -> str:
 def _lazy(module: str, function: str) -> Callable[..., Any]:
     """Return a function of a module that only the jobs with its library receive."""
     return lambda *args: getattr(importlib.import_module(f"{__package__}.{module}"), function)(*args)
+
+
+def _in_frames(kind: str, *types: Any) -> Compound:
+    """Return the compound for a class of pandas, for which _frames has the functions split_KIND and build_KIND."""
+    return Compound("pandas", types, _lazy("_frames", f"split_{kind}"), _lazy("_frames", f"build_{kind}"), mutable=True)
 
 
 def _small(*parts: int) -> tuple[int, ...]:
@@ -278,39 +275,9 @@ COMPOUNDS: dict[str, Compound] = {
         mutable=True,
     ),
     "FrozenList": Compound("pandas.core.indexes.frozen", (list,), lambda v: (list(v),)),
-    "Index": Compound(
-        module="pandas",
-        types=(tuple, object),
-        split=_lazy("_frames", "split_index"),
-        build=_lazy("_frames", "build_index"),
-        mutable=True,
-    ),
-    "RangeIndex": Compound(
-        module="pandas",
-        types=(range, object, bytes),
-        split=_lazy("_frames", "split_range_index"),
-        build=_lazy("_frames", "build_range_index"),
-        mutable=True,
-    ),
-    "MultiIndex": Compound(
-        module="pandas",
-        types=(list, list, list, (int, _NONE)),
-        split=_lazy("_frames", "split_multi_index"),
-        build=_lazy("_frames", "build_multi_index"),
-        mutable=True,
-    ),
-    "Series": Compound(
-        module="pandas",
-        types=(tuple, object, object, dict, bool),
-        split=_lazy("_frames", "split_series"),
-        build=_lazy("_frames", "build_series"),
-        mutable=True,
-    ),
-    "DataFrame": Compound(
-        module="pandas",
-        types=(list, object, object, dict, bool),
-        split=_lazy("_frames", "split_frame"),
-        build=_lazy("_frames", "build_frame"),
-        mutable=True,
-    ),
+    "Index": _in_frames("index", tuple, object),
+    "RangeIndex": _in_frames("range_index", range, object, bytes),
+    "MultiIndex": _in_frames("multi_index", list, list, list, (int, _NONE)),
+    "Series": _in_frames("series", tuple, object, object, dict, bool),
+    "DataFrame": _in_frames("frame", list, object, object, dict, bool),
 }

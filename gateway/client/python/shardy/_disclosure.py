@@ -88,16 +88,13 @@ class Disclosure:
         functions = zip(sources, redaction.texts[len(modules) :], strict=True)
         return tuple(dataclasses.replace(source, text=text) for source, text in functions), files
 
-    def search_values(self, values: Iterable[tuple[str, bytes]]) -> None:
-        self._search(values, settings=True)
-
     def search_code(self, sources: Iterable[Source], files: Files, files_with_keys: Iterable[str]) -> None:
         """Search the results of redact. files_with_keys names the files of packages that had a key before that."""
         parts = [(f"the source of {source.name}", source.text.encode(errors="replace")) for source in sources]
-        self._search(parts + [(f"the file {name}", data) for name, data in files.items()], settings=False)
+        self.search(parts + [(f"the file {name}", data) for name, data in files.items()], settings=False)
         self.sent.update((f"a key in the file {name}", None) for name in files_with_keys if name not in files)
 
-    def _search(self, parts: Iterable[tuple[str, bytes]], *, settings: bool) -> None:
+    def search(self, parts: Iterable[tuple[str, bytes]], *, settings: bool) -> None:
         """Report the credentials that remain in the final bytes, each part of which has its place.
 
         With settings, the parts may contain the text of a configuration.

@@ -21,7 +21,7 @@ from ._client import Client
 from ._declared import Declared, Paths
 from ._disclosure import Mode, Preview
 from ._file_plan import Wishes
-from ._future import ITEM_BITS, Future
+from ._future import ITEM_BITS, Future, cancel_each
 from ._hold import HOLD_SECONDS, check_hold
 from ._installed import Installed
 from ._options import Options
@@ -163,7 +163,7 @@ class Executor(concurrent.futures.Executor):
             for part in self._slices(fn, iterables, MAX_SIZE, More.AT_ONCE):
                 futures += part
         except BaseException:
-            _cancel(futures)
+            cancel_each(futures)
             raise
         return futures
 
@@ -274,13 +274,8 @@ class Executor(concurrent.futures.Executor):
                 self._check_corrections()
                 yield value
         finally:
-            _cancel(futures)
+            cancel_each(futures)
 
 
 def _remaining(deadline: float | None) -> float | None:
     return None if deadline is None else deadline - time.monotonic()
-
-
-def _cancel(futures: Iterable[Future[Any]]) -> None:
-    for future in futures:
-        future.cancel()

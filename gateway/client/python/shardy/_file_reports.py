@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
 from ._calls import call_text
-from ._codec import DecodeError, decode
+from ._codec import DecodeError, decode, has_types
 from ._declared import advice, is_plain_directory, may_exist, shown
 from ._errors import DataError, TransferError
 from ._file_plan import Planner
@@ -20,7 +20,7 @@ MAX_PATH = 4096
 def read_requests(output: bytes, calls: int) -> tuple[dict[int, list[Need]], set[Need]]:
     """Return the requests in a batch's output by position, and the needs that the batch has used."""
     part = decode(split_last(output)[1])
-    if not _has_types(part, dict, list) or not _has_positions(part[0], calls):
+    if not has_types(part, dict, list) or not _has_positions(part[0], calls):
         raise DecodeError("the output has no requests for files")
     requests, used = part
     if not all(type(needs) is list and all(map(_is_need, needs)) for needs in (used, *requests.values())):
@@ -43,10 +43,6 @@ def _has_positions(value: Any, calls: int) -> bool:
     return type(value) is dict and all(type(at) is int and SETUP <= at < calls for at in value)
 
 
-def _has_types(value: Any, *types: type) -> bool:
-    return type(value) is tuple and tuple(map(type, value)) == types
-
-
 def _is_path(path: Any) -> bool:
     try:
         return type(path) is str and len(os.fsencode(path)) <= MAX_PATH and "\0" not in path and absolute("/", path) == path
@@ -55,7 +51,7 @@ def _is_path(path: Any) -> bool:
 
 
 def _is_need(need: Any) -> bool:
-    return _has_types(need, str, int) and _is_path(need[0]) and need[1] in (STATUS, CONTENT, LISTING)
+    return has_types(need, str, int) and _is_path(need[0]) and need[1] in (STATUS, CONTENT, LISTING)
 
 
 def _is_change(change: Any) -> bool:
@@ -68,10 +64,10 @@ def _is_change(change: Any) -> bool:
 
 
 def _is_report(report: Any) -> bool:
-    if not _has_types(report, bool, dict, dict, list):
+    if not has_types(report, bool, dict, dict, list):
         return False
     _, undeclared, changes, namesakes = report
-    are_uses = all(_has_types(use, str, bool) and _is_path(use[0].removesuffix(PARENT)) for use in undeclared.items())
+    are_uses = all(has_types(use, str, bool) and _is_path(use[0].removesuffix(PARENT)) for use in undeclared.items())
     return are_uses and all(map(_is_path, (*changes, *namesakes))) and all(map(_is_change, changes.values()))
 
 

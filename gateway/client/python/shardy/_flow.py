@@ -10,7 +10,7 @@ import functools
 from collections.abc import Iterable, Iterator
 
 from ._reach import reach
-from ._syntax import FUNCTIONS, Node, Texts, around, in_main_block, name_of, nodes_of, scope_of
+from ._syntax import CONSTRUCTORS, FUNCTIONS, Node, Texts, around, in_main_block, name_of, nodes_of, scope_of
 
 MAX_DEPTH = 12  # A loop could otherwise wrap a value for ever.
 SELF = -1  # the position of a method's first parameter
@@ -19,7 +19,6 @@ LOOKUPS = ("get", "getenv", "pop")  # They may return their second argument.
 _RECORDS = ("dict", "SimpleNamespace", "Namespace", "OrderedDict", "replace", "field", *LOOKUPS)  # They store their keywords.
 _COPIES = ("copy", "deepcopy", "dict", "list", "tuple", "vars", "asdict", "replace", "reversed", "sorted", "iter", "keys")
 _INSPECTIONS = ("len", "isinstance", "type", "id", "bool", "hasattr", "callable", "super", "setattr")
-_CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 
 Path = tuple[str | int | None, ...]  # the keys, attributes and indexes that lead from a value to the credential; None is any
 Holder = tuple[Node, Path]  # an expression whose value has the credential
@@ -57,7 +56,7 @@ def parameter_of(definition: Node, slot: int | str) -> str:
         keywords = names + [one.arg for one in definition.args.kwonlyargs]
     if isinstance(slot, str):
         return slot if slot in keywords else ""
-    is_method = names[:1] in (["self"], ["cls"]) or getattr(definition, "name", "") in _CONSTRUCTORS
+    is_method = names[:1] in (["self"], ["cls"]) or getattr(definition, "name", "") in CONSTRUCTORS
     return dict(enumerate(names, SELF if is_method else 0)).get(slot, "")
 
 
@@ -70,7 +69,7 @@ def default_of(node: Node) -> str:
 def names_of(definition: Node) -> list[str]:
     """Return the names by which a definition is called."""
     name = getattr(definition, "name", "<lambda>" if isinstance(definition, ast.Lambda) else "")
-    return [name, *(one.name for one in around(definition) if isinstance(one, ast.ClassDef) and name in _CONSTRUCTORS)]
+    return [name, *(one.name for one in around(definition) if isinstance(one, ast.ClassDef) and name in CONSTRUCTORS)]
 
 
 class Flow:
@@ -87,7 +86,7 @@ class Flow:
             for name in ("", *names_of(node)) if isinstance(node, (*FUNCTIONS, ast.ClassDef, ast.Lambda)) else ():
                 self.definitions[name].append(node)
             # Python calls special methods without their names, and "_" wraps the source of a nested function.
-            if isinstance(node, FUNCTIONS) and (node.name in _CONSTRUCTORS or not node.name.endswith("_")):
+            if isinstance(node, FUNCTIONS) and (node.name in CONSTRUCTORS or not node.name.endswith("_")):
                 conditions.update(dict.fromkeys(node.body, names_of(node)))
         self.running = reach((tree[0] for tree in self.trees), named, conditions)
         self.words = frozenset(word for word in self.running if type(word) is str)

@@ -4,7 +4,7 @@ import concurrent.futures
 import os
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from . import _signals
@@ -115,3 +115,8 @@ class Future(concurrent.futures.Future[T]):
             self._result = value
             self._exception = error
             return self._seen
+
+
+def cancel_each(calls: Iterable[Future[Any]]) -> None:
+    for call in calls:
+        call.cancel()

@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from . import _expressions, _layout
-from ._codec import SCALARS, DecodeError, Reader
+from ._codec import SCALARS, DecodeError, Reader, has_types
 from ._compounds import COMPOUNDS
 from ._job_state import is_a
 from ._modules import is_importable, is_own
@@ -69,7 +69,7 @@ class ResultReader(Reader):
         """Return what was sent as a step, or a definition in a module that both sides have loaded, or None."""
         if type(name) is int:
             return self._sent.get(name)
-        if type(name) is not tuple or tuple(map(type, name)) != (str, str):
+        if not has_types(name, str, str):
             return None
         module, path = name
         if name == ("builtins", "NoneType"):

@@ -84,9 +84,11 @@ class _Batch:
         self._reports: dict[int, Any] = {}
         self._files = None
         if settings["files"]:
-            from ._job_os import redirect  # Only these jobs receive it.
+            from ._job_files import View  # Only these jobs receive the two modules.
+            from ._job_os import Redirection
 
-            self._files = redirect(self._watch.is_by_program, self._watch.note)
+            self._files = View(self._watch.is_by_program, self._watch.note)
+            Redirection(self._files)
         numpy = sys.modules.get("numpy")
         if "indexes" in settings["traits"] and numpy and numpy.zeros(1).argsort().itemsize < 8:
             self._watch.note("old runtime", "")

@@ -7,7 +7,7 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple, NoReturn
 
-from ._job_withheld import UNREACHED, WithheldError, uses
+from ._job_withheld import UNREACHED, WithheldError, module_of, uses
 
 MAX_CAUSES = 16
 
@@ -85,7 +85,7 @@ class Unavailable:
         return Unavailable(self._name, self._reason, is_abandoned=self._is_abandoned, path=path)
 
     def _inspect(self, answer: Any) -> Any:
-        caller = str(sys._getframe(2).f_globals.get("__name__"))
+        caller = module_of(sys._getframe(2))
         return answer if statements and caller in _ANNOTATING_MODULES else self._use()
 
     def __getattr__(self, name: str) -> Any:

@@ -12,7 +12,7 @@ import types
 from typing import Any
 
 from ._job_missing import Unavailable
-from ._job_withheld import UNREACHED
+from ._job_withheld import UNREACHED, module_of
 
 OMITTED = "__omitted__"  # In source code, a call of this built-in function replaces a value that was not sent.
 
@@ -45,7 +45,7 @@ def _read(variables: dict[str, Any], name: str) -> Any:
         raise AttributeError(name)
     value = variables[name]
     caller = sys._getframe(2)
-    if _is_omitted(value) and not _module_of(caller).startswith(_MACHINERY):
+    if _is_omitted(value) and not module_of(caller).startswith(_MACHINERY):
         target = _import_target(caller) or value._use()
         if caller.f_code.co_name == "<module>":
             _guard(caller.f_globals, name if target == "*" else target, value)
@@ -55,7 +55,7 @@ def _read(variables: dict[str, Any], name: str) -> Any:
 def _read_all(variables: dict[str, Any]) -> dict[str, Any]:
     """Serve vars, dir and __dict__. While the module runs, its class decorators may copy the dictionary, as attrs does."""
     caller = sys._getframe(2)
-    if _module_of(caller).startswith(_MACHINERY) or _module_of(caller) in _NAME_READERS or getattr(variables["__spec__"], "_initializing", False):
+    if module_of(caller).startswith(_MACHINERY) or module_of(caller) in _NAME_READERS or getattr(variables["__spec__"], "_initializing", False):
         return variables
     if (placeholder := next(filter(_is_omitted, variables.values()), None)) is not None and not _import_target(caller):
         placeholder._use()
@@ -66,13 +66,9 @@ def _is_omitted(value: object) -> bool:
     return type(value) is Unavailable and value._reason == UNREACHED
 
 
-def _module_of(frame: types.FrameType) -> str:
-    return str(frame.f_globals.get("__name__"))
-
-
 def _import_target(frame: types.FrameType) -> str:
     """Return the variable that a frame of the user's code is importing, "*" for all, or "" for any other operation."""
-    return _import_targets(frame.f_code).get(frame.f_lasti, "") if _module_of(frame) in own_modules else ""
+    return _import_targets(frame.f_code).get(frame.f_lasti, "") if module_of(frame) in own_modules else ""
 
 
 @functools.cache

@@ -21,6 +21,7 @@ from typing import Any, NoReturn
 
 from ._file_protocol import DIRECTORY_MODE, FILE_MODE, Entry, absolute, root_of
 from ._job_files import TEMPORARY, View, failure, stored
+from ._job_withheld import module_of
 from ._site import SITE
 
 # These modules may have stored the built-in function open before it was replaced.
@@ -36,12 +37,6 @@ _fstat = os.fstat
 _os_open = os.open
 _stat = os.stat
 _truncate = os.truncate
-
-
-def redirect(by_program: Callable[[], object], note: Callable[[str, str], None]) -> View:
-    view = View(by_program, note)
-    Redirection(view)
-    return view
 
 
 class _Replacement:
@@ -219,11 +214,6 @@ class Redirection:
     unlink = remove
 
 
-def _package(depth: int) -> str:
-    """Return the top-level module of the code that is so many frames above the caller."""
-    return str(sys._getframe(depth + 1).f_globals.get("__name__")).partition(".")[0]
-
-
 def _is_resolving() -> bool:
     """Report whether realpath has called the current method of Redirection."""
     return sys._getframe(3).f_code.co_name.endswith("realpath")
@@ -252,7 +242,7 @@ class _Status:
     def __getattr__(self, name: str) -> int | str | None:
         if not name.startswith("st_") or not hasattr(os.stat_result, name):
             raise AttributeError(f"'os.stat_result' object has no attribute {name!r}")
-        reader = _package(1)
+        reader = module_of(sys._getframe(1)).partition(".")[0]
         if name == "st_mode":
             if reader not in _TYPE_TESTERS:
                 self._view.require_mode(self._entry.mode_of)

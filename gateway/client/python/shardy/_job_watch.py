@@ -15,7 +15,7 @@ from typing import Any
 
 from ._job_missing import FAILURES, LOOKUP_ERRORS, check_rejection, missing_capability, missing_names, statements, unset
 from ._job_numpy import DECOMPOSITIONS, SORT_EVENTS, has_arbitrary_vectors, is_arbitrary_order
-from ._job_withheld import nearest_frame, uses
+from ._job_withheld import module_of, nearest_frame, uses
 from ._layout import has_fixed_hash
 from ._site import SITE
 
@@ -155,7 +155,7 @@ class Watch:
     def _importing_library(self) -> str:
         """Return the library that attempts the current import, or "" if the runtime is only loading its own modules."""
         frame = nearest_frame(__name__, "importlib", "_frozen_importlib")
-        library = str(frame.f_globals.get("__name__")).partition(".")[0]
+        library = module_of(frame).partition(".")[0]
         is_sent = library in self._packages and frame.f_code.co_filename.startswith(SITE)
         return library if library not in _QUIET_IMPORT and (is_sent or self._origin(_QUIET_IMPORT)) else ""
 
@@ -188,7 +188,7 @@ class Watch:
         origin = "user"
         while frame:
             file = frame.f_code.co_filename
-            top = str(frame.f_globals.get("__name__")).partition(".")[0]
+            top = module_of(frame).partition(".")[0]
             if top == "shardy":
                 return origin if frame.f_code.co_name == "_call" else ""  # The function may be a library's.
             if top in self._packages:
@@ -302,7 +302,7 @@ class Watch:
 
         def make_settings(**options: Any) -> Any:
             if any(action in options.values() for action in _FLOAT_ACTIONS):
-                caller = str(sys._getframe(2).f_globals.get("__name__"))
+                caller = module_of(sys._getframe(2))
                 if caller.partition(".")[0] not in ("numpy", "pandas"):
                     self.note("float errors", "")
             return make(**options)

@@ -80,14 +80,18 @@ class Uses:
         if name in self.withheld_files:
             self.fail(f"the file {name}")
         # The interpreter reads a module for its import and for tracebacks.
-        if name in self.pruned_files and nearest_frame("shardy._job_").f_globals.get("__name__") not in _SOURCE_READERS:
+        if name in self.pruned_files and module_of(nearest_frame("shardy._job_")) not in _SOURCE_READERS:
             raise self.record(WithheldError(f"the text of {name} cannot be read in a job, because {UNREACHED}"))
+
+
+def module_of(frame: types.FrameType) -> str:
+    return str(frame.f_globals.get("__name__"))
 
 
 def nearest_frame(*skipped: str) -> types.FrameType:
     """Return the nearest frame whose module's name has none of the prefixes."""
     frame = sys._getframe(1)
-    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(skipped):
+    while frame.f_back and module_of(frame).startswith(skipped):
         frame = frame.f_back
     return frame
 

@@ -4,21 +4,18 @@ import functools
 import importlib
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._times import pandas_major
 
 
-class LibrarySetting:
+class LibrarySetting(NamedTuple):
     """read and write take the module. Code that changes the setting mentions one of the words."""
 
-    def __init__(
-        self, *, words: str, default: object, read: Callable[[Any], Any], write: Callable[[Any, Any], object]
-    ) -> None:
-        self.words = words.split()
-        self.default = default
-        self.read = read
-        self.write = write
+    words: str  # separated by spaces
+    default: object
+    read: Callable[[Any], Any]
+    write: Callable[[Any, Any], object]
 
 
 _WARNINGS = (RuntimeWarning, UserWarning)  # Deprecations are omitted, because they depend on versions.

@@ -27,11 +27,11 @@ from ._secrets import text_of
 from ._singletons import is_singleton
 from ._source import names_in, notebook_cells
 from ._steps import Steps
+from ._syntax import CONSTRUCTORS
 from ._withholding import Held
 
 _COMPUTED_ACCESS = ("getattr", "vars", "__dict__", "attrgetter", "getmembers", "eval", "exec")
 _COMPUTED_IMPORT = ("__import__", "import_module", "modules")
-_CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 _PROCESS_MODULES = ("os", "sys", "logging", "tempfile", "multiprocessing", "random", "shardy")
 _EDITED = (
     "its file has changed or redefines it, and they import the present text: restart the program, or reload its module"
@@ -106,11 +106,11 @@ class ModuleState:
     def when_called(self, method: str, action: Callable[[], object]) -> None:
         """Run the action for a function with that qualified name: as a guess if it is a method that no code names."""
         owner, _, name = method.rpartition(".")
-        if not owner or method.endswith(">") or owner.endswith(">") or (name[:2] == "__" and name not in _CONSTRUCTORS):
+        if not owner or method.endswith(">") or owner.endswith(">") or (name[:2] == "__" and name not in CONSTRUCTORS):
             action()
             return
         once = functools.cache(action)
-        self.when_mentioned((name, owner.rpartition(".")[2]) if name in _CONSTRUCTORS else (name,), once)
+        self.when_mentioned((name, owner.rpartition(".")[2]) if name in CONSTRUCTORS else (name,), once)
         self._guess(once)
 
     def _guess(self, action: Callable[..., object], *args: object) -> None:
@@ -127,7 +127,7 @@ class ModuleState:
         is_generated = function.__code__.co_filename == "<string>"  # The methods of a dataclass name all its fields.
         if not self.guessing and not is_generated:
             self._capture.withholding.functions[function] = None
-            self._named.update(names.words, names.keys, {function.__code__.co_name}.difference(_CONSTRUCTORS))
+            self._named.update(names.words, names.keys, {function.__code__.co_name}.difference(CONSTRUCTORS))
         home = str(function.__globals__.get("__name__"))
         if is_own(home) or not is_importable(home):
             self._read(function.__code__.co_filename)
@@ -314,7 +314,7 @@ class ModuleState:
             value = setting.read(sys.modules[top])
             send = functools.partial(self._capture.bind, f"the settings of {top}", "library", top, value)
             if value == setting.default:  # The job must still undo the changes of each call.
-                self.when_mentioned(setting.words, send)
+                self.when_mentioned(setting.words.split(), send)
             else:
                 send()
 

@@ -17,7 +17,7 @@ import warnings
 from collections.abc import Collection, Iterator, Mapping
 
 from ._choice import RUNTIME_OF
-from ._codec import DecodeError, decode
+from ._codec import DecodeError, decode, has_types
 from ._columns import infers_text
 from ._declared import advice, client_path
 from ._errors import PlatformWarning, TransferError, VerificationWarning
@@ -119,7 +119,7 @@ def split_notes(output: bytes, calls: int) -> tuple[bytes, Notes, dict[int, list
     """Return a batch's encoded results, its notes, and the printed text by position."""
     results, last = split_last(output)
     report = decode(last)
-    if type(report) is not tuple or tuple(map(type, report)) != (dict, dict):
+    if not has_types(report, dict, dict):
         raise DecodeError("the output has no notes")
     notes, printed = report
     if not all(map(_are_details, notes.values())):
@@ -136,9 +136,7 @@ def _are_details(details: object) -> bool:
 
 
 def _is_text(pieces: object) -> bool:
-    if type(pieces) is not list:
-        return False
-    if any(type(p) is not tuple or tuple(map(type, p)) != (str, int, bytes) for p in pieces):
+    if type(pieces) is not list or not all(has_types(piece, str, int, bytes) for piece in pieces):
         return False
     plausible = all(len(name) <= MAX_DETAIL and 0 <= level < 1 << 16 for name, level, _ in pieces)
     return plausible and _size(pieces) <= MAX_PRINTED + PIECE_COST

@@ -41,13 +41,9 @@ def fuel_limit(fuel: int | float, time_limit: float) -> int:
         raise ValueError("fuel and time_limit set the same limit: pass one of them")
     if not 0 <= time_limit < 1e9:
         raise ValueError(f"time_limit is {time_limit}: want a number of seconds that is not negative")
-    return whole_fuel(fuel) or math.ceil(time_limit * FUEL_PER_SECOND)
-
-
-def whole_fuel(fuel: int | float) -> int:
     if not 0 <= fuel < 1 << 64 or fuel != int(fuel):
         raise ValueError(f"fuel is {fuel}: want a whole number that is not negative")
-    return int(fuel)
+    return int(fuel) or math.ceil(time_limit * FUEL_PER_SECOND)
 
 
 def pipeline_spec(options: Options, template: Message) -> Message:

@@ -10,7 +10,7 @@ from typing import Any
 
 from . import _layout
 from ._calls import Setup
-from ._codec import DecodeError, decode
+from ._codec import DecodeError, decode, has_types
 from ._errors import Error
 from ._instances import ResultReader, is_catchable, is_users
 from ._pages import split_last
@@ -82,7 +82,7 @@ def _nearest_class(names: list[Any], reader: ResultReader) -> Any:
 def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
     """Return a batch's values, which are numbers or encodings, and the descriptions of its exceptions by position."""
     batch = decode(split_last(output)[1])
-    if type(batch) is not tuple or tuple(map(type, batch)) != (list, dict):
+    if not has_types(batch, list, dict):
         raise DecodeError("the output is not a list of results")
     values, errors = batch
     if len(values) != calls:
@@ -93,7 +93,7 @@ def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
 
 
 def remote_error(description: Any, call: str, job: str, setup: Setup, shipped: Collection[str]) -> RemoteError:
-    if type(description) is not tuple or tuple(map(type, description)) != (str, list, str, bytes, str, dict):
+    if not has_types(description, str, list, str, bytes, str, dict):
         raise DecodeError("the output has a malformed exception")
     name, classes, message, encoded_args, text, attributes = description
     reader = ResultReader(setup.classes, setup.code.sources, shipped)

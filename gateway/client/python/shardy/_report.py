@@ -15,6 +15,7 @@ COMBINED_CONFIDENCE_PERCENT = round(100 * (1 - PIPELINE_RISK - LATER_RISK))
 AGREED = "independent workers agreed on the results; the referee's bound is for the case that they collude: "
 VOTES_ALONE = "checked no chunk at random: the result rests on votes alone"
 
+_SUMMED = ("checked", "sampled", "wrong", "recomputed", "omitted", "unconfirmed_omissions")  # fields of Report
 _WARNING = "results rest on votes alone, because "
 _REQUEST_BOUND = "pass options=shardy.Options(max_wrong_per_million=50_000) to wait for a bound of 5%"
 TOO_FEW_CHECKS = f"{_WARNING}the referee has checked too few of them: {_REQUEST_BOUND}"
@@ -133,15 +134,10 @@ class Totals:
             self._unbounded -= report.max_wrong_per_million <= WEAKEST_BOUND
             self._sum = Report(
                 chunks=old.chunks - chunks + report.chunks,
-                checked=old.checked + report.checked,
-                sampled=old.sampled + report.sampled,
-                wrong=old.wrong + report.wrong,
-                recomputed=old.recomputed + report.recomputed,
                 caught_workers=max(old.caught_workers, report.caught_workers),
                 max_wrong_per_million=max(old.max_wrong_per_million, report.max_wrong_per_million),
                 confidence_percent=min(old.confidence_percent, report.confidence_percent),
-                omitted=old.omitted + report.omitted,
-                unconfirmed_omissions=old.unconfirmed_omissions + report.unconfirmed_omissions,
+                **{name: getattr(old, name) + getattr(report, name) for name in _SUMMED},
             )
 
     def has_unchecked(self) -> bool:

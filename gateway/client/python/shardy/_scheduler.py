@@ -25,7 +25,7 @@ from ._channel import Channel, log
 from ._declared import Item
 from ._errors import APIError, CorrectedError, Error
 from ._file_plan import Plan, Planner, Wishes
-from ._future import Future
+from ._future import Future, cancel_each
 from ._installed import Installed
 from ._notices import Notices
 from ._options import Options, pipeline_spec
@@ -265,9 +265,7 @@ class Lane:
                 self.retries += batches
                 self._scheduler.changed.notify_all()
                 return
-        for batch in batches:  # cancel_all has missed them, because they were neither open nor waiting.
-            for call in batch:
-                call.cancel()
+        cancel_each(itertools.chain(*batches))  # cancel_all has missed them, because they were neither open nor waiting.
 
     def grow(self, template: Message, stop: Stop) -> bool:
         """Give later runs more memory than the template has, if that is possible."""
@@ -390,8 +388,7 @@ class Scheduler:
             calls = [call for lane in lanes for batch in (lane.waiting, *lane.retries) for call in batch]
             runs = list(self._runs)
             calls += [call for run in runs for batch in run.open.values() for call in batch]
-        for call in calls:
-            call.cancel()
+        cancel_each(calls)
         for run in runs:
             run.cancel()
         with self.changed:

@@ -1,6 +1,5 @@
 """Submits a pipeline and supplies its input."""
 
-import functools
 import os
 from collections.abc import Sequence
 
@@ -9,6 +8,7 @@ from ._content import chunk_inputs
 from ._errors import APIError, ConflictError, FailedPreconditionError, UnknownOutcomeError
 from ._inputs import Chunk, Parts
 from ._progress import read_progress
+from ._segments import warn_once
 from ._stop import Stop
 from ._text import escape
 from ._wire import BlobRef, Message, manifest_ref
@@ -50,12 +50,8 @@ def _report_bound(channel: Channel, pipeline: str, bound: int, stop: Stop) -> No
     if status.max_wrong_per_million:
         log.info("pipeline %s: %s", escape(pipeline), status.estimate)
     else:
-        _warn_once_of_allowance(channel.address, bound)
-
-
-@functools.lru_cache(maxsize=64)
-def _warn_once_of_allowance(address: str, bound: int) -> None:
-    log.warning("%s applies max_wrong_per_million=%d only through its allowance, as a mean over many runs: upgrade it for a bound on each run", address, bound)
+        cause = f"{channel.address} applies max_wrong_per_million={bound} only through its allowance, as a mean over many runs"
+        warn_once(f"{cause}: upgrade it for a bound on each run")
 
 
 def skip_known(parts: Parts, known: Sequence[Message]) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 DEFINITIONS = (*FUNCTIONS, ast.ClassDef)
+CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 
 Node = Any  # an ast.AST that also has its parent, the parent's field, and its index in that field
 Texts = tuple[tuple[str, str], ...]  # each a file's name or a function's description, and its source
