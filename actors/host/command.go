@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/catalog"
@@ -168,6 +169,7 @@ func (e *entityActor) decideCommand(req *request) (actors.Decision, error) {
 func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision, error) {
 	for range maxConflicts {
 		d, refusal := e.decideCommand(req)
+		lease := e.parent.host.gateLease()
 		var leave func()
 		if refusal == nil && len(d.Facts) > 0 {
 			leave, refusal = e.passGate(d.Facts)
@@ -197,6 +199,7 @@ func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision
 		case outcome == unknown:
 			return new(d), err
 		case outcome == appended:
+			commit.confirm(e, lease)
 			e.apply(req, d, commit)
 			return nil, nil
 		case outcome == alreadyWritten:
@@ -341,10 +344,15 @@ func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 	if !wasLoaded {
 		e.repeatEffects()
 	}
-	if done {
+	if !done {
+		return false, nil
+	}
+	if refusal := e.confirmContent(time.Time{}, first.Facts); refusal != nil {
+		req.reply(nil, refusal)
+	} else {
 		req.reply(first.Reply, nil)
 	}
-	return done, nil
+	return true, nil
 }
 
 // apply evolves the entity by the facts that were just appended, and starts their effects.
@@ -376,6 +384,7 @@ func (e *entityActor) completeDurable(req *request, d actors.Decision, effects [
 	commit := &postCommit{host: e.parent.host, entity: e.addr}
 	commit.synced(nil)
 	commit.adopt(req, d, e.task)
+	commit.confirm(e, time.Time{})
 	defer commit.arrive()
 	e.react(req, d, effects, commit)
 }

@@ -2,7 +2,9 @@ package host
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
@@ -17,6 +19,51 @@ type ContentGate interface {
 	Enter(stream string, facts []events.Fact) (leave func())
 	// Check admits the facts or returns the refusal. It may read from the log and the blob store.
 	Check(ctx context.Context, stream string, facts []events.Fact) (leave func(), err error)
+}
+
+// A leasedGate is a ContentGate that also serves logs that cannot fence. Erasures do not wait for a process that was
+// replaced, and such a log accepts its facts even after their content has been erased.
+type leasedGate interface {
+	// Lease returns the time before which facts that are admitted from now on must be in the log. It MUST NOT block.
+	Lease() time.Time
+	// Confirm returns a refusal if facts that are in the log may have lost their content. lease is the result of Lease
+	// from before their admission, or zero if that is unknown. Confirm may read from the log and the blob store.
+	Confirm(ctx context.Context, lease time.Time, stream string, facts []events.Fact) error
+}
+
+// leasedGateOf returns the host's gate if its appends need confirmation, and otherwise nil.
+func leasedGateOf(h *Host) leasedGate {
+	if _, embedded := h.commits.(*aheadCommitter); embedded || h.cfg.Fence != nil {
+		return nil
+	}
+	gate, _ := h.cfg.Gate.(leasedGate)
+	return gate
+}
+
+// gateLease returns the argument of confirmContent for the facts that pass the gate next.
+func (h *Host) gateLease() time.Time {
+	if h.leasedGate == nil {
+		return time.Time{}
+	}
+	return h.leasedGate.Lease()
+}
+
+// confirmContent returns an error if durable facts must not be acknowledged, because their sender has to store their
+// content again. Besides actors.ErrErasing, the error matches ErrFenced, which tells it from a refusal without effect.
+func (e *entityActor) confirmContent(lease time.Time, facts []events.Fact) error {
+	h := e.parent.host
+	if h.leasedGate == nil || !slices.ContainsFunc(facts, e.usesContent) {
+		return nil
+	}
+	if err := h.leasedGate.Confirm(h.ctx, lease, e.stream, facts); err != nil {
+		return fmt.Errorf("the command was recorded late, possibly because %w: %w", ErrFenced, err)
+	}
+	return nil
+}
+
+func (e *entityActor) usesContent(fact events.Fact) bool {
+	content := catalog.Content(e.stream, fact)
+	return len(content.Blobs) > 0 || content.Manifest != nil
 }
 
 // passGate returns the function to call after the append of the facts, or their refusal.
@@ -45,11 +92,7 @@ func (e *entityActor) leaveUnconfirmed() {
 func (e *entityActor) noteInFlight(facts []events.Fact, drafts []events.Draft) {
 	h := e.parent.host
 	_, embedded := h.commits.(*aheadCommitter)
-	usesContent := func(fact events.Fact) bool {
-		content := catalog.Content(e.stream, fact)
-		return len(content.Blobs) > 0 || content.Manifest != nil
-	}
-	if h.cfg.Gate != nil && !embedded && slices.ContainsFunc(facts, usesContent) {
+	if h.cfg.Gate != nil && !embedded && slices.ContainsFunc(facts, e.usesContent) {
 		e.inFlight = events.Batch{Stream: e.stream, Want: e.expect, Events: cloneDrafts(drafts)}
 	}
 }

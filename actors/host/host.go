@@ -48,9 +48,10 @@ type Host struct {
 	windows     *windowSizer
 	scans       recoveryScans
 
-	commits   committer
-	scheduler scheduler
-	member    *member // set if the host is clustered
+	commits    committer
+	scheduler  scheduler
+	member     *member    // set if the host is clustered
+	leasedGate leasedGate // set if the log is remote and cannot fence
 
 	// ctx is cancelled when the host is closed. Appends and background work use it.
 	ctx  context.Context
@@ -95,6 +96,7 @@ func New(cfg Config) (*Host, error) {
 	h.windows = newWindowSizer(h)
 	h.pool = crew.New(idleGoroutines)
 	h.commits, h.scheduler = newCommitter(h)
+	h.leasedGate = leasedGateOf(h)
 	if h.clustered() {
 		h.member = newMember(h)
 	}

@@ -1,12 +1,16 @@
 package host
 
 import (
+	"cmp"
 	"errors"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // A lateResult asks the dispatcher whether a slot may accept the result of a lapsed attempt.
@@ -17,6 +21,11 @@ type lateResult struct {
 
 // refuse answers a request with a slot's refusal, unless the dispatcher can overrule that.
 func (slotHooks) refuse(e *entityActor, req *request, refusal error) {
+	// The gateway repeats a result whose append has timed out, and that append may have arrived after an erasure.
+	if r := req.cmd.GetReturnResult(); r != nil && errors.Is(refusal, assignment.ErrDuplicate) {
+		recorded := &eventv1.ResultReturned{Output: r.Output, Proof: r.Proof}
+		refusal = cmp.Or(e.confirmContent(time.Time{}, []events.Fact{recorded}), refusal)
+	}
 	late, ok := errors.AsType[*assignment.LateError](refusal)
 	if !ok || req.rules < 6 {
 		req.reply(nil, refusal)

@@ -3,6 +3,7 @@ package host
 import (
 	"runtime/debug"
 	"sync/atomic"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
@@ -17,6 +18,7 @@ type postCommit struct {
 	onReply  func(reply any, err error) // nil if no caller waits, or if the reply has been sent
 	request  *request                   // set if the facts are appended to a chain
 	result   any
+	refusal  error // see confirm
 	facts    []events.Fact
 	task     *taskContext
 	effects  []actors.Effect
@@ -31,6 +33,17 @@ func (c *postCommit) adopt(req *request, d actors.Decision, task *taskContext) {
 	c.result = d.Reply
 	c.task = task
 	c.onReply, req.onReply = req.onReply, nil
+}
+
+// confirm replaces the reply with a refusal if the facts may have lost their content. Their effects run in any case.
+func (c *postCommit) confirm(e *entityActor, lease time.Time) {
+	if e.parent.host.leasedGate == nil || c.onReply == nil {
+		return
+	}
+	c.refusal = e.confirmContent(lease, c.facts)
+	if c.refusal != nil {
+		c.result = nil
+	}
 }
 
 // synced is the log's callback. It records the outcome of the sync.
@@ -67,7 +80,7 @@ func (c *postCommit) run() {
 		c.host.checks.Ringers.Committed(c.entity, c.facts)
 		c.host.observers.notify(c.entity, c.facts)
 	})
-	c.contain(func() { c.reply(c.result, nil) })
+	c.contain(func() { c.reply(c.result, c.refusal) })
 	c.contain(func() { c.host.runExternalEffects(c.effects, c.task) })
 }
 

@@ -215,7 +215,9 @@ func toConnect(err error) error {
 	if q, ok := errors.AsType[*tenants.QuotaError](err); ok {
 		info.Metadata = quotaMetadata(q)
 	}
-	if _, ok := errors.AsType[notExecuted](err); ok || errors.Is(err, actors.ErrErasing) {
+	// ErrErasing comes with ErrFenced if the command was recorded after its content had been erased.
+	refusedByGate := errors.Is(err, actors.ErrErasing) && !errors.Is(err, host.ErrFenced)
+	if _, ok := errors.AsType[notExecuted](err); ok || refusedByGate {
 		info.Metadata = map[string]string{"executed": "false"}
 	}
 	if reason == "TIMEOUT" {

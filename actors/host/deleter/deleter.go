@@ -132,6 +132,9 @@ func (d *Deleter) Follow(ctx context.Context) {
 	defer expiry.Stop()
 	for ctx.Err() == nil {
 		wait := pollEvery
+		if d.gate.leased {
+			wait = leaseTime / 2 // An append then begins with at least half of its lease left.
+		}
 		if err := d.acknowledge(ctx); err != nil && ctx.Err() == nil {
 			d.cfg.Logger.Debug("cannot follow the deletions", "error", err) // Execute reports a deletion that makes no progress.
 			wait = retryEvery

@@ -55,15 +55,24 @@
 // its content in the store, or is refused. Its sender then stores the content again: a client repeats
 // its request, a worker sends its result again, and the referee and a pipeline repeat their work.
 //
+// # Logs that cannot fence
+//
+// On EventStoreDB, the append of a replaced process can arrive after the decision of a round that did not wait for it.
+// Such a fact cannot be refused, but its acknowledgement can. Each read of the deletions gives a gate a lease of one
+// second, and the deleter waits longer than that between the announcement and the decision. A fact that is in the log
+// before the end of the lease under which it was admitted therefore saves its content. Any other fact passes the gate
+// again after its append ([Gate.Confirm]), and if that fails, its sender gets actors.ErrErasing and stores the content
+// again. Until it has, the fact's work treats the content as damaged.
+//
 // # Costs
 //
 // A deletion keeps the index entries of the deleted work in memory, and appends one fact for each job and upload. A
 // worker's output that is listed in a round waits for the round's end. Its task can miss its deadline meanwhile, and
-// is then computed again.
+// is then computed again. On a log that cannot fence, each round takes a second longer, and each process reads the
+// current deletion twice a second.
 //
 // # Assumptions
 //
 //   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same.
-//   - On EventStoreDB, which cannot fence, an append of a shard's previous owner does not arrive after a whole round that
-//     began after the takeover.
+//   - On a log that cannot fence, the monotonic clock or the wall clock of a paused process advances.
 package deleter

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/x/fence"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -211,6 +212,11 @@ func (d *Deleter) checkAcknowledged(ctx context.Context, s *deletion.State) erro
 func (d *Deleter) decide(ctx context.Context, number uint64, s *deletion.State) error {
 	if err := d.checkAcknowledged(ctx, s); err != nil {
 		return err
+	}
+	if d.gate.leased { // A replaced process may still append, and acknowledge that without a check until its lease ends.
+		if err := ctxtime.Sleep(ctx, leaseWait); err != nil {
+			return err
+		}
 	}
 	spared, bytes, err := d.cfg.Holdings.Spared(ctx, s.Sums)
 	if err != nil {

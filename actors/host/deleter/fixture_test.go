@@ -32,6 +32,7 @@ type world struct {
 	t         *testing.T
 	log       *memlog.Log
 	hostLog   events.Log // the log as the hosts see it
+	gateLog   events.Log // the log as the gates see it
 	store     *blobs.Store
 	clustered bool
 	retention time.Duration
@@ -46,6 +47,7 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, log: memlog.New()}
 	w.hostLog = w.log
+	w.gateLog = w.log
 	var err error
 	w.store, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.log})
 	w.must(err)
@@ -98,7 +100,7 @@ type member struct {
 func (w *world) start(node string, executes bool) *member {
 	ctx, cancel := context.WithCancel(context.Background())
 	m, quiet := &member{world: w, tasks: make(chan actors.Task, 1024)}, slog.New(slog.DiscardHandler)
-	gate, err := OpenGate(ctx, w.log, w.store, func([][32]byte) {})
+	gate, err := OpenGate(ctx, w.gateLog, w.store, func([][32]byte) {})
 	w.must(err)
 	w.must(gate.Join(ctx))
 	m.host, err = host.New(host.Config{Log: w.hostLog, Rooms: rooms.Of, Courier: m, Blobs: hostBlobs{gate.Store()}, Gate: gate, Node: node, Shards: 1, Logger: quiet})

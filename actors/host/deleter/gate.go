@@ -17,8 +17,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// erasedMemory is how long a gate remembers that a blob was erased.
-const erasedMemory = time.Hour
+const (
+	// erasedMemory is how long a gate remembers that a blob was erased.
+	erasedMemory = time.Hour
+	// leaseTime is how long after a read of the deletions no round that the read has missed can be decided, on a log that
+	// cannot fence. All releases that share a log MUST agree on it.
+	leaseTime = time.Second
+	// leaseWait is the deleter's side of leaseTime. It has a margin for clocks that run at different rates.
+	leaseWait = leaseTime + leaseTime/10
+)
 
 // A Gate keeps one process from storing or using the blobs of a round of erasure. It implements
 // host.ContentGate, and is safe for concurrent use.
@@ -26,6 +33,7 @@ type Gate struct {
 	log    holdings.Log
 	store  *blobs.Store
 	forget func(sums [][32]byte)
+	leased bool // whether the log cannot fence, so that appends rely on leases
 
 	reading chan struct{} // a mutex that can be waited for with a context; serialises apply
 
@@ -35,6 +43,7 @@ type Gate struct {
 	rev        uint64         // its next revision to read
 	generation uint64         // see Generation
 	changed    chan struct{}  // closed and replaced with each fact
+	leaseEnd   time.Time      // see Lease
 	joined     bool           // whether the log has been read since this process became a member
 	announced  map[[32]byte]bool
 	erased     map[[32]byte]int64 // the time of the erasure, in seconds since the Unix epoch
@@ -50,6 +59,8 @@ func OpenGate(ctx context.Context, log holdings.Log, store *blobs.Store, forget 
 		announced: map[[32]byte]bool{}, erased: map[[32]byte]int64{}, passed: new(sync.WaitGroup),
 	}
 	g.leave = g.passed.Done
+	_, fences := log.(events.Atomic)
+	g.leased = !fences
 	old, err := search(0, func(number uint64) (bool, error) {
 		last, err := logread.Optional(log, deletion.Address(number).Stream()).LastFact(ctx)
 		_, finished := last.Fact.(*eventv1.DeletionFinished)
@@ -150,6 +161,39 @@ func (g *Gate) checkStored(ctx context.Context, used []*eventv1.BlobRef) (leave 
 	return g.leave, nil
 }
 
+// Lease returns the time until which no round that the gate does not know yet can be decided.
+func (g *Gate) Lease() time.Time {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.leaseEnd
+}
+
+// Confirm returns nil if no round can have missed facts that are now in the log, or if their content is stored
+// nevertheless. Otherwise it returns actors.ErrErasing. lease is the result of Lease from before the facts were
+// admitted, or zero. Confirm needs no I/O while that lease lasts.
+func (g *Gate) Confirm(ctx context.Context, lease time.Time, stream string, facts []events.Fact) error {
+	if !g.leased || lasts(lease) {
+		return nil
+	}
+	if !lasts(g.Lease()) {
+		if err := g.catchUp(ctx); err != nil {
+			return fmt.Errorf("%w: %v", actors.ErrErasing, err)
+		}
+	}
+	leave, err := g.Check(ctx, stream, facts)
+	if err == nil {
+		leave()
+	}
+	return err
+}
+
+// lasts reports whether a lease has not ended. It also asks the wall clock, because the monotonic one stops while the
+// machine is suspended.
+func lasts(lease time.Time) bool {
+	now := time.Now()
+	return now.Before(lease) && now.Round(0).Before(lease)
+}
+
 // await waits until none of the blobs is announced, and then admits a call that stores them.
 func (g *Gate) await(ctx context.Context, sums ...[32]byte) (leave func(), err error) {
 	for {
@@ -216,7 +260,7 @@ func (g *Gate) snapshot() (number uint64, s deletion.State, changed <-chan struc
 	return g.number, g.current, g.changed
 }
 
-// catchUp applies the facts of the deletions up to the end of the log.
+// catchUp applies the facts of the deletions up to the end of the log, and renews the lease.
 func (g *Gate) catchUp(ctx context.Context) error {
 	select {
 	case g.reading <- struct{}{}:
@@ -224,6 +268,7 @@ func (g *Gate) catchUp(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	began := time.Now()
 	for number := uint64(0); number != g.number; {
 		number = g.number
 		stream := logread.Optional(g.log, deletion.Address(number).Stream())
@@ -231,6 +276,9 @@ func (g *Gate) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.leaseEnd = began.Add(leaseTime)
 	return nil
 }
 
