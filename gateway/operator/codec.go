@@ -57,7 +57,8 @@ func (binaryCodec) Unmarshal(data []byte, message any) error {
 	if err := countWire(data, m.ProtoReflect().Descriptor().FullName()); err != nil {
 		return embedRefusal(m, err)
 	}
-	return proto.Unmarshal(data, m)
+	// An unknown field would otherwise reach the log, whose backups and sweeps refuse records that they do not understand.
+	return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, m)
 }
 
 type jsonCodec struct{ name string }
