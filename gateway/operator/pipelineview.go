@@ -131,7 +131,7 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		end(operatorv1.PipelineState_PIPELINE_STATE_COMPLETED, "")
 	case *eventv1.PipelineFailed:
 		v.tainted = f.Tainted
-		end(operatorv1.PipelineState_PIPELINE_STATE_FAILED, f.Detail)
+		end(operatorv1.PipelineState_PIPELINE_STATE_FAILED, pipeline.DescribeFailure(f.Detail))
 	case *eventv1.PipelineCancelled:
 		end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, f.Reason)
 	case *eventv1.ContentDeleted:

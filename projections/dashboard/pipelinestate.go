@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -31,17 +31,12 @@ func pipelineSummary(p *readmodel.Pipeline) string {
 	return phrase.Clip(sanitize(titleCase(phrase.Of(p.State))+prefixed(" by ", p.By)+prefixed(": ", detailOf(p))), 400)
 }
 
-var stageNumber = regexp.MustCompile(`\bstage \d{1,4}\b`)
-
-// detailOf returns the reason why a pipeline has stopped. The log counts stages from 0, and pages count them from 1.
+// detailOf returns the reason why a pipeline has stopped.
 func detailOf(p *readmodel.Pipeline) string {
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_FAILED { // A person has written the reason for a cancellation.
 		return p.Detail
 	}
-	return stageNumber.ReplaceAllStringFunc(p.Detail, func(text string) string {
-		n, _ := strconv.Atoi(strings.TrimPrefix(text, "stage "))
-		return fmt.Sprint("stage ", n+1)
-	})
+	return pipeline.DescribeFailure(p.Detail)
 }
 
 // whyWaiting returns the reason why a running pipeline, or its newest open job, waits. It returns "" if none is known.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
+	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -101,7 +102,7 @@ func pipelineFact(f events.Fact) Sentence {
 	case *eventv1.PipelineCompleted:
 		return sentence("complete: %s of output", Size(f.OutputBytes))
 	case *eventv1.PipelineFailed:
-		return sentence("failed: %s", f.Detail)
+		return sentence("failed: %s", pipelines.DescribeFailure(f.Detail))
 	case *eventv1.PipelineCancelled:
 		return sentence("%s", Action("cancelled", f.By, f.Reason))
 	case *eventv1.PipelineResumed:
