@@ -19,7 +19,8 @@ import (
 var pipelineRunServiceDecl = service{
 	name: op.PipelineRunServiceName,
 	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
-		return op.NewPipelineRunServiceHandler(pipelineRunService{outcomes: a.pipelineOutcomeService, pools: a.pipelineService.poolResolver}, opts)
+		svc := pipelineRunService{outcomes: a.pipelineOutcomeService, pools: a.pipelineService.poolResolver, rules: a.systemService.rules}
+		return op.NewPipelineRunServiceHandler(svc, opts)
 	},
 	procedures: map[string]procedure{
 		op.PipelineRunServiceFindRunProcedure:  {roles: access.Submitters},
@@ -34,6 +35,7 @@ var pipelineRunServiceDecl = service{
 type pipelineRunService struct {
 	outcomes *pipelineOutcomeService
 	pools    *poolResolver
+	rules    func() uint32 // may be nil
 }
 
 // FindRun needs no index and no lock. The pipelines with one key have request IDs with consecutive numbers, and
@@ -55,9 +57,9 @@ func (svc pipelineRunService) FindRun(ctx context.Context, req *operatorv1.FindR
 	if err != nil {
 		return nil, err
 	}
-	fresh := &operatorv1.FindRunResponse{RequestId: requestID(last + 1)}
+	res := &operatorv1.FindRunResponse{RequestId: requestID(last + 1), StoresTables: svc.rules == nil || svc.rules() >= 8}
 	if last == 0 {
-		return fresh, nil
+		return res, nil
 	}
 	v, err := svc.outcomes.entities.readPipeline(ctx, c, repeatableID("pipeline", tenant, requestID(last)))
 	if err != nil {
@@ -68,11 +70,13 @@ func (svc pipelineRunService) FindRun(ctx context.Context, req *operatorv1.FindR
 		return nil, err
 	case settings.Pool != "" && settings.Pool != v.p.Pool: // The tenant was restricted since, and must send it no more input.
 	case v.running():
-		return &operatorv1.FindRunResponse{RequestId: requestID(last), Running: true}, nil
+		res.RequestId = requestID(last)
+		res.Running = true
 	case v.stopped() && v.p.Resumable && segment.Chained(templateOf(v.spec, int(v.specIndex()))):
-		return &operatorv1.FindRunResponse{RequestId: requestID(last), Stopped: v.p.Id}, nil
+		res.RequestId = requestID(last)
+		res.Stopped = v.p.Id
 	}
-	return fresh, nil
+	return res, nil
 }
 
 // lastUsed returns the last of the used numbers, which are consecutive from 1, or 0. It takes logarithmic time.

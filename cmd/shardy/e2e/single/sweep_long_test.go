@@ -64,6 +64,8 @@ func TestSweepOutlivesItsCommand(t *testing.T) {
 		t.Errorf("the orchestrator knows a local column: %s", failed)
 	}
 	u.shell(2, sweep+"-- {patient}", "", "the tasks need that value")
+	u.shell(0, `printf 'note\na\n' >notes.csv; `+solve+"--params notes.csv --local-column note -- spin 1", "note,status,output\na,ok,\n")
+	u.shell(2, solve+"--param note=a --local-column note -- spin 1", "", "names a column of --params")
 	u.shell(0, solve+"--params cases.csv --dry-run -- {a} >list", "", "workers receive", "--local-column patient")
 
 	t.Log("a failure in the first stage renumbers the chunks of the second")
@@ -108,8 +110,6 @@ func TestCredentialsAreFoundInAllThatIsSent(t *testing.T) {
 	u.shell(4, "cat long | "+solve+"--credentials refuse --split lines --detach", "", "a key in lines")
 	u.shell(0, solve+"--params cases.csv --detach >id", "", "warning: solver.wasm sends")
 	u.shell(0, solve+"--params cases.csv --local-column password --credentials refuse --detach >id", "")
-	u.shell(0, `printf 'note\na\n' >notes.csv; `+solve+"--params notes.csv --local-column note -- spin 1", "note,status,output\na,ok,\n")
-	u.shell(2, solve+"--param note=a --local-column note -- spin 1", "", "names a column of --params")
 }
 
 func (u sweepUser) checkOwnFiles() {
@@ -121,6 +121,11 @@ func (u sweepUser) checkOwnFiles() {
 		"0/saved:w\n1/note:0\n1/saved:x\n2/saved:z\nshardy-kept/a=y/note:1\nshardy-kept/a=z/saved:edited\n", "shardy-kept/a=y")
 	// An earlier release has left no records.
 	u.shell(0, "rm -r own-files/.shardy-written; "+sweep("w,x"), "0/saved:w\n1/saved:x\nshardy-kept/1/note:0\nshardy-kept/2/saved:z\n")
+
+	remarked := func(remark string) string {
+		return `printf 'a,remark\nx,` + remark + `\n' >r.csv; ` + solve + "--params r.csv --local-column remark --output-files -o remarked -- save {a}; "
+	}
+	u.shell(0, remarked("tpyo")+"echo own >remarked/0/note; "+remarked("typo")+"cat remarked/0/note", "own\n")
 
 	const inside = solve + "--param a=x --output-files -o inside -- save {a}; "
 	u.shell(0, inside+inside+"ls inside", "0\nresults.csv\n")
@@ -149,6 +154,25 @@ func (u sweepUser) checkProgressIsKept() {
 	u.shell(0, "shardy verify p.json >&2", "", "--memory 256", "confirmed them all")
 
 	failed := u.shell(1, solve+"--param m=none,/dev/null --time-limit 1h -- cat {m}", "")
-	u.shell(1, solve+"--param m=none,/dev/null --time-limit 1h -- cat {m}", "", "resuming pipeline "+u.idIn(failed))
+	u.shell(1, solve+"--param m=none,/dev/null --time-limit 1h -- cat {m}", "", "resuming pipeline "+u.idIn(failed), "the last in stage 1")
 	u.shell(0, advice(failed, "for the failed tasks"), "m,status,output\nnone,failed: exit status 3,\n/dev/null,ok,\n", u.idIn(failed))
+}
+
+func TestJoinedCommandKeepsItsOwnToleranceOfFailures(t *testing.T) {
+	u := newSweepUser(t, site.Open(t, site.QuickPolicy()))
+	u.shell(0, `printf 'a\ntoo long\n' >in`, "")
+	commands := map[string]string{}
+	for _, input := range []string{"--param m=none,/dev/null --arg cat --arg {m}", "--input in --split lines=1 --max-output 4 --arg cat --arg /dev/stdin"} {
+		command := solve + input + " --time-limit 1h -o out"
+		id := u.idIn(u.shell(0, command+" --detach >id", ""))
+		u.MustRun("pipeline", "cancel", id, "--yes")
+		u.MustRun("pipeline", "resume", id, "--max-failures", "1", "--detach")
+		u.MustRun("pipeline", "cancel", id, "--yes")
+		commands[id] = command
+	}
+	u.StartWorkers(2)
+	for id, command := range commands {
+		u.shell(1, command, "", "resuming pipeline "+id, "resumed with a higher --max-failures")
+		u.shell(0, "test ! -e out", "")
+	}
 }

@@ -80,7 +80,10 @@ type FindRunResponse struct {
 	Running   bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"` // A submission with that ID joins a running pipeline.
 	// The ID of the pipeline with that request ID, if it has failed or was cancelled while chunks ran in segments. Resume
 	// it before the submission, because a new pipeline would lack their states.
-	Stopped       string `protobuf:"bytes,3,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Stopped string `protobuf:"bytes,3,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// A pipeline's spec may have a table. Until all members are upgraded, it would be dropped, and its parts would stay
+	// after the pipeline's deletion.
+	StoresTables  bool `protobuf:"varint,4,opt,name=stores_tables,json=storesTables,proto3" json:"stores_tables,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +137,13 @@ func (x *FindRunResponse) GetStopped() string {
 		return x.Stopped
 	}
 	return ""
+}
+
+func (x *FindRunResponse) GetStoresTables() bool {
+	if x != nil {
+		return x.StoresTables
+	}
+	return false
 }
 
 type GetTableRequest struct {
@@ -255,12 +265,13 @@ const file_shardy_operator_v1_run_proto_rawDesc = "" +
 	"\x1cshardy/operator/v1/run.proto\x12\x12shardy.operator.v1\x1a\x1eshardy/event/v1/pipeline.proto\":\n" +
 	"\x0eFindRunRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"d\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"\x89\x01\n" +
 	"\x0fFindRunResponse\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x18\n" +
-	"\astopped\x18\x03 \x01(\tR\astopped\"5\n" +
+	"\astopped\x18\x03 \x01(\tR\astopped\x12#\n" +
+	"\rstores_tables\x18\x04 \x01(\bR\fstoresTables\"5\n" +
 	"\x0fGetTableRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\rR\x04part\"n\n" +

@@ -194,7 +194,7 @@ func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*even
 		return nil, err
 	}
 	spec.RequestId = c.request.id
-	if f.hasTable() && !c.request.earlierRelease {
+	if f.hasTable() && c.request.storesTables {
 		spec.Table, err = c.storeTable(ctx)
 	}
 	return spec, err
@@ -303,6 +303,9 @@ func (c *computation) await(ctx context.Context) error {
 	// shows the progress instead, and gets the output at the end.
 	terminal := c.flags.toStdout() && core.IsTerminal(a.Out)
 	source := outputSource{app: a, api: c.api, id: id, follow: c.input.CanFollow && !terminal}
+	if c.request.shared {
+		source.accept = c.checkTolerance
+	}
 	group, groupCtx := errgroup.WithContext(ctx)
 	inputDone := make(chan struct{})
 	c.upload.mute()
@@ -345,6 +348,9 @@ func (c *computation) await(ctx context.Context) error {
 	}
 	if err == nil {
 		err = downloadErr
+	}
+	if err == nil && c.result.Failed > 0 {
+		err = source.checkAccepted(ctx)
 	}
 	if c.ended == nil && core.Reason(err) == reasonCorrected { // The download may have seen the end before the watch.
 		c.ended = endedPipeline(ctx, c.api, id)

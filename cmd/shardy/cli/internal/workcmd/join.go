@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -21,8 +22,10 @@ type request struct {
 	id     string
 	shared bool // a command with the same work gets the same ID while the pipeline runs
 	joined bool // another command has submitted the pipeline
-	// earlierRelease says that the orchestrator neither finds runs nor stores tables.
-	earlierRelease bool
+	// maxFailures is the command's own tolerance. That of a shared pipeline may be higher after a resumption.
+	maxFailures uint32
+	// storesTables is false if the orchestrator, or a member of its cluster, is of an earlier release.
+	storesTables bool
 }
 
 // outlives reports whether a pipeline must continue although this command has failed to complete its input. Another
@@ -47,9 +50,9 @@ func (c *computation) chooseRequest(ctx context.Context, spec *eventv1.PipelineS
 	}
 	res, err := c.api.FindRun(ctx, &operatorv1.FindRunRequest{Tenant: spec.Tenant, Key: h.Sum(nil)})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		own.earlierRelease = true
 		return own, nil
 	}
+	own.storesTables = res.GetStoresTables()
 	if err != nil || !shares {
 		return own, err
 	}
@@ -57,8 +60,19 @@ func (c *computation) chooseRequest(ctx context.Context, spec *eventv1.PipelineS
 		c.app.Logf("resuming pipeline %s, which has the same work, so that its chunks keep their progress; --no-reuse starts again", res.Stopped)
 		_, err = c.api.ResumePipeline(ctx, &operatorv1.ResumePipelineRequest{Id: res.Stopped})
 	}
-	// Another command may just have resumed it.
-	return request{id: res.RequestId, shared: true, joined: res.Running}, unlessReason(err, "PIPELINE_NOT_RESUMABLE")
+	shared := request{id: res.RequestId, shared: true, joined: res.Running, maxFailures: spec.MaxFailures, storesTables: res.StoresTables}
+	return shared, unlessReason(err, "PIPELINE_NOT_RESUMABLE") // Another command may just have resumed it.
+}
+
+// checkTolerance refuses the output of a shared pipeline that has completed without more chunks than the command allows.
+func (c *computation) checkTolerance(ctx context.Context) error {
+	res, err := c.api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: c.result.ID})
+	if err != nil || res.Pipeline.Failed <= c.request.maxFailures {
+		return err
+	}
+	return core.Exitf(core.ExitFailed,
+		"%s failed, but this command tolerates %d: pipeline %s was resumed with a higher --max-failures; add that flag to accept such an output",
+		phrase.Count(int(res.Pipeline.Failed), "chunk"), c.request.maxFailures, c.result.ID)
 }
 
 // isRereadable reports whether the chunks can be read again without decompressing or converting anything.

@@ -27,6 +27,16 @@ type outputSource struct {
 
 	partial    bool // accept a pipeline that has failed or was cancelled
 	headerOnce bool // toFile writes the first record of only the first output
+
+	// accept, if set, can refuse the output of a completed pipeline before it replaces a file.
+	accept func(context.Context) error
+}
+
+func (s outputSource) checkAccepted(ctx context.Context) error {
+	if s.accept == nil {
+		return nil
+	}
+	return s.accept(ctx)
 }
 
 // A contentError says that a chunk's output is malformed. While its pipeline runs, it may be a wrong one that is
@@ -89,7 +99,11 @@ func ConvertToFiles(
 // stream writes the outputs in chunk order and returns their total size. If onChunk is not nil, each
 // write belongs to one chunk, and onChunk receives its number first.
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
-	return s.api.WriteOutput(ctx, s.id, to, client.OutputOptions{Follow: s.follow, Partial: s.partial, OnChunk: onChunk})
+	size, err := s.api.WriteOutput(ctx, s.id, to, client.OutputOptions{Follow: s.follow, Partial: s.partial, OnChunk: onChunk})
+	if err != nil {
+		return size, err
+	}
+	return size, s.checkAccepted(ctx)
 }
 
 // readerHasLeft reports whether err comes from writing to a pipe that its reader has closed, as head does.

@@ -52,7 +52,7 @@ func pipelineTable(a *core.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		o, err := newSweepOutput(a, f, tasks)
+		o, err := newSweepOutput(a, f, tasks, tasks)
 		if err != nil {
 			return err
 		}

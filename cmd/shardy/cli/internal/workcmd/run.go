@@ -308,7 +308,7 @@ func readRun(
 	}
 	a.AddNotes(b.notes...)
 	if f.hasTable() {
-		table, err = newSweepOutput(a, f, b.tasks.All())
+		table, err = newSweepOutput(a, f, b.tasks.All(), b.tasks.Sent())
 	}
 	return b, table, err
 }

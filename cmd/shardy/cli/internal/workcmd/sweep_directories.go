@@ -89,12 +89,12 @@ func (o *sweepOutput) clearTable() error {
 func (o *sweepOutput) install(task int, staging string) error {
 	name := strconv.Itoa(task)
 	unpacked := filepath.Join(staging, name)
-	values, err := o.table.Tasks.Values(task)
+	values, err := o.sent.Values(task)
 	if err != nil || !isDir(unpacked) {
 		return err
 	}
 	for i, value := range values {
-		values[i] = o.table.Tasks.Names[i] + "=" + value
+		values[i] = o.sent.Names[i] + "=" + value
 	}
 	slices.Sort(values)                                   // A task stays the same if its parameters change their order.
 	if err := o.dirs.Remove(name, unpacked); err != nil { // The user may have a file or a link with this name.

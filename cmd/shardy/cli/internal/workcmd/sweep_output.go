@@ -21,7 +21,8 @@ import (
 type sweepOutput struct {
 	app       *core.App
 	table     tasktable.Table
-	file, dir string // see RunFlags.tableOutput
+	sent      tasktable.Tasks // the table's tasks without their local columns
+	file, dir string          // see RunFlags.tableOutput
 	// present says that the table has the outcomes so far, whatever the state of the pipeline.
 	present bool
 	dirs    *taskdir.Set // in dir
@@ -32,9 +33,9 @@ type sweepOutput struct {
 }
 
 // newSweepOutput returns the output that the flags describe. It does not touch any file.
-func newSweepOutput(a *core.App, f *RunFlags, tasks tasktable.Tasks) (o *sweepOutput, err error) {
+func newSweepOutput(a *core.App, f *RunFlags, tasks, sent tasktable.Tasks) (o *sweepOutput, err error) {
 	last := f.lastStage()
-	o = &sweepOutput{app: a}
+	o = &sweepOutput{app: a, sent: sent}
 	o.file, o.dir = f.tableOutput()
 	o.table = tasktable.Table{
 		Tasks:      tasks,
@@ -148,6 +149,9 @@ func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64
 			}
 		}
 		err = o.collect(ctx, s)
+	}
+	if err == nil {
+		err = s.checkAccepted(ctx)
 	}
 	if err != nil {
 		return 0, err
