@@ -17,11 +17,10 @@ from typing import Any
 _PUBLIC_CHANNEL = re.compile(r"/(conda-forge|bioconda|pkgs/main)/")
 _PYPI = re.compile(r"https://pypi\.(python\.)?org(/simple)?/?(?![\w.@:/-])")
 _INDEX_SETTING = re.compile(
-    r"""(?: ^[ \t]* (?:--|pip_|uv_)? (?:extra[-_]|default[-_])? (?:index[-_]url|index|find[-_]links) [ \t]*[ =:]
-          | ^[ \t]*-[if]\b
-          | (?:index|source)\]\] [^[]*? url\ *=
-          | \{\ registry\ = )
-        ( .* (?:\n[ \t]+.*)* )  # Indented lines continue the value.""",
+    r"""^[ \t]* (?: (?:--|pip_|uv_)? (?:extra[-_]|default[-_])? (?:index[-_]url|index|find[-_]links) [ \t]*[ =:] | -[if]\b )
+        ( .* (?:\n[ \t]+.*)* )  # Indented lines continue the value.
+    | (?: (?:index|source)\]\] [^[]*? url\ *= | \{\ registry\ = )
+        [ \t]* (\S+)  # Other keys of the TOML table may follow the URL.""",
     re.VERBOSE | re.MULTILINE | re.IGNORECASE,
 )
 _TOOL_FILES = ("pip.conf", "pip/pip.conf", ".pip/pip.conf", "pip.ini", "pip/pip.ini", "uv/uv.toml", "pdm/config.toml")
@@ -45,7 +44,7 @@ def why_private(distribution: Any) -> str:
     if not is_from_conda and distribution.read_text("direct_url.json") is not None:  # Conda names the directory of the build.
         return "was installed from a path or a URL"
     for place, text in _settings():
-        values = _INDEX_SETTING.findall(re.sub(r"(^|\s)#.*", "", text))
+        values = map("".join, _INDEX_SETTING.findall(re.sub(r"(^|\s)#.*", "", text)))
         if re.search(r"[\w.]", _PYPI.sub("", " ".join(values))):
             return f"may be from the index that {place} names"
     terms = [text for key in ("Classifier", "License", "License-Expression") for text in distribution.metadata.get_all(key) or ()]

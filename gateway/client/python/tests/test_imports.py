@@ -35,6 +35,8 @@ INDEXES = (
     ("project/pyproject.toml", '[[tool.poetry.source]]\nname = "ours"\nurl = "URL"'),
     ("project/Pipfile", '[[source]]\nurl = "URL"'),
     ("project/uv.lock", '[[package]]\nname = "pricing"\nsource = { registry = "URL" }'),
+    ("project/uv.lock", 'dependencies = [\n    { name = "a", source = { registry = "URL" }, marker = "os_name == 1" },\n    { name = "b" },\n]'),
+    ("project/Pipfile", '[[source]]\n  url = "URL"\n  verify_ssl = true'),
     ("project/requirements-dev.txt", "--extra-index-url=URL\npricing"),
     ("project/src/requirements.txt", "-i URL\npricing"),
 )
