@@ -25,7 +25,7 @@ _STATELESS = re.compile(
 # Their members with these names use files, global settings, or variables that the statement does not name.
 _OUTWARD = re.compile(
     r"""__(?!name__|file__|version__)\w+ |set(?!default$)\w+ |(add|remove)[A-Z]\w+ |(write|save|to_(?!list|dict|numpy))\w* |\w*(attr|link_to)
-    |chmod|dump|eval|exec|getcontext|globals|locals|memmap|mkdir|random|register|rename|rmdir|sample|tofile|touch|unlink|vars""",
+    |chmod|dump|eval|exec|getcontext|global_enum|globals|locals|memmap|mkdir|random|register|rename|rmdir|sample|tofile|touch|unlink|vars""",
     re.VERBOSE,
 )
 _MUTATORS = "add append appendleft clear copyto discard extend fill fill_diagonal insert pop popitem popleft put remove reverse setdefault sort update".split()

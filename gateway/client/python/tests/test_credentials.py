@@ -133,9 +133,9 @@ class Outcome:
 def run(program: str, listed: str = "", **arguments: Any) -> Outcome:
     """Compute f(item) for a script, in which a line "---- FILE" begins another file. The package app is always listed."""
     root = deployment.directory()
-    (root / "app").mkdir()
     for section in f"main.py\n{IMPORTS}{program}".replace("§", f'"{SECRET}"').replace("¶", KEY).split("\n---- "):
         name, _, text = section.partition("\n")
+        (root / name).parent.mkdir(exist_ok=True)
         (root / name).write_text(text, "utf-8")
     sent: list[bytes] = []
     notes: object = ""

@@ -4,6 +4,7 @@ import ast
 import logging
 import os
 import random
+import sys
 import unittest
 from pathlib import Path
 from unittest import mock
@@ -57,6 +58,7 @@ CALLERS = (
     "import settings as s\ndef f(DB, mode='eval'): return getattr(s, 'RATE') * DB",
     "from work import f\n---- work.py\nfrom settings import RATE, SALT\ndef f(x): return RATE * x\ndef g(): return SALT",
     "from work import f\n---- work.py\nfrom settings import *\ndef f(x): return RATE * x",
+    "from lib import f\n---- lib/__init__.py\nfrom .f import f\nfrom .g import g\n---- lib/f.py\ndef f(x): return 42\n---- lib/g.py\ndef g(): return §",
 )
 # Each of these sets N to 42 in a way that is easy to overlook. A default keeps the value that the job has computed.
 EFFECTS = (
@@ -195,6 +197,23 @@ class ReachTest(unittest.TestCase):
     def test_class_builder_can_read_the_globals_of_a_pruned_module(self) -> None:
         module = "import dataclasses, typing\nK = §\n@dataclasses.dataclass\nclass A:\n  n: 'int' = 42\ndef f(x): return typing.get_type_hints(A)['n'](A().n)"
         self.assertEqual(run(f"from work import f\n---- work.py\n{module}"), Outcome(42, "", False))
+
+    def test_library_can_resolve_names_in_the_module_of_a_definition(self) -> None:
+        # typing_extensions, attrs and pydantic do this for annotations.
+        for home in ("f.__module__", "getattr(f, '__module__')"):
+            item = f"import sys; from work import f; eval('RATE', vars(sys.modules[{home}]))"
+            with self.subTest(home):
+                program = f"from work import f\nitem = {item!r}{FINDER.replace('USE', 'timeit.timeit(x, number=1) >= 0')}"
+                self.assertEqual(run(program), Outcome(42, "", False))
+
+    def test_variable_of_a_pruned_module_can_be_patched(self) -> None:
+        module = "from unittest import mock\nK = §\nN = 0\n@mock.patch('work.N', 42)\ndef f(x): return N"
+        self.assertEqual(run(f"from work import f\n---- work.py\n{module}"), Outcome(42, "", False))
+
+    @unittest.skipIf(sys.version_info < (3, 11), "global_enum needs Python 3.11")
+    def test_enum_can_export_its_members(self) -> None:
+        module = "import enum\n@enum.global_enum\nclass C(enum.IntEnum): N = 42\ndef f(x, n=int(N)): return n"
+        self.assertEqual(run(f"from work import f\n---- work.py\n{module}").value, 42)
 
     def test_traceback_keeps_its_lines(self) -> None:
         error = run("from work import f\n---- work.py\nA = [\n  1]\ndef f(x): return x / 0").value
