@@ -39,7 +39,8 @@ class Seeder:
         self._ordinal = ordinal
         self._draws = 0
         if "random" in self._generators:
-            random.seed(self._seed << 128 | ordinal)
+            # With the seed 0, call i would draw the same numbers as a generator that the user has seeded with i.
+            random.seed((self._seed or 1 << 256) << 128 | ordinal)
         if "numpy.random" in self._generators and (generator := sys.modules.get("numpy.random")):
             generator.seed([random.getrandbits(32) for _ in range(4)])
         self._starts = self.state() if self._note else {}
