@@ -19,7 +19,7 @@ from ._effects import Effects
 from ._installed import Installed
 from ._job_missing import ImportPlan
 from ._native import ADVICE, ON_CLIENT, refusal
-from ._packages import Files, module_name, top_module
+from ._packages import Files, installed_in, module_name, top_module
 from ._singletons import constants
 from ._source import Import, imports_of, notebook_cells
 from ._syntax import nodes_of, parse
@@ -47,21 +47,24 @@ def locations(files: Collection[str]) -> dict[str, str]:
 
 def is_own(name: str) -> bool:
     """Report whether a module is loaded, importable and the user's own."""
-    top = name.partition(".")[0]
-    if top == "shardy" or not is_importable(name):
+    if name.partition(".")[0] == "shardy" or not is_importable(name):
         return False
     spec = sys.modules[name].__spec__
-    return spec is not None and any(_is_own_path(top, path) for path in _locations(spec))
+    return spec is not None and any(_is_own_path(name, path) for path in _locations(spec))
 
 
 @functools.lru_cache(maxsize=4096)
-def _is_own_path(top: str, location: str) -> bool:
+def _is_own_path(name: str, location: str) -> bool:
     path = Path(location)
-    if _SITES & set(path.parts) or path.is_relative_to(os.path.dirname(os.__file__)):
-        return False
+    return path.suffix in (".py", "") and not path.is_relative_to(os.path.dirname(os.__file__)) and not _is_installed_path(name, location)
+
+
+@functools.lru_cache(maxsize=4096)
+def _is_installed_path(name: str, location: str) -> bool:
+    path = Path(location)
+    top = name.partition(".")[0]
     root = next((parent.parent for parent in path.parents if parent.name == top), path.parent)
-    # "pip install --target" puts packages into any directory.
-    return path.suffix in (".py", "") and not any(root.glob(f"{top}-*.dist-info"))
+    return bool(_SITES & set(path.parts)) or top in installed_in(root)  # "pip install --target" uses any directory.
 
 
 class _Planned(NamedTuple):
@@ -265,7 +268,7 @@ def _locations(spec: importlib.machinery.ModuleSpec) -> list[str]:
 
 
 def _is_installed(spec: importlib.machinery.ModuleSpec) -> bool:
-    return any(_SITES & set(Path(path).parts) for path in _locations(spec))
+    return any(_is_installed_path(spec.name, path) for path in _locations(spec))
 
 
 def _is_local(spec: importlib.machinery.ModuleSpec) -> bool:

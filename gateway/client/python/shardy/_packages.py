@@ -44,6 +44,15 @@ def read_installed(module: str, provided: Collection[str]) -> Files:
         raise TransferError(f"cannot read the package {module}: {error}; install it again") from None
 
 
+def installed_in(directory: Path) -> set[str]:
+    """Return the top-level modules that an installer has put into a directory."""
+    if not (records := list(directory.glob("*.dist-info"))):
+        return set()
+    from importlib import metadata
+
+    return {module for record in records for module in _top_modules(metadata.Distribution.at(record))}
+
+
 def top_module(file: str) -> str:
     return file.partition("/")[0].partition(".")[0]
 

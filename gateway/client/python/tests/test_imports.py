@@ -155,6 +155,14 @@ class ImportTest(unittest.TestCase):
         with self.configured("PIP_INDEX_URL", "https://index.example"):
             self.assertEqual(self.code("public").installed, {"public"})
 
+    def test_package_in_a_target_directory_is_not_taken_for_the_users_own(self) -> None:
+        self.site = self.root
+        self.install("pricing", terms="License: Proprietary")
+        (self.root / "pricing-1.dist-info").rename(self.root / "acme_pricing-1.dist-info")
+        self.install("tables")
+        self.assertRaisesRegex(shardy.TransferError, "may be private", self.code, "pricing")
+        self.assertEqual(self.code("tables").installed, {"tables"})
+
     def test_private_package_must_be_listed(self) -> None:
         self.install("pricing", url=DIRECT)
         self.install("wrapper", requires="pricing")
