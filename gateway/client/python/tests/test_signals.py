@@ -55,7 +55,8 @@ class InterruptTest(unittest.TestCase):
         site = deployment.with_runtime()
         directory = deployment.directory()
         program = site.client().admit(echo())
-        in_thread = "threading.Thread(target=shardy.Pool(options=options).map, args=(endless, [0])).start()"
+        in_thread = "threading.Thread(target=shardy.Pool(options=options).map, args=(endless, [0])).start()\n"
+        in_thread += "signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])"  # The main thread then waits for the other one.
         reading = UPLOAD.replace('print("submitted", flush=True)', "results = pipeline.results(); next(results); print(flush=True)")
         cases = (signal.SIGTERM, WAITS["shutdown"]), (signal.SIGHUP, in_thread), (signal.SIGTERM, reading), (signal.SIGHUP, reading)
         for at, (number, statement) in enumerate(cases):
