@@ -93,7 +93,9 @@ class Modules:
     def own_listed(self) -> Files:
         """The files of those listed packages that are the user's own, as opposed to installed ones."""
         tops = {top for top in self._installed.listed if top.isidentifier()}
-        own = {top for top in tops if not ((spec := _find_spec(top)) and _is_installed(spec))}
+        # The user's own code may be installed in a target directory, so only the interpreter's directories are excluded.
+        paths = {top: _locations(spec) for top in tops if (spec := _find_spec(top))}
+        own = {top for top in tops if not any(_SITES & set(Path(path).parts) for path in paths.get(top, ()))}
         return {name: data for name, data in self._installed.files(()).items() if top_module(name) in own}
 
     def files_for(self, name: str, required: bool) -> Files:

@@ -15,7 +15,7 @@ from shardy import _calls, _installed
 from shardy._choice import Catalog
 from shardy._packages import read_packages
 
-from . import deployment
+from . import deployment, native
 
 BASE = frozenset(sys.stdlib_module_names)
 CATALOG = {"python": BASE, "python-pandas": BASE | {"pandas", "six"}, "python-all": BASE | {"pandas", "scipy", "six"}}
@@ -162,6 +162,17 @@ class ImportTest(unittest.TestCase):
         self.install("tables")
         self.assertRaisesRegex(shardy.TransferError, "may be private", self.code, "pricing")
         self.assertEqual(self.code("tables").installed, {"tables"})
+
+    def test_listed_package_in_a_target_directory_keeps_its_credentials_at_home(self) -> None:
+        self.site = self.root
+        self.install("billing", "API_KEY = 'tiger-tiger-tiger'\nRATE = 2\n")
+        self.addCleanup(sys.modules.pop, "billing", None)
+        importlib.invalidate_caches()
+        billing = importlib.import_module("billing")
+        sent: list[bytes] = []
+        values, _ = native.run_prepared(native.prepare(lambda x: billing.RATE * x, ["billing"]), [21], sent)
+        self.assertEqual(values, [42])
+        self.assertFalse(any(b"tiger" in data for data in sent))
 
     def test_private_package_must_be_listed(self) -> None:
         self.install("pricing", url=DIRECT)
