@@ -118,10 +118,7 @@ func (svc *deadLetterService) prepareEdit(
 	if err := c.checkSpec(checked, current.policy); err != nil {
 		return nil, err
 	}
-	if err := svc.modules.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
-		return nil, err
-	}
-	if err := svc.modules.legacy.checkStack(ctx, svc.modules.find(e.spec.Module)); err != nil {
+	if err := svc.modules.checkForNewWork(ctx, e.spec.Tenant, e.spec.Module); err != nil {
 		return nil, err
 	}
 	if err := svc.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes()); err != nil {

@@ -28,15 +28,14 @@ func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, ear
 	if err := c.checkSpec(spec, p); err != nil {
 		return err
 	}
-	if err := mr.checkModule(ctx, spec.Tenant, spec.Module); err != nil {
+	check := mr.checkForNewWork
+	if earlier != nil {
+		check = mr.checkModule
+	}
+	if err := check(ctx, spec.Tenant, spec.Module); err != nil {
 		return err
 	}
 	m := mr.find(spec.Module)
-	if earlier == nil {
-		if err := mr.legacy.checkStack(ctx, m); err != nil {
-			return err
-		}
-	}
 	if err := completeSegments(spec, earlier, m, p); err != nil {
 		return err
 	}

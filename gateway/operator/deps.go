@@ -112,7 +112,7 @@ type Deps struct {
 	// Restore identifies the log's last restore from a backup. It is empty if there was none.
 	Restore string
 	// Rules returns the rules version that is in force, which is lower than actors.Rules while a
-	// cluster is being upgraded. Optional.
+	// cluster is being upgraded. Optional: the default is actors.Rules.
 	Rules func() uint32
 	// Referees is the number of trusted workers that may compute for the referee. Optional.
 	Referees int

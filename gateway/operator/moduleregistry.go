@@ -167,6 +167,14 @@ func (mr *moduleRegistry) checkModule(ctx context.Context, tenant string, name [
 	return nil
 }
 
+// checkForNewWork is like checkModule, and also refuses an old program that only accepted work may keep.
+func (mr *moduleRegistry) checkForNewWork(ctx context.Context, tenant string, name []byte) error {
+	if err := mr.checkModule(ctx, tenant, name); err != nil {
+		return err
+	}
+	return mr.legacy.checkStack(ctx, mr.find(name))
+}
+
 // contentOf returns the blobs that a spec refers to. Some may be nil.
 func (mr *moduleRegistry) contentOf(spec *eventv1.JobSpec) []*eventv1.BlobRef {
 	return slices.Concat(spec.Shared, moduleContent(mr.find(spec.Module)), []*eventv1.BlobRef{

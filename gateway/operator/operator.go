@@ -32,6 +32,7 @@ import (
 	"connectrpc.com/grpchealth"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 )
 
@@ -70,6 +71,9 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	}
 	if deps.Address == nil {
 		deps.Address = addressOf
+	}
+	if deps.Rules == nil {
+		deps.Rules = func() uint32 { return actors.Rules }
 	}
 	closed, end := context.WithCancelCause(context.Background())
 	shared := newComponents(closed, cfg, deps)

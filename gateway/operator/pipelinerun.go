@@ -57,7 +57,7 @@ func (svc pipelineRunService) FindRun(ctx context.Context, req *operatorv1.FindR
 	if err != nil {
 		return nil, err
 	}
-	res := &operatorv1.FindRunResponse{RequestId: requestID(last + 1), StoresTables: svc.rules == nil || svc.rules() >= 8}
+	res := &operatorv1.FindRunResponse{RequestId: requestID(last + 1), StoresTables: svc.rules() >= 8}
 	if last == 0 {
 		return res, nil
 	}

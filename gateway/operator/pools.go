@@ -115,7 +115,7 @@ func (svc *poolService) ChangePool(
 
 // checkNoSample refuses the setting no_sample while the rules in force would ignore it.
 func (svc *poolService) checkNoSample(set bool) error {
-	if set && svc.rules != nil && svc.rules() < 6 {
+	if set && svc.rules() < 6 {
 		return fmt.Errorf("no_sample: %w", host.ErrUpgrading)
 	}
 	return nil

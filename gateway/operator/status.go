@@ -69,7 +69,7 @@ func (svc *systemService) GetStatus(
 		return nil, err
 	}
 	res.Head = uint64(head)
-	if svc.rules == nil || svc.rules() >= 4 {
+	if svc.rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
 	if c := callerOf(ctx); c.Is(access.Client) {
