@@ -18,7 +18,7 @@ OMITTED = "__omitted__"  # In source code, a call of this built-in function repl
 
 _MACHINERY = ("shardy.", "importlib._bootstrap", "_frozen_importlib")
 # These use a module's dictionary to look up a name that is in the code and so is sent, or to suggest a name in a message.
-_NAME_READERS = ("annotationlib", "dataclasses", "inspect", "traceback", "typing", "unittest.mock")
+_NAME_READERS = ("annotationlib.", "attr.", "dataclasses.", "inspect.", "pydantic.", "traceback.", "typing.", "typing_extensions.", "unittest.mock.")
 
 own_modules = {"__main__"}
 
@@ -55,10 +55,8 @@ def _read(variables: dict[str, Any], name: str) -> Any:
 def _read_all(variables: dict[str, Any]) -> dict[str, Any]:
     """Serve vars, dir and __dict__. While the module runs, its class decorators may copy the dictionary, as attrs does."""
     caller = sys._getframe(2)
-    if module_of(caller).startswith(_MACHINERY) or module_of(caller) in _NAME_READERS or getattr(variables["__spec__"], "_initializing", False):
+    if f"{module_of(caller)}.".startswith(_MACHINERY + _NAME_READERS) or getattr(variables["__spec__"], "_initializing", False):
         return variables
-    if all(word in (*caller.f_code.co_names, *caller.f_code.co_consts) for word in ("modules", "__module__")):
-        return variables  # Other libraries resolve the annotations of a definition in sys.modules[definition.__module__].
     if (placeholder := next(filter(_is_omitted, variables.values()), None)) is not None and not _import_target(caller):
         placeholder._use()
     return variables

@@ -199,12 +199,17 @@ class ReachTest(unittest.TestCase):
         self.assertEqual(run(f"from work import f\n---- work.py\n{module}"), Outcome(42, "", False))
 
     def test_library_can_resolve_names_in_the_module_of_a_definition(self) -> None:
-        # typing_extensions, attrs and pydantic do this for annotations.
-        for home in ("f.__module__", "getattr(f, '__module__')"):
-            item = f"import sys; from work import f; eval('RATE', vars(sys.modules[{home}]))"
-            with self.subTest(home):
-                program = f"from work import f\nitem = {item!r}{FINDER.replace('USE', 'timeit.timeit(x, number=1) >= 0')}"
-                self.assertEqual(run(program), Outcome(42, "", False))
+        def read_as(library: str) -> Outcome:
+            code = "import sys; from work import f; eval('RATE', vars(sys.modules[f.__module__]))"
+            item = f"exec({code!r}, {{'__name__': {library!r}}})"
+            return run(f"from work import f\nitem = {item!r}{FINDER.replace('USE', 'timeit.timeit(x, number=1) >= 0')}")
+
+        for library in ("typing_extensions", "attr._make", "pydantic.v1.typing"):
+            with self.subTest(library):
+                self.assertEqual(read_as(library), Outcome(42, "", False))
+        for library in ("registry", "attribution"):  # These may scan the values, and would take placeholders for them.
+            with self.subTest(library):
+                self.assertRegex(str(read_as(library).value), "only what the function visibly reaches.*packages=")
 
     def test_variable_of_a_pruned_module_can_be_patched(self) -> None:
         module = "from unittest import mock\nK = §\nN = 0\n@mock.patch('work.N', 42)\ndef f(x): return N"
