@@ -1,5 +1,6 @@
 """Reads the files of packages. A native file is represented by its name, until it is known to be optional."""
 
+import functools
 import importlib.util
 import os
 import re
@@ -46,7 +47,12 @@ def read_installed(module: str, provided: Collection[str]) -> Files:
 
 def installed_in(directory: Path) -> set[str]:
     """Return the top-level modules that an installer has put into a directory."""
-    if not (records := list(directory.glob("*.dist-info"))):
+    return _modules_in(tuple(directory.glob("*.dist-info")))
+
+
+@functools.lru_cache(maxsize=64)
+def _modules_in(records: tuple[Path, ...]) -> set[str]:
+    if not records:
         return set()
     from importlib import metadata
 
