@@ -130,7 +130,7 @@ install_python() {
 # This Python has the packages that the client's test programs import.
 install_python_packages() {
   cached from_conda python=3.12 numpy=2.5 pillow=12.3 pandas=3.0 scipy=1.18 scikit-learn=1.9 sympy=1.14 networkx=3.7 \
-    beautifulsoup4 dask-core ipython jinja2 joblib python-dateutil pyyaml tqdm
+    beautifulsoup4 dask-core gevent ipython jinja2 joblib python-dateutil pyyaml tqdm
   # shellcheck disable=SC2034 # Only some suites read it.
   packages_bin=$prefix/bin
 }

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+import socket
 import threading
 from collections.abc import Callable
 
@@ -11,7 +12,7 @@ from ._process import PerProcess
 SECONDS = 8.0  # An action may wait for a lock that the interrupted code holds, so the process ends after this time in any case.
 
 actions = PerProcess[dict[object, Callable[[int], object]]](dict)  # by owner; each receives the signal
-_wakeups: list[int] = []  # the descriptor to which Python writes the numbers of signals, while the handler is set
+_wakeups: list[socket.socket] = []  # the socket to which Python writes the numbers of signals, while the handler is set
 
 
 def update(expected: bool = False) -> None:
@@ -28,10 +29,11 @@ def update(expected: bool = False) -> None:
 
 def _start_waking() -> None:
     """Make the handler run even if another thread receives the signal while the main one waits, as in Thread.join."""
-    reader, writer = os.pipe()
-    os.set_blocking(writer, False)
+    reader, writer = socket.socketpair()  # Under gevent, reading a pipe would block all threads.
+    reader.setblocking(True)  # The program may have set a default timeout.
+    writer.setblocking(False)
     _wakeups.append(writer)
-    if (previous := signal.set_wakeup_fd(writer)) >= 0:
+    if (previous := signal.set_wakeup_fd(writer.fileno())) >= 0:
         signal.set_wakeup_fd(previous)  # It belongs to an event loop, which wakes by itself.
     threading.Thread(target=_wake_main_thread, args=(reader,), name="shardy-signals", daemon=True).start()
     if signal.getsignal(signal.SIGURG) is signal.SIG_DFL:
@@ -40,14 +42,14 @@ def _start_waking() -> None:
 
 def _stop_waking() -> None:
     writer = _wakeups.pop()
-    if (current := signal.set_wakeup_fd(-1)) != writer:
+    if (current := signal.set_wakeup_fd(-1)) != writer.fileno():
         signal.set_wakeup_fd(current)
-    os.close(writer)
+    writer.close()
 
 
-def _wake_main_thread(reader: int) -> None:
-    with open(reader, "rb", buffering=0) as numbers:
-        while number := numbers.read(1):
+def _wake_main_thread(reader: socket.socket) -> None:
+    with reader:
+        while number := reader.recv(1):
             if signal.getsignal(number[0]) is _terminate:
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGURG)
 

@@ -1,5 +1,6 @@
 """Tests Ctrl-C when a thread other than the main one receives it, and the signals that end a program."""
 
+import importlib.util
 import signal
 import unittest
 
@@ -91,6 +92,13 @@ class InterruptTest(unittest.TestCase):
         source = "import shardy, signal as s\ns.signal(s.SIGHUP, print)\nwith shardy.Executor() as pool: pool.submit(abs, 1)\n"
         source += "print(s.getsignal(s.SIGHUP) is print, s.getsignal(s.SIGTERM) is s.SIG_DFL)"
         self.assertEqual(site.run_python("-c", source, cwd=site.directory), "True True\n")
+
+    @unittest.skipUnless(importlib.util.find_spec("gevent"), "this Python lacks gevent")
+    def test_waiting_for_signals_does_not_block_other_greenlets(self) -> None:
+        site = deployment.with_runtime()
+        source = "import gevent.monkey\ngevent.monkey.patch_all()\nimport shardy\n"
+        source += "with shardy.Executor() as pool: print(pool.submit(abs, -1).result())"
+        self.assertEqual(site.run_python("-c", source, cwd=site.directory), "1\n")
 
     def test_upload_is_cancelled(self) -> None:
         site = deployment.with_liar()
