@@ -105,8 +105,8 @@ func asMessage(v any) (proto.Message, error) {
 
 // refusalField is the number of the unknown field that carries a validation error from the codec to
 // the interceptor, inside the otherwise empty message. If the codec returned the error itself, the
-// client would get its text but no reason or field name. A client that sends this field merely gets
-// its own text back as an error.
+// client would get its text but no reason or field name. The codec discards a client's own unknown
+// fields, including this one.
 const refusalField = protowire.MaxValidNumber
 
 func embedRefusal(m proto.Message, err error) error {
