@@ -48,11 +48,18 @@ type Tracker struct {
 	others  []string          // the addresses of the other members; replaced, never modified
 	lenders map[string]string // by worker: the member that has lent it
 	tasks   taskTable         // the open attempts of this process's shards
+	holders map[slotID]string // the worker of each attempt in tasks
 	// searchQueue holds the attempts whose workers the next Restore message asks the other members
 	// about.
 	searchQueue []actors.Task
 	searches    map[uint64]*search     // by token: the attempts whose worker no member has reported yet
 	resumptions map[string]*resumption // by session
+}
+
+// A slotID names a slot, which has at most one open attempt.
+type slotID struct {
+	job  string
+	slot uint32
 }
 
 // A trackedTask is an open attempt and the member that its worker is connected to.
@@ -126,6 +133,7 @@ func New(ctx context.Context, host Host, courier Courier, gateway Gateway) *Trac
 		gateway:     gateway,
 		lenders:     map[string]string{},
 		tasks:       taskTable{},
+		holders:     map[slotID]string{},
 		searches:    map[uint64]*search{},
 		resumptions: map[string]*resumption{},
 	}
@@ -155,7 +163,10 @@ func (tr *Tracker) Deliver(t actors.Task, restored bool) {
 		member = tr.lenders[string(t.Worker)]
 	}
 	if tr.host.OwnsJob(t.Job) { // Otherwise DropJobs may have run already, and the entry would leak.
+		id := slotID{job: t.Job, slot: t.Slot}
+		tr.dropSlot(id)
 		tr.tasks.put(t, member)
+		tr.holders[id] = string(t.Worker)
 	}
 	tr.mu.Unlock()
 	switch {
@@ -184,7 +195,14 @@ func (tr *Tracker) Recall(x actors.Recall) {
 func (tr *Tracker) Release(x actors.Release) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.tasks.drop(string(x.Holder.Worker), func(t trackedTask) bool { return t.Job == x.Job && t.Slot == x.Holder.Slot })
+	tr.dropSlot(slotID{job: x.Job, slot: x.Holder.Slot})
+}
+
+// dropSlot removes a slot's attempt, whichever worker has it. On a log that cannot fence, a replaced member may have
+// ended that attempt, and this process then sees only the effects of a later one. The caller holds mu.
+func (tr *Tracker) dropSlot(id slotID) {
+	tr.tasks.drop(tr.holders[id], func(t trackedTask) bool { return t.Job == id.job && t.Slot == id.slot })
+	delete(tr.holders, id)
 }
 
 // DropJobs removes the attempts of jobs whose shards this process no longer owns.
@@ -194,6 +212,7 @@ func (tr *Tracker) DropJobs(lost func(job string) bool) {
 	for worker := range tr.tasks {
 		tr.tasks.drop(worker, func(t trackedTask) bool { return lost(t.Job) })
 	}
+	maps.DeleteFunc(tr.holders, func(id slotID, _ string) bool { return lost(id.job) })
 }
 
 // Len returns the number of tracked attempts, plus the number of those whose worker is still being
