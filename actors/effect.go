@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

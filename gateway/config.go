@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/events/x/backoff"
-	"github.com/shardy-network/orchestrator/events/x/publictext"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 )
 
 const mebibyte = 1 << 20
@@ -216,10 +216,10 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 func (c Config) check() error {
-	if err := publictext.OperatorName.Check(c.OperatorName); err != nil {
+	if err := safetext.OperatorName.Check(c.OperatorName); err != nil {
 		return fmt.Errorf("%w: the operator's name %w", ErrConfig, err)
 	}
-	if err := publictext.Description.Check(c.OperatorDescription); err != nil {
+	if err := safetext.Description.Check(c.OperatorDescription); err != nil {
 		return fmt.Errorf("%w: the operator's description %w", ErrConfig, err)
 	}
 	if err := mirror.Check(c.Mirrors); err != nil {

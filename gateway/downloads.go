@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/x/download"
+	"github.com/shardy-network/orchestrator/gateway/download"
 )
 
 // downloadInterval is the time between two checks of the downloads. Each visits all sessions.

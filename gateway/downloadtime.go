@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

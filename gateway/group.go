@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 )
 
 // AddressOf returns the address prefix (/32 for IPv4, /64 for IPv6) under which rate limits count a

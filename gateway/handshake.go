@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/worker"
-	"github.com/shardy-network/orchestrator/events/x/publictext"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -216,7 +216,7 @@ func (s *session) sendWelcome(held []uint64) {
 // background. The benchmark is skipped if the worker's recorded benchmark results are still valid.
 func (s *session) recordProfile() error {
 	// The entity cannot check the name: the rule depends on the version of Unicode, and its decisions must replay.
-	if err := publictext.DisplayName.Check(s.profile.GetDisplayName()); err != nil {
+	if err := safetext.DisplayName.Check(s.profile.GetDisplayName()); err != nil {
 		return &rejection{
 			reason: eventv1.RejectionReason_REJECTION_REASON_PROFILE_INVALID,
 			detail: "the display name " + err.Error(),

@@ -3,7 +3,7 @@ package gateway
 import (
 	"strings"
 
-	"github.com/shardy-network/orchestrator/events/x/version"
+	"github.com/shardy-network/orchestrator/events/version"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

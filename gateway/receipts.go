@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

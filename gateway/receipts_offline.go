@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 )
 
 // offlineReceipts keeps the unsigned receipts of disconnected workers for a short time, in case

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
-	"github.com/shardy-network/orchestrator/actors/proof"
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
+	"github.com/shardy-network/orchestrator/events/diskspace"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/x/offer"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/x/backoff"
-	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // projectionRun is the state of one running projection.

@@ -1,7 +1,7 @@
 package allowance
 
 import (
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

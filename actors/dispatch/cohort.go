@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 )
 
 // A cohort holds the run times of similar tasks: those of one pipeline stage or, outside pipelines,

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 )
 
 // A lostSlot is a slot with a worker that has lost it, and may still be computing it.

@@ -1,6 +1,6 @@
 package dispatch
 
-import "github.com/shardy-network/orchestrator/actors/quorum"
+import "github.com/shardy-network/orchestrator/actors/verification/quorum"
 
 // The roster holds the workers and accounts for their credits. It keeps each available worker in the bucket of
 // its capacity, and all others out of the buckets.

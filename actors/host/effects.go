@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/catalog"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	"github.com/shardy-network/orchestrator/events"
 )
 

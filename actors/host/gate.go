@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // A ContentGate keeps facts that use content out of the log while that content may be erased. The

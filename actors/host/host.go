@@ -11,12 +11,12 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/actors/host/internal/chains"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -7,13 +7,13 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/host/internal/follow"
 	"github.com/shardy-network/orchestrator/actors/host/internal/forward"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/host/internal/lending"
 	"github.com/shardy-network/orchestrator/actors/host/internal/placement"
 	"github.com/shardy-network/orchestrator/actors/host/internal/tracking"
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )

@@ -2,9 +2,9 @@ package host
 
 import (
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

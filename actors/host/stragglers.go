@@ -7,7 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 )
 
 // runStragglerTimer periodically has the dispatcher look for late tasks, until the host is closed.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	"github.com/shardy-network/orchestrator/actors/worker"
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
-	"github.com/shardy-network/orchestrator/actors/x/declare"
 )
 
 // This file keeps the commands and facts of the current rules away from cluster members that run the previous release.

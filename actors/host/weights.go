@@ -1,9 +1,9 @@
 package host
 
 import (
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 )
 
 // UsesWeights reports whether the fleet is large enough for the dispatcher to need dispatch.Worker.Throughput. It does
@@ -23,7 +23,7 @@ func (h *Host) updateWeights() {
 	var class dispatch.ModuleClass
 	switch module, err := h.cfg.Blobs.Get(h.ctx, [32]byte(name)); {
 	case err == nil:
-		class = dispatch.ModuleClass{Kernel: kernel.Of(module) != nil, Portable: wasm.Portable(module)}
+		class = dispatch.ModuleClass{Kernel: wgsl.Of(module) != nil, Portable: wasm.Portable(module)}
 	case unavailable(err):
 		return // The next call tries again.
 	}

@@ -3,7 +3,7 @@ package job
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/story"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -25,8 +25,8 @@ import (
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/quorum"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

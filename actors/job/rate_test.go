@@ -3,7 +3,7 @@ package job
 import (
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

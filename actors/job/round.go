@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -3,7 +3,7 @@ package module
 import (
 	"fmt"
 
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/x/declare"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

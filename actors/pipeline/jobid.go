@@ -1,6 +1,6 @@
 package pipeline
 
-import "github.com/shardy-network/orchestrator/actors/x/chunkstate"
+import "github.com/shardy-network/orchestrator/actors/pipeline/chunkstate"
 
 // JobID returns the ID of the job that a pipeline without prefixed_jobs submits for a chunk. Use
 // [ChunkJobID] for any pipeline.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

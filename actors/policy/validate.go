@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/events/x/version"
+	"github.com/shardy-network/orchestrator/events/version"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

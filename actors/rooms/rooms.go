@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/deletion"
-	"github.com/shardy-network/orchestrator/actors/x/catalog"
 )
 
 // All returns all entity types. The caller may modify the slice.

@@ -1,7 +1,7 @@
 package token
 
 import (
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -3,7 +3,7 @@ package worker
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/puzzle"
+	"github.com/shardy-network/orchestrator/actors/admission/puzzle"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/ringer"
+	"github.com/shardy-network/orchestrator/actors/verification/ringer"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -74,13 +74,13 @@ func startWorker(t *testing.T, args string) (stop func()) {
 	return stop
 }
 
-func awaitOperators(t *testing.T, want ...string) guest.Report {
+func awaitOperators(t *testing.T, want ...string) limits.Report {
 	t.Helper()
 	slices.Sort(want)
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		var out strings.Builder
 		run(t.Context(), []string{"status", "--json"}, &out, io.Discard)
-		var report guest.Report
+		var report limits.Report
 		err := json.Unmarshal([]byte(out.String()), &report)
 		var got []string
 		for _, o := range report.Operators {
@@ -92,7 +92,7 @@ func awaitOperators(t *testing.T, want ...string) guest.Report {
 		}
 	}
 	t.Fatalf("the worker never served %q: %s", want, expect(t, "status", 0, ""))
-	return guest.Report{}
+	return limits.Report{}
 }
 
 func TestSecondCommandAddsItsOperatorToTheRunningWorker(t *testing.T) {

@@ -17,7 +17,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/internal/workercmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy-worker/internal/service"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/service"
 )
 
 func main() {
@@ -71,7 +72,7 @@ func versionCommand() *cobra.Command {
 // report prints err and returns its exit code.
 func report(stderr io.Writer, err error) int {
 	for _, line := range cmdline.ErrorLines(err) {
-		fmt.Fprintln(stderr, "shardy-worker:", cmdline.OneLine(redact.Text(line)))
+		fmt.Fprintln(stderr, "shardy-worker:", safetext.OneLine(redact.Text(line)))
 	}
 	if e, ok := errors.AsType[*cmdline.ExitError](err); ok {
 		if e.Code == cmdline.ExitRefused && service.IsLaunchdAgent() { // A banned worker must not be restarted.

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/workercmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy-worker/internal/service"
+	"github.com/shardy-network/orchestrator/gateway/agent/service"
 )
 
 // keptVariables affect a worker, and are missing from a service manager's environment. With another XDG_CONFIG_HOME,

@@ -15,10 +15,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/gateway/browser"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 )
 
 // devCommand returns the dev command, which is serve plus local workers. It is meant for trying the
@@ -66,7 +66,7 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, cacheDir 
 	// The workers use the same cache directory as the orchestrator, so they reuse the code that it
 	// compiled during module validation. Like a worker's cache, it outlasts the deployment.
 	cfg.Sandbox.CacheDir = cmp.Or(cachedir.Resolve(cacheDir, "dev"), filepath.Join(dir, "modules"))
-	runtimes := &runtimedir.Provider{Sandbox: cfg.Sandbox, Logger: cfg.Logger}
+	runtimes := &pythonjob.Provider{Sandbox: cfg.Sandbox, Logger: cfg.Logger}
 	runtimes.Sandbox.CacheDir = cachedir.Resolve("", "compiled") // as in "shardy runtime add"
 	cfg.Runtimes = runtimes
 	defer runtimes.Wait()

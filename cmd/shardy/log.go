@@ -15,16 +15,16 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/diskspace"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -112,7 +112,7 @@ func logServeCommand() *cobra.Command {
 			if err := cli.CheckFile(addressFile); err != nil {
 				return err
 			}
-			if err := deployment.RefuseBackup(dataDir); err != nil {
+			if err := storage.RefuseBackup(dataDir); err != nil {
 				return err
 			}
 			reserve, err := diskReserve(reserveMiB)
@@ -135,7 +135,7 @@ func logServeCommand() *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, log.Close()) }()
-			if err := deployment.CheckArchives(dir); err != nil {
+			if err := storage.CheckArchives(dir); err != nil {
 				logger.Error("cannot erase archived content", "error", err)
 			}
 			served := events.Log(log)

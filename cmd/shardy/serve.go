@@ -15,19 +15,19 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 )
 
 const mebibyte = 1 << 20
@@ -250,7 +250,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		if err := written.JSON(data, &fields); err != nil {
 			return cfg, err
 		}
-		cfg.PolicyFields = policyfields.Stated(fields)
+		cfg.PolicyFields = apischema.Stated(fields)
 	}
 	if f.tokenFile != "" {
 		cfg.Tokens, err = readTokens(f.tokenFile)

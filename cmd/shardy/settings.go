@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/gateway/written/flagvalue"
 )
 
 // Every flag of serve and dev can also be set by an environment variable (SHARDY_ followed by the
@@ -112,7 +112,7 @@ func resolveFlag(
 		return "env " + envName(f.Name), nil
 	}
 	if field, ok := file[f.Name]; ok {
-		if err := cmdline.SetJSON(f.Value, field.Value); err != nil {
+		if err := flagvalue.SetJSON(f.Value, field.Value); err != nil {
 			return "", cli.Usage(fmt.Errorf("%s: line %d: %s: %w", fileName, field.Line, f.Name, err))
 		}
 		return "file " + fileName, nil

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
-	"github.com/shardy-network/orchestrator/events/x/saved"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/events/saved"
 )
 
 // packEvent is the type of the events in events.PackStream. It begins with "$" because they are not facts: projections,

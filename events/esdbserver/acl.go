@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // permission is an operation on a stream. Its value is the key that the operation has in an $acl.

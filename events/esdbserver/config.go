@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
+	"github.com/shardy-network/orchestrator/events/diskspace"
 )
 
 // Role is the access level of a caller.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // metadataPrefix, followed by the name of a stream, names its metadata stream. The last event of

@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // These constants limit a page, which is all that a read or a subscription holds in memory while it

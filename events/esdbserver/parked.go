@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // parkedState tracks the events that a group has parked, that is, set aside until a client requests

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // Soft deletion follows these rules of EventStoreDB:

@@ -3,7 +3,7 @@ package kurrent
 import (
 	"context"
 
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
+	"github.com/shardy-network/orchestrator/events/diskspace"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 

@@ -22,9 +22,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

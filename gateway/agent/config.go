@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

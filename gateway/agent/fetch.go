@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 

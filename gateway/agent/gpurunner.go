@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -244,7 +244,7 @@ func (g *gpuRunner) selfTest(ctx context.Context) bool {
 // compareWithCPU runs the sample kernels on the GPU and on the CPU, and returns an error if an
 // output differs.
 func (g *gpuRunner) compareWithCPU(ctx context.Context) error {
-	for k, input := range kernel.Samples() {
+	for k, input := range wgsl.Samples() {
 		_, twin, _ := k.Twin()
 		t := Task{Module: wasm.Name(twin), Input: input, FuelLimit: k.Cost()}
 		if err := g.Runner.Load(ctx, t.Module, twin); err != nil {

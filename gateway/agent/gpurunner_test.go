@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -63,7 +63,7 @@ func newGPUFixture(t *testing.T, r *reversingRunner, c *reversingGPU) (*gpuRunne
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := kernel.Parse(text)
+	k, err := wgsl.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
-	"github.com/shardy-network/orchestrator/gateway/x/sharing"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 

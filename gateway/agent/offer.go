@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/fairshare"
+	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 )
 
 // watchPayment runs Config.Payment, if it is set, until stop is called. It outlasts ctx, so that the last payout

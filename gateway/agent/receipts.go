@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/attest"
+	"github.com/shardy-network/orchestrator/actors/verification/attest"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 )
 
 func TestAdvertisedGatewayNeedsAPublicAddress(t *testing.T) {

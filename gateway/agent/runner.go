@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/fairshare"
+	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/sharing"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

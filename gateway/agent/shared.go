@@ -5,7 +5,7 @@ import (
 	"iter"
 	"os"
 
-	"github.com/shardy-network/orchestrator/actors/x/attest"
+	"github.com/shardy-network/orchestrator/actors/verification/attest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

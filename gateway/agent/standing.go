@@ -10,9 +10,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 

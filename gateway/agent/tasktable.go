@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/quorum"
-	"github.com/shardy-network/orchestrator/actors/x/attest"
+	"github.com/shardy-network/orchestrator/actors/verification/attest"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"

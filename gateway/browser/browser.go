@@ -16,8 +16,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 )
 

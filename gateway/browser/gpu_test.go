@@ -14,7 +14,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/evanw/esbuild/pkg/api"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
@@ -117,21 +117,21 @@ func unpack(packed []byte) (parts [][]byte) {
 }
 
 // withPlan returns a copy of a kernel's twin whose GPU plan has been modified by change.
-func withPlan(t *testing.T, twin []byte, change func(*kernel.Plan)) []byte {
+func withPlan(t *testing.T, twin []byte, change func(*wgsl.Plan)) []byte {
 	t.Helper()
-	at := bytes.LastIndex(twin, []byte(kernel.Section))
-	text := twin[at+len(kernel.Section):]
-	var plan kernel.Plan
+	at := bytes.LastIndex(twin, []byte(wgsl.Section))
+	text := twin[at+len(wgsl.Section):]
+	var plan wgsl.Plan
 	if err := json.Unmarshal(text, &plan); err != nil {
 		t.Fatal(err)
 	}
-	size := len(binary.AppendUvarint(nil, uint64(1+len(kernel.Section)+len(text))))
+	size := len(binary.AppendUvarint(nil, uint64(1+len(wgsl.Section)+len(text))))
 	change(&plan)
 	text, err := json.Marshal(plan)
 	if err != nil {
 		t.Fatal(err)
 	}
-	content := append([]byte{byte(len(kernel.Section))}, kernel.Section...)
+	content := append([]byte{byte(len(wgsl.Section))}, wgsl.Section...)
 	content = append(content, text...)
 	out := append(bytes.Clone(twin[:at-2-size]), 0)
 	return append(binary.AppendUvarint(out, uint64(len(content))), content...)
@@ -141,7 +141,7 @@ func withPlan(t *testing.T, twin []byte, change func(*kernel.Plan)) []byte {
 func sampleSource(seed uint64, sample func(seed, try uint64) string) string {
 	for try := uint64(0); ; try++ {
 		text := sample(seed, try)
-		if _, err := kernel.Parse([]byte(text)); err == nil {
+		if _, err := wgsl.Parse([]byte(text)); err == nil {
 			return text
 		}
 	}
@@ -157,11 +157,11 @@ func TestRandomKernelsOnGPU(t *testing.T) {
 	tab := openWithGPU(t)
 	var shaders, texts [][]byte
 	for seed := uint64(100); seed < 160; seed += soaktest.Size[uint64](40, 40, 1) {
-		k, input := kernel.Sample(seed)
-		sample, entries := kernel.SampleText, []string{"first", "second"}
+		k, input := wgsl.Sample(seed)
+		sample, entries := wgsl.SampleText, []string{"first", "second"}
 		if seed >= 140 {
-			k, input = kernel.SampleShared(seed)
-			sample, entries = kernel.SharedText, []string{"main"}
+			k, input = wgsl.SampleShared(seed)
+			sample, entries = wgsl.SharedText, []string{"main"}
 		}
 		_, twin, _ := k.Twin()
 		shaders = append(shaders, twin, input)
@@ -175,7 +175,7 @@ func TestRandomKernelsOnGPU(t *testing.T) {
 			return fmt.Sprintf("@workgroup_size(%s)\nfn %s(@builtin(global_invocation_id) place: vec3<u32>%s) {\n  let id = place + start.xyz * vec3<u32>(%s);",
 				m[1], m[2], m[3], strings.Join(size, ", "))
 		})
-		texts = append(texts, withPlan(t, twin, func(p *kernel.Plan) {
+		texts = append(texts, withPlan(t, twin, func(p *wgsl.Plan) {
 			p.Shader = "@group(1) @binding(0) var<uniform> start: vec4<u32>;\n" + text
 			for i, entry := range entries {
 				p.Passes[i].Entry = entry
@@ -225,7 +225,7 @@ func TestExampleKernelsOnGPU(t *testing.T) {
 	if got := browsertest.Say[string](tab, fmt.Sprintf("suited(%q)", pack(parts[0], nil, parts[12], nil, plain, nil))); got != "true,false,false" {
 		t.Errorf("suitsGPU for a parallel kernel, a serial kernel and a plain module: got %s, want true,false,false", got)
 	}
-	refused := withPlan(t, parts[0], func(p *kernel.Plan) { p.Shader = "fn" })
+	refused := withPlan(t, parts[0], func(p *wgsl.Plan) { p.Shader = "fn" })
 	if got := browsertest.Say[string](tab, fmt.Sprintf("failing(%q)", pack(refused, parts[1]))); got != "undefined,undefined,undefined failing" {
 		t.Errorf("with a shader that the GPU rejects: got %s", got)
 	}
@@ -237,9 +237,9 @@ func TestExampleKernelsOnGPU(t *testing.T) {
 	}
 }
 
-func mustParse(t *testing.T, text string) *kernel.Kernel {
+func mustParse(t *testing.T, text string) *wgsl.Kernel {
 	t.Helper()
-	k, err := kernel.Parse([]byte(text))
+	k, err := wgsl.Parse([]byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -279,10 +279,10 @@ func TestFaultyGPUIsNotUsed(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	tab := openWithGPU(t)
-	k, input := kernel.Sample(1)
+	k, input := wgsl.Sample(1)
 	_, twin, _ := k.Twin()
 	for shader, want := range map[string]string{"+ 1u": "wrong", "+ 1.5": "failing"} {
-		odd := withPlan(t, twin, func(p *kernel.Plan) {
+		odd := withPlan(t, twin, func(p *wgsl.Plan) {
 			p.Shader = strings.Replace(p.Shader, "let id = group * vec3<u32>(4, 2, 1) + inner;", "let id = group * vec3<u32>(4, 2, 1) + (inner "+shader+") % 2;", 1)
 		})
 		if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(twin, input, odd, input))); !strings.HasPrefix(got, want) {
@@ -301,7 +301,7 @@ func TestSelfTestSamples(t *testing.T) {
 		t.Errorf("a correct GPU has state %s", got)
 	}
 	for i := 0; i < len(served); i += 2 {
-		served[i] = withPlan(t, served[i], func(p *kernel.Plan) { p.Shader = strings.ReplaceAll(p.Shader, "workgroupBarrier();", "") })
+		served[i] = withPlan(t, served[i], func(p *wgsl.Plan) { p.Shader = strings.ReplaceAll(p.Shader, "workgroupBarrier();", "") })
 	}
 	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "wrong " {
 		t.Errorf("a GPU whose driver omits barriers has state %s", got)

@@ -3,7 +3,7 @@ package browser
 import (
 	"context"
 
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 )
 
 // RecordText returns the bytes that a worker signs to request its record: a tag, followed by the

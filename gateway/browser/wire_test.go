@@ -14,7 +14,7 @@ import (
 	"github.com/evanw/esbuild/pkg/api"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

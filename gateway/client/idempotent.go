@@ -11,7 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -82,7 +82,7 @@ func (f failover) intercept(next connect.UnaryFunc) connect.UnaryFunc {
 		case *connect.Request[operatorv1.ChangePolicyRequest]:
 			if req.Msg != nil && req.Msg.StatedFields == "" { // The caller's message type has every field.
 				req.Msg = proto.CloneOf(req.Msg)
-				req.Msg.StatedFields = policyfields.Added
+				req.Msg.StatedFields = apischema.Added
 			}
 		}
 		return call(ctx, req)

@@ -13,8 +13,8 @@ import (
 	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
 
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/token"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 )
 
 // caller is the authenticated sender of a request.

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 )
 
 // Bearer is the holder of a token. It lets other components of this process, such as the dashboard,

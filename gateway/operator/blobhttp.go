@@ -13,11 +13,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/gateway/download"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/gzipcache"
-	"github.com/shardy-network/orchestrator/gateway/x/download"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
 
 const (

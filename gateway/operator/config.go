@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
 // ErrConfig is wrapped by all errors that report an invalid configuration.

@@ -8,7 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/gateway/x/scripted"

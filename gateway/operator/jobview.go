@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

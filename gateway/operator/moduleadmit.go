@@ -10,12 +10,12 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/module"
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
@@ -287,7 +287,7 @@ var moduleReasons = []struct {
 	{err: wasm.ErrThreads, code: "threads"},
 	{err: wasm.ErrRelaxedSIMD, code: "relaxed_simd"},
 	{err: wasm.ErrReserved, code: "reserved"},
-	{err: kernel.ErrRefused, code: "kernel"},
+	{err: wgsl.ErrRefused, code: "kernel"},
 }
 
 // claimModule records who may use a module that the caller has admitted: a client's tenants, or every tenant if an

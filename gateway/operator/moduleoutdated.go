@@ -6,7 +6,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

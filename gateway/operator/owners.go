@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/holdings"

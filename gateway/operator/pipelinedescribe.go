@@ -9,11 +9,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
+	"github.com/shardy-network/orchestrator/actors/pipeline/chunkstate"
+	"github.com/shardy-network/orchestrator/actors/verification"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/tenants"
-	"github.com/shardy-network/orchestrator/projections/x/suspects"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -90,31 +90,31 @@ func (svc *pipelineOutcomeService) PipelineForDashboard(ctx context.Context, id 
 
 // A cachedMark is valid while the pipeline's stream and its caught voters stay the same.
 type cachedMark struct {
-	suspects.Mark
+	verification.Mark
 	next   uint64
 	caught [][]byte
 }
 
 // suspects returns the pipeline's mark for the workers that were caught since its submission. With current, it waits for
 // the latest catches.
-func (pd *pipelineDescriber) suspects(ctx context.Context, v *pipelineView, current bool) (suspects.Mark, error) {
+func (pd *pipelineDescriber) suspects(ctx context.Context, v *pipelineView, current bool) (verification.Mark, error) {
 	report := v.sample.closed
 	if pd.caught == nil || v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED ||
 		report.GetChecked() == report.GetChunks() && v.p.Failed == 0 {
-		return suspects.Mark{}, nil
+		return verification.Mark{}, nil
 	}
 	caught, _, err := pd.caught(ctx, v.submitted, current)
 	caught = slices.DeleteFunc(slices.Clone(caught), func(key []byte) bool { return !v.sample.voters[chunkstate.VoterOf(key)] })
 	if err != nil || len(caught) == 0 {
-		return suspects.Mark{}, err
+		return verification.Mark{}, err
 	}
 	cached := &v.sample.mark
 	if cached.next != v.next || !slices.EqualFunc(cached.caught, caught, bytes.Equal) {
 		s, err := foldEntity(ctx, pd.entities, actors.PipelineAddress(v.p.Id), &pipeline.EntityType)
 		if err != nil {
-			return suspects.Mark{}, err
+			return verification.Mark{}, err
 		}
-		*cached = cachedMark{Mark: suspects.OfPipeline(&s, caught), next: v.next, caught: caught}
+		*cached = cachedMark{Mark: verification.MarkOfPipeline(&s, caught), next: v.next, caught: caught}
 	}
 	return cached.Mark, nil
 }

@@ -10,14 +10,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 	"github.com/shardy-network/orchestrator/projections/tenants"
-	"github.com/shardy-network/orchestrator/projections/x/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -242,7 +242,7 @@ func (svc *pipelineService) prepareStage(
 		return err
 	}
 	stage.OrdinaryModule = svc.admitter.ordinaryForm(ctx, tenant, work.Module)
-	policy, err := current.resolveStage(work.Kind, policyfields.Overrides(stage.Policy), bounded)
+	policy, err := current.resolveStage(work.Kind, apischema.Overrides(stage.Policy), bounded)
 	stage.Policy = policy
 	return err
 }

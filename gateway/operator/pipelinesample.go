@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -106,7 +106,7 @@ func (svc *systemService) GetPolicy(
 	ctx context.Context, _ *operatorv1.GetPolicyRequest,
 ) (*operatorv1.GetPolicyResponse, error) {
 	current, err := svc.policies.current(ctx)
-	return &operatorv1.GetPolicyResponse{Policy: policyfields.Mark(current.policy)}, err
+	return &operatorv1.GetPolicyResponse{Policy: apischema.Mark(current.policy)}, err
 }
 
 // ChangePolicy replaces the policy. Jobs that were already submitted keep the policy that they were
@@ -140,7 +140,7 @@ func noteStatedFields(req *operatorv1.ChangePolicyRequest, text []byte) error {
 	if err := json.Unmarshal(text, &body); err != nil {
 		return err
 	}
-	req.StatedFields = cmp.Or(req.StatedFields, policyfields.Stated(body.Policy))
+	req.StatedFields = cmp.Or(req.StatedFields, apischema.Stated(body.Policy))
 	return nil
 }
 
@@ -152,8 +152,8 @@ func (svc *systemService) keepUnstated(
 		return nil, notExecuted{err}
 	}
 	current := svc.policies.latest.Load()
-	stated := cmp.Or(req.StatedFields, policyfields.Implied(req.Policy))
-	next, kept := policyfields.Keep(req.Policy, current.policy, stated)
+	stated := cmp.Or(req.StatedFields, apischema.Implied(req.Policy))
+	next, kept := apischema.Keep(req.Policy, current.policy, stated)
 	if stated != "" || len(kept) == 0 {
 		return next, nil
 	}

@@ -7,9 +7,9 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 )
 
 // A service declares one service of the schema. The declaration stands beside the service's handlers, and is listed

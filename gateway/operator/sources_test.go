@@ -3,7 +3,7 @@ package operator_test
 import (
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 

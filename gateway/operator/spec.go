@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"unicode/utf8"
 
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/x/access"
-	"github.com/shardy-network/orchestrator/events/x/publictext"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/projections/x/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -155,7 +155,7 @@ func (c *caller) checkKind(spec *eventv1.JobSpec) error {
 
 // checkSpecText rejects control characters in the spec's free text. The job entity accepts them.
 func checkSpecText(spec *eventv1.JobSpec) error {
-	if err := publictext.Title.Check(spec.Title); err != nil {
+	if err := safetext.Title.Check(spec.Title); err != nil {
 		return invalidField("title", err.Error())
 	}
 	for _, l := range spec.Labels {

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )

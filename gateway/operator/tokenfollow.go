@@ -9,7 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/token"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"

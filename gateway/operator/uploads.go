@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/tenants"

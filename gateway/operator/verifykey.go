@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

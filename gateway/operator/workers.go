@@ -9,13 +9,13 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/worker"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -182,7 +182,7 @@ func checkWorkerKey(key []byte) error {
 
 // complete sets the fields that the worker's facts do not contain.
 func (svc *workerService) complete(w *operatorv1.Worker) {
-	w.Tag = contributions.Tag(w.Key)
+	w.Tag = leaderboard.Tag(w.Key)
 	w.Pool = svc.pools.Latest(w.Key).Pool
 	if svc.live == nil {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 )
 
 // verified is an LRU cache of the transactions that passed ledger.Check. Verifying signatures is

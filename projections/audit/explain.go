@@ -6,9 +6,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

@@ -1,7 +1,7 @@
 package audit
 
 import (
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"

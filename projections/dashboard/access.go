@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/x/tasktable"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 )
 
 // Deps holds the dependencies and configuration of a dashboard. Model, Runner and Log are required.

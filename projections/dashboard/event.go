@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/phrase"
-	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // Limits on the search for the causes and effects of an event.

@@ -3,8 +3,8 @@ package dashboard
 import (
 	"context"
 
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 )
 
 // audience determines which viewers may access a route.

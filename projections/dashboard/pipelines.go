@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/x/tasktable"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/projections"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )

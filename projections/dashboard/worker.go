@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -155,8 +155,8 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 func (pg *workerPages) properties(w *readmodel.Worker) []property {
 	props := []property{
 		{Name: "State", cell: workerStatusCell(w).withDetail(w.Detail)},
-		{Name: "Display name", cell: textCell(contributions.DescribeName(w.Claim.GetDisplayName(), w.NameHidden))},
-		{Name: "Tag", cell: textCell(contributions.Tag(w.Key))},
+		{Name: "Display name", cell: textCell(leaderboard.DescribeName(w.Claim.GetDisplayName(), w.NameHidden))},
+		{Name: "Tag", cell: textCell(leaderboard.Tag(w.Key))},
 		{Name: "Tier", cell: textCell(tierText(w.Tier))},
 		{Name: "Last seen", cell: timeCell(w.LastSeen)},
 		{Name: "Registered", cell: timeCell(w.Registered)},

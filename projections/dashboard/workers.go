@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -171,7 +171,7 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	for i := range rows {
 		w := &rows[i]
-		name := contributions.DescribeName(w.Claim.GetDisplayName(), w.NameHidden)
+		name := leaderboard.DescribeName(w.Claim.GetDisplayName(), w.NameHidden)
 		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key).withDetail(name), tierCell(w.Tier),
 			workerStatusWithBan(pg.actions, q, w), provenCell(w.Proven), recordCell(w.Record),
 			pg.loadCell(w), textCell(w.Claim.GetAgent()), timeCell(w.LastSeen))

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/saved"
+	"github.com/shardy-network/orchestrator/events/saved"
 	"github.com/shardy-network/orchestrator/projections"
 )
 

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/events/x/saved"
+	"github.com/shardy-network/orchestrator/events/saved"
 )
 
 // format MUST change whenever the same facts would lead to other rows.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment"
-	"github.com/shardy-network/orchestrator/actors/x/segment/origin"
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/actors/segment/origin"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

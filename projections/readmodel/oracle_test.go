@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	jobactor "github.com/shardy-network/orchestrator/actors/job"
 	pipelineactor "github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	workeractor "github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

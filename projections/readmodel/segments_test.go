@@ -3,7 +3,7 @@ package readmodel
 import (
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

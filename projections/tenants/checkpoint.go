@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/events/x/saved"
+	"github.com/shardy-network/orchestrator/events/saved"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

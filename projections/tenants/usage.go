@@ -13,11 +13,11 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
-	"github.com/shardy-network/orchestrator/events/x/saved"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/events/saved"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

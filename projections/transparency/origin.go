@@ -10,7 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -13,8 +13,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/phrase"
-	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -1,11 +1,11 @@
 package challenge
 
-import "github.com/shardy-network/orchestrator/actors/admission/kernel"
+import "github.com/shardy-network/orchestrator/actors/workload/wgsl"
 
 // CardKernel is the former name of [GPUKernel].
 //
 // Deprecated: Use [GPUKernel].
-func CardKernel(side int) (*kernel.Kernel, error) { return GPUKernel(side) }
+func CardKernel(side int) (*wgsl.Kernel, error) { return GPUKernel(side) }
 
 // CardWork is the former name of [GPUWork].
 //

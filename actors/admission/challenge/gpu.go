@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 )
 
 // MinSide and MaxSide bound the side length of the matrices in a GPU challenge. The smallest
@@ -56,7 +56,7 @@ const tile = 4
 // GPUKernel returns the kernel for matrices with the given side length, which must be a power of
 // two from [MinSide] to [MaxSide]. The kernel's input is a nonce and its output is the sum of each
 // row.
-func GPUKernel(side int) (*kernel.Kernel, error) {
+func GPUKernel(side int) (*wgsl.Kernel, error) {
 	if side < MinSide || side > MaxSide || side&(side-1) != 0 {
 		return nil, fmt.Errorf("%w: matrix side is %d, want a power of two from %d to %d", ErrSize, side, MinSide, MaxSide)
 	}
@@ -73,7 +73,7 @@ func GPUKernel(side int) (*kernel.Kernel, error) {
 		}
 		add += fmt.Sprintf("  atomicAdd(&sums[id.y * 4u + %du], %s);\n", i, strings.Join(row[:], " + "))
 	}
-	return kernel.Parse(fmt.Appendf(nil, gpuKernelSource, side, side/4, side*side/4/256, side/tile/8, side*side/4, declare, step, add))
+	return wgsl.Parse(fmt.Appendf(nil, gpuKernelSource, side, side/4, side*side/4/256, side/tile/8, side*side/4, declare, step, add))
 }
 
 // GPUWork returns the number of int8 multiplications and additions in a matrix product of the given

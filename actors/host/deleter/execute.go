@@ -14,8 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/x/fence"
-	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

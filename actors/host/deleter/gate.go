@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"

@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/x/segment/origin"
+	"github.com/shardy-network/orchestrator/actors/segment/origin"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/bubbletest"

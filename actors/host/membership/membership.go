@@ -25,7 +25,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

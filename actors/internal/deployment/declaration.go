@@ -2,7 +2,7 @@ package deployment
 
 import (
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

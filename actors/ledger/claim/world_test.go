@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
-	recorded "github.com/shardy-network/orchestrator/actors/proof"
+	recorded "github.com/shardy-network/orchestrator/actors/verification/proof"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // redactAttr hides the secrets of URLs in a log attribute.
@@ -30,8 +30,8 @@ func plainAttr(groups []string, a slog.Attr) slog.Attr {
 	plain := strings.ReplaceAll(redact.Text(text), `\x1b`, `\u001b`)
 	quoted := strconv.Quote(plain) // the handler quotes values in the same way
 	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") ||
-		cmdline.OneLine(quoted) != quoted {
-		plain = cmdline.OneLine(plain)
+		safetext.OneLine(quoted) != quoted {
+		plain = safetext.OneLine(plain)
 	}
 	if plain == text {
 		return a

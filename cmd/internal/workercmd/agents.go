@@ -10,13 +10,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/operators"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/x/activity"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
-	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -24,7 +24,7 @@ import (
 type agentSet struct {
 	operators operators.Config // at the start
 	group     *operators.Group
-	named     func(guest.Settings) ([]*operators.Operator, error)
+	named     func(limits.Settings) ([]*operators.Operator, error)
 	template  agent.Config // lacks all that depends on the operator or the settings
 	box       sandbox.Config
 	sandboxes *sharing.Set
@@ -38,7 +38,7 @@ type agentSet struct {
 	endedTraffic int64                              // the bytes of the agents that have ended; guarded by mu
 	cores        int                                // guarded by mu
 	caches       int                                // the most operators that are served at once; guarded by mu
-	settings     guest.Settings                     // guarded by mu
+	settings     limits.Settings                    // guarded by mu
 	wallet       *pay.Wallet                        // guarded by mu
 	serving      map[*operators.Operator]assignment // guarded by mu
 }
@@ -62,8 +62,8 @@ func (s *agentSet) init(template agent.Config, box sandbox.Config) {
 	s.group = operators.NewGroup(s.operators)
 }
 
-// Configure implements guest.Worker.
-func (s *agentSet) Configure(settings guest.Settings) error {
+// Configure implements limits.Worker.
+func (s *agentSet) Configure(settings limits.Settings) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.configure(settings)
@@ -76,7 +76,7 @@ func (s *agentSet) refresh() error {
 	return s.configure(s.settings)
 }
 
-func (s *agentSet) configure(settings guest.Settings) error {
+func (s *agentSet) configure(settings limits.Settings) error {
 	named, err := s.named(settings)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (s *agentSet) configure(settings guest.Settings) error {
 	return nil
 }
 
-// Unserved implements guest.Worker.
+// Unserved implements limits.Worker.
 func (s *agentSet) Unserved() map[string]string { return s.group.Unserved() }
 
 func (s *agentSet) objects(o *operators.Operator) bool {
@@ -155,7 +155,7 @@ func (s *agentSet) SetCores(cores int) {
 	}
 }
 
-// SetPace implements guest.Worker.
+// SetPace implements limits.Worker.
 func (s *agentSet) SetPace(pace activity.Pace) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +167,7 @@ func (s *agentSet) SetPace(pace activity.Pace) {
 	all.Wait()
 }
 
-// SetCPUShare implements guest.Worker.
+// SetCPUShare implements limits.Worker.
 func (s *agentSet) SetCPUShare(percent int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,7 +180,7 @@ func (s *agentSet) SetCPUShare(percent int) {
 // ownerHold is the name of the hold that SetHold sets.
 const ownerHold = "owner"
 
-// SetHold implements guest.Worker.
+// SetHold implements limits.Worker.
 func (s *agentSet) SetHold(reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,10 +190,10 @@ func (s *agentSet) SetHold(reason string) {
 	}
 }
 
-// Suspend implements guest.Worker.
+// Suspend implements limits.Worker.
 func (s *agentSet) Suspend(suspended bool) { s.sandboxes.Suspend(suspended) }
 
-// Statuses implements guest.Worker.
+// Statuses implements limits.Worker.
 func (s *agentSet) Statuses() []activity.Status {
 	all := []activity.Status{}
 	for _, a := range s.list() {
@@ -202,7 +202,7 @@ func (s *agentSet) Statuses() []activity.Status {
 	return all
 }
 
-// Traffic implements guest.Worker.
+// Traffic implements limits.Worker.
 func (s *agentSet) Traffic() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

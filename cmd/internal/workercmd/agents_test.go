@@ -9,11 +9,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -23,12 +23,12 @@ func TestOnlyAgentSettingsRestartAnAgent(t *testing.T) {
 	o := operatorAt("https://a.example")
 	restarts := 0
 	s.assign(o, func() { restarts++ })
-	if err := s.Configure(guest.Settings{CPUShare: 30, Operators: []string{"b"}}); err != nil || restarts != 0 {
+	if err := s.Configure(limits.Settings{CPUShare: 30, Operators: []string{"b"}}); err != nil || restarts != 0 {
 		t.Fatalf("%d restarts, %v", restarts, err)
 	}
 	payout := make(ed25519.PublicKey, ed25519.PublicKeySize)
-	changed := guest.AgentSettings{Memory: 100, CacheSize: 5, DisplayName: "Ann", Payout: pay.Address(payout)}
-	if err := s.Configure(guest.Settings{AgentSettings: changed}); err != nil || restarts != 1 {
+	changed := limits.AgentSettings{Memory: 100, CacheSize: 5, DisplayName: "Ann", Payout: pay.Address(payout)}
+	if err := s.Configure(limits.Settings{AgentSettings: changed}); err != nil || restarts != 1 {
 		t.Fatalf("%d restarts, %v", restarts, err)
 	}
 	cfg, box := s.assign(o, nil)
@@ -59,7 +59,7 @@ func TestCacheSizeLimitsAllCachesTogether(t *testing.T) {
 	}
 	s := &agentSet{wallet: new(pay.Wallet), named: new(workerFlags).namedOperators}
 	s.init(agent.Config{Log: slog.Default(), CacheDir: root}, sandbox.Config{})
-	settings := guest.Settings{AgentSettings: guest.AgentSettings{CacheSize: 1}}
+	settings := limits.Settings{AgentSettings: limits.AgentSettings{CacheSize: 1}}
 	restarts := 0
 	for i, address := range []string{"https://a.example", "https://b.example"} {
 		n := i + 1

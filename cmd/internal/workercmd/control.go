@@ -13,22 +13,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
 )
 
-// controls are the commands for a running worker. Each is answered with a guest.Report.
+// controls are the commands for a running worker. Each is answered with a limits.Report.
 var controls = map[string]struct {
 	help   string
-	apply  func(*guest.Governor)
+	apply  func(*limits.Governor)
 	shared bool // it also applies to the other workers with the same settings file
 }{
-	"pause": {help: "Pause the worker on this machine", apply: (*guest.Governor).Pause, shared: true},
+	"pause": {help: "Pause the worker on this machine", apply: (*limits.Governor).Pause, shared: true},
 	"resume": {
-		help: "Undo pause or finish for the worker on this machine", apply: (*guest.Governor).Resume, shared: true,
+		help: "Undo pause or finish for the worker on this machine", apply: (*limits.Governor).Resume, shared: true,
 	},
-	"finish": {help: "Let the worker on this machine complete its tasks and exit", apply: (*guest.Governor).Finish},
-	"status": {help: "Show what the worker on this machine is doing", apply: func(*guest.Governor) {}},
+	"finish": {help: "Let the worker on this machine complete its tasks and exit", apply: (*limits.Governor).Finish},
+	"status": {help: "Show what the worker on this machine is doing", apply: func(*limits.Governor) {}},
 }
 
 // These requests are answered with an instance. The second is followed by the address of an operator of the command
@@ -46,12 +47,12 @@ type instance struct {
 	Named   []string // also those of its settings
 	Secret  bool     // the first of Given has an invitation that is in no file
 	Exiting bool
-	Report  guest.Report
+	Report  limits.Report
 }
 
 // controlHandler answers the requests to a worker that exits after ctx has ended.
 func (f *workerFlags) controlHandler(
-	ctx context.Context, own Invocation, g *guest.Governor, agents *agentSet,
+	ctx context.Context, own Invocation, g *limits.Governor, agents *agentSet,
 ) func(string) any {
 	return func(request string) any {
 		if c, ok := controls[request]; ok {
@@ -91,14 +92,14 @@ func askOthers(cmd *cobra.Command, stateDir, settingsFile string) error {
 		}
 		cause := errors.New("it has no state directory; stop it, or start it with a --state-dir")
 		if m.StateDir != "" {
-			cause = control.Ask(m.StateDir, cmd.Name(), new(guest.Report))
+			cause = control.Ask(m.StateDir, cmd.Name(), new(limits.Report))
 		}
 		if cause != nil {
 			err = errors.Join(err, fmt.Errorf("%s reached this worker, but not process %d, which has the same settings: %w",
 				cmd.Name(), m.PID, cause))
 			continue
 		}
-		cmd.PrintErrf("This also applies to the worker in %s, which has the same settings.\n", cmdline.OneLine(m.StateDir))
+		cmd.PrintErrf("This also applies to the worker in %s, which has the same settings.\n", safetext.OneLine(m.StateDir))
 	}
 	return err
 }
@@ -113,7 +114,7 @@ func controlCommand(name string) *cobra.Command {
 		Example: "  shardy worker " + name,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var report guest.Report
+			var report limits.Report
 			dir := resolve("", cmp.Or(stateDir, besideKey(keyFile, stateSuffix)))
 			err := control.Ask(dir, name, &report)
 			if errors.Is(err, control.ErrNotRunning) {

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
-	"github.com/shardy-network/orchestrator/gateway/x/jointab"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/browser/jointab"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -51,7 +51,7 @@ func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU 
 
 // startBrowser runs a headless browser as an additional worker if --gpu browser is set. It restarts the browser after
 // a failure, with backoff, until ctx ends or stop is called. stop waits for the browser to drain and exit.
-func (f *workerFlags) startBrowser(ctx context.Context, log *slog.Logger, g *guest.Governor) (stop func(), err error) {
+func (f *workerFlags) startBrowser(ctx context.Context, log *slog.Logger, g *limits.Governor) (stop func(), err error) {
 	if f.gpu != cmdline.Browser {
 		return func() {}, nil
 	}
@@ -91,22 +91,22 @@ func (f *workerFlags) startBrowser(ctx context.Context, log *slog.Logger, g *gue
 // runUnlessPaused waits until the worker is not paused, and runs the browser until it is. A browser cannot be
 // suspended without missing its deadlines, so it drains and exits.
 // It also exits when the payout address changes.
-func (f *workerFlags) runUnlessPaused(ctx context.Context, g *guest.Governor, cfg jointab.Config) error {
+func (f *workerFlags) runUnlessPaused(ctx context.Context, g *limits.Governor, cfg jointab.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	await := func(reached func(guest.Report) bool) {
+	await := func(reached func(limits.Report) bool) {
 		for ctx.Err() == nil && !reached(g.Report()) {
 			_ = ctxtime.Sleep(ctx, time.Second) // The loop condition checks ctx.
 		}
 	}
-	await(func(r guest.Report) bool { return len(r.Paused) == 0 })
+	await(func(r limits.Report) bool { return len(r.Paused) == 0 })
 	if ctx.Err() != nil {
 		return nil
 	}
 	payout := g.Report().Settings.Payout
 	cfg.Storage = f.payment.browserStorage(payout)
 	go func() {
-		await(func(r guest.Report) bool { return len(r.Paused) > 0 || r.Settings.Payout != payout })
+		await(func(r limits.Report) bool { return len(r.Paused) > 0 || r.Settings.Payout != payout })
 		cancel()
 	}()
 	return jointab.Run(ctx, cfg)

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/machine"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/machine"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -34,7 +34,7 @@ func TestBrowserStopsWithoutTheEndOfTheContext(t *testing.T) {
 			named: f.namedOperators,
 		}
 		agents.init(agent.Config{Log: log}, sandbox.Config{})
-		governor, err := guest.New(guest.Config{
+		governor, err := limits.New(limits.Config{
 			Source:  f.settingsSource(cmd),
 			Worker:  agents,
 			Machine: &machine.Machine{Children: agents.sandboxes.PIDs},

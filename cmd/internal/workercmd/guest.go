@@ -17,9 +17,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/machine"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/machine"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 
 // guestFlags configure the limits, the control endpoint and the display.
 type guestFlags struct {
-	settings  guest.Settings
+	settings  limits.Settings
 	file      string
 	stateDir  string
 	summary   time.Duration
@@ -81,18 +81,18 @@ func (f *workerFlags) statePath() string {
 	return cmp.Or(f.guest.stateDir, besideKey(f.keyFile, stateSuffix))
 }
 
-func (f *workerFlags) settingsSource(cmd *cobra.Command) guest.Source {
+func (f *workerFlags) settingsSource(cmd *cobra.Command) limits.Source {
 	settings := f.guest.settings
 	if !f.usesServer(cmd) && len(f.operators.named)+len(f.operators.bootstrap) == 0 {
 		settings.Operators = f.servers // The default applies unless the file lists the operators.
 	}
-	return guest.Source{
+	return limits.Source{
 		Flags:    settings,
 		Given:    cmd.Flags().Changed,
 		File:     f.settingsFile(),
 		Required: f.guest.file != "",
 		Browser:  f.gpu == cmdline.Browser,
-		Check: func(s guest.Settings) error {
+		Check: func(s limits.Settings) error {
 			_, err := f.namedOperators(s)
 			return cmp.Or(err, f.payment.checkPayout(s.Payout, cmd.Flags().Changed("payout")))
 		},
@@ -148,7 +148,7 @@ func (f *workerFlags) enterRoster(state stateDir, log *slog.Logger) (remove func
 // replaces the command's context with one that also ends when the worker has finished.
 func (f *workerFlags) govern(
 	cmd *cobra.Command, state stateDir, agents *agentSet,
-) (_ *guest.Governor, stop func(), _ error) {
+) (_ *limits.Governor, stop func(), _ error) {
 	log := agents.template.Log
 	workCtx, exit := context.WithCancel(cmd.Context())
 	cmd.SetContext(workCtx)
@@ -159,7 +159,7 @@ func (f *workerFlags) govern(
 		cancel()
 		running.Wait()
 	}
-	g, err := guest.New(guest.Config{
+	g, err := limits.New(limits.Config{
 		Source:   f.settingsSource(cmd),
 		StateDir: state.path,
 		Version:  cmdline.ReadBuildInfo().Version,
@@ -183,7 +183,7 @@ func (f *workerFlags) govern(
 
 // present draws the display or logs summaries until ctx ends. It also handles Ctrl+Z, so that nothing is drawn between
 // the key and the shell's prompt.
-func (f *guestFlags) present(ctx context.Context, g *guest.Governor, log *slog.Logger) {
+func (f *guestFlags) present(ctx context.Context, g *limits.Governor, log *slog.Logger) {
 	stops := make(chan os.Signal, 1)
 	notifyStop(stops)
 	defer signal.Stop(stops)

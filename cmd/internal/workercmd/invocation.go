@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/operators"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/operators"
 )
 
 // An Invocation is the command line of a worker that is running or installed.
@@ -127,8 +127,8 @@ func (c *commandLine) changesFor(joining *commandLine) (map[string]any, error) {
 
 // store adds operators to the settings file, and makes the other changes. An operator that is given by a single address
 // keeps the entry that it has, with its key and its invitation. Those of own come first, unless they have an entry.
-func (c *commandLine) store(source guest.Source, own, added []*operators.Operator, changes map[string]any) error {
-	return source.Edit(func(s guest.Settings) (map[string]any, error) {
+func (c *commandLine) store(source limits.Source, own, added []*operators.Operator, changes map[string]any) error {
+	return source.Edit(func(s limits.Settings) (map[string]any, error) {
 		stored, err := c.storedOperators(s)
 		stored = append(without(own, stored...), stored...)
 		for _, o := range added {
@@ -161,7 +161,7 @@ func (c *commandLine) join(joining *commandLine, own []*operators.Operator) erro
 // forget removes an operator from the settings file, and reports whether it was there.
 func (c *commandLine) forget(address string) (found bool, err error) {
 	source := c.settingsSource(c.cmd)
-	err = source.Edit(func(s guest.Settings) (map[string]any, error) {
+	err = source.Edit(func(s limits.Settings) (map[string]any, error) {
 		stored, err := c.storedOperators(s)
 		kept := without(stored, operatorAt(address))
 		found = len(kept) < len(stored)

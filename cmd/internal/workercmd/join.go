@@ -15,9 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
-	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
+	"github.com/shardy-network/orchestrator/gateway/agent/operators"
 )
 
 const (
@@ -175,13 +176,13 @@ func (f *workerFlags) reportJoined(cmd *cobra.Command, running instance, added [
 	}
 	failures, _ := running.firstAttempts(added)
 	for _, failure := range failures {
-		cmd.PrintErrln("Warning: the worker cannot connect to", cmdline.OneLine(failure))
+		cmd.PrintErrln("Warning: the worker cannot connect to", safetext.OneLine(failure))
 	}
 	for _, reason := range running.Report.Paused {
-		fmt.Fprintf(out, "The worker is paused: %s.\n", cmdline.OneLine(reason))
+		fmt.Fprintf(out, "The worker is paused: %s.\n", safetext.OneLine(reason))
 	}
 	for server, reason := range running.Report.Unserved {
-		fmt.Fprintf(out, "It does not serve %s: %s.\n", server, cmdline.OneLine(reason))
+		fmt.Fprintf(out, "It does not serve %s: %s.\n", server, safetext.OneLine(reason))
 	}
 	_, err = fmt.Fprintf(out, "To check the connection: %[1]s status\nTo undo this: %[1]s leave %[2]s\n",
 		cmd.CommandPath(), added[0].Servers[0])

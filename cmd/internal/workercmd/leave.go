@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
 )
 
 func leaveCommand(leaveService func(*cobra.Command, string) (bool, error)) *cobra.Command {

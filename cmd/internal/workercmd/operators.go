@@ -16,15 +16,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/x/fairshare"
-	"github.com/shardy-network/orchestrator/actors/x/offer"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/operators"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
@@ -104,7 +104,7 @@ func appendOperators(
 }
 
 // storedOperators returns the operators of the settings, without their invitations.
-func (f *workerFlags) storedOperators(s guest.Settings) ([]*operators.Operator, error) {
+func (f *workerFlags) storedOperators(s limits.Settings) ([]*operators.Operator, error) {
 	return appendOperators(nil, f.settingsFile()+": operator", s.Operators, filepath.Dir(f.settingsFile()))
 }
 
@@ -129,7 +129,7 @@ func without(list []*operators.Operator, others ...*operators.Operator) []*opera
 }
 
 // namedOperators returns the operators of the command line, followed by the others of the settings.
-func (f *workerFlags) namedOperators(s guest.Settings) ([]*operators.Operator, error) {
+func (f *workerFlags) namedOperators(s limits.Settings) ([]*operators.Operator, error) {
 	stored, err := f.storedOperators(s)
 	if err != nil {
 		return nil, err

@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/x/offer"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
 )
 
 // paymentFlags say for which pay the worker works.

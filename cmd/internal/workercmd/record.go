@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/agent"
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 )
 
 const recordTimeout = 20 * time.Second

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 )
 
 const (
@@ -75,14 +75,14 @@ func (s *screen) show(lines []string) bool {
 // wrap breaks the lines of a report at spaces where possible, and indents their continuations. The terminal cannot do
 // that, because show must know the number of lines.
 func wrap(lines []string, width int) (wrapped []string) {
-	width = max(width, 2*guest.LabelWidth)
+	width = max(width, 2*limits.LabelWidth)
 	for _, line := range lines {
 		for end := fit(line, width); end < len(line); end = fit(line, width) {
-			if space := strings.LastIndexByte(line[:end+1], ' '); space > guest.LabelWidth {
+			if space := strings.LastIndexByte(line[:end+1], ' '); space > limits.LabelWidth {
 				end = space
 			}
 			wrapped = append(wrapped, line[:end])
-			line = strings.Repeat(" ", guest.LabelWidth) + strings.TrimLeft(line[end:], " ")
+			line = strings.Repeat(" ", limits.LabelWidth) + strings.TrimLeft(line[end:], " ")
 		}
 		wrapped = append(wrapped, line)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/operators"
+	"github.com/shardy-network/orchestrator/gateway/agent/operators"
 )
 
 // MergeService prepares the settings file for "service install" with args while a service exists. If args name only

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 

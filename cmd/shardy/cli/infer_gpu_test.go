@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
 func TestInferOnGPU(t *testing.T) {

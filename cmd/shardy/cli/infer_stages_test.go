@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
 // TestInferInStages checks that a network that is split into the stages of one pipeline gives the

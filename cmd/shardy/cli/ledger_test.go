@@ -15,11 +15,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -117,7 +117,7 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 			defer d.w.setCorruptBlock(nil)
 			for _, args := range [][]string{{"ledger", "verify", "--json", "--genesis", d.genesis}, {"ledger", "verify", "--json", "--from-height", "3"}} {
 				out, _ := d.want(core.ExitFailed, args...)
-				var r ledgerverify.ChainReport
+				var r verify.ChainReport
 				if err := json.Unmarshal([]byte(out), &r); err != nil {
 					t.Fatal(err)
 				}
@@ -167,7 +167,7 @@ func TestVerifyAfterPruning(t *testing.T) {
 		t.Error(out)
 	}
 	out, _ = d.want(core.ExitOK, "ledger", "verify", "--json")
-	var r ledgerverify.ChainReport
+	var r verify.ChainReport
 	if err := json.Unmarshal([]byte(out), &r); err != nil || !r.Pruned || r.Executed || r.From != 6 || r.Height != 8 || r.Blocks != 3 {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -309,9 +309,9 @@ func TestAlteredProofFilesAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(*operatorv1.ProofFile){
-		"another account": func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor) },
+		"another account": func(p *operatorv1.ProofFile) { p.Place = verify.AccountRequest(poor) },
 		"no subject":      func(p *operatorv1.ProofFile) { p.Place = nil },
-		"short key":       func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor[:31]) },
+		"short key":       func(p *operatorv1.ProofFile) { p.Place = verify.AccountRequest(poor[:31]) },
 		"another genesis": func(p *operatorv1.ProofFile) { p.Genesis[0] ^= 1 },
 		"no certificate":  func(p *operatorv1.ProofFile) { p.State.Certificate = nil },
 		"no state":        func(p *operatorv1.ProofFile) { p.State = nil },

@@ -13,10 +13,10 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -26,7 +26,7 @@ import (
 type ledgerWorld struct {
 	url  string
 	keys []ed25519.PrivateKey // keys of all current and future validators
-	root *ledgerverify.Genesis
+	root *verify.Genesis
 
 	mu               sync.Mutex
 	m                *chaintest.Maker
@@ -41,7 +41,7 @@ type ledgerWorld struct {
 // uses.
 func serveLedger(t *testing.T, genesis []byte, keys ...ed25519.PrivateKey) *ledgerWorld {
 	t.Helper()
-	root, err := ledgerverify.ParseGenesis(genesis)
+	root, err := verify.ParseGenesis(genesis)
 	if err != nil {
 		t.Fatal(err)
 	}

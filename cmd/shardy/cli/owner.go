@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/fileowner"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
@@ -15,7 +15,7 @@ import (
 // only reads may create files, because opening a log does.
 func repairOwners(a *core.App, c *cobra.Command) {
 	for _, dir := range storeDirs(c) {
-		if err := fileowner.Repair(dir); err != nil {
+		if err := storage.RepairOwner(dir); err != nil {
 			a.Logf("warning: run chown -R on %s, or its owner cannot use the files of root: %v", dir, err)
 		}
 	}

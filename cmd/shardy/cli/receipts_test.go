@@ -17,15 +17,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -146,20 +146,20 @@ func (c *receiptsFixture) shardy(exit int, args ...string) (out string) {
 	return stdout.String() + stderr.String()
 }
 
-func (c *receiptsFixture) checkReceipts(exit int, args ...string) map[string]ledgerverify.ReceiptResult {
+func (c *receiptsFixture) checkReceipts(exit int, args ...string) map[string]verify.ReceiptResult {
 	c.t.Helper()
 	out := c.shardy(exit, append([]string{"--receipts-dir", c.dir + "/kept", "--genesis", c.genesis, "--check", "--json"}, args...)...)
 	var doc struct {
 		Receipts []struct {
 			Job   string
-			Check *ledgerverify.ReceiptResult
+			Check *verify.ReceiptResult
 		}
 	}
 	line, _, _ := strings.Cut(out, "\n")
 	if err := json.Unmarshal([]byte(line), &doc); err != nil {
 		c.t.Fatalf("%v in %s", err, out)
 	}
-	found := map[string]ledgerverify.ReceiptResult{}
+	found := map[string]verify.ReceiptResult{}
 	for _, r := range doc.Receipts {
 		if r.Check != nil {
 			found[r.Job] = *r.Check

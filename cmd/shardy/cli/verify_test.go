@@ -13,11 +13,11 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 

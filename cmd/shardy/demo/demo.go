@@ -24,11 +24,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/launch"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -217,7 +217,7 @@ func (d *session) prepare() error {
 	}
 	if _, err := os.Stat(orchestrator.LogDir(d.dir)); err == nil {
 		return fmt.Errorf("%w: --data-dir %s already contains a log; choose a new directory, or inspect this one with: shardy serve --data-dir %s",
-			ErrFlags, d.dir, quoting.Shell(d.dir))
+			ErrFlags, d.dir, safetext.QuoteShell(d.dir))
 	}
 	logs := filepath.Join(d.dir, "processes")
 	if err := os.MkdirAll(logs, 0o700); err != nil {

@@ -7,7 +7,7 @@ import (
 	"image/png"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 )
 
 // layer is one of the three layers in cnn8-model.bin. Its weights have eight bits, and its sums are

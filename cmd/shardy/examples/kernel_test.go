@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -18,7 +18,7 @@ func TestKernelsMatchModules(t *testing.T) {
 	t.Parallel()
 	box := newSandbox(t)
 	for _, name := range Kernels() {
-		k, err := kernel.Parse(Module(name))
+		k, err := wgsl.Parse(Module(name))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -4,7 +4,7 @@ import (
 	"crypto/ed25519"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 )
 
 // TestAttestationCacheDistinguishesAttestations checks that a cached attestation does not make a

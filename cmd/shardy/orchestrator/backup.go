@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/backup"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -114,7 +114,7 @@ func (b backupAPI) BeginBackup(
 		return nil, operator.ErrNoDataDir
 	}
 	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil}
-	res.Deployment, err = deployment.Identity(ctx, o.storage.log)
+	res.Deployment, err = storage.Identity(ctx, o.storage.log)
 	if err != nil {
 		return nil, err
 	}

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/x/puzzle"
+	"github.com/shardy-network/orchestrator/actors/admission/puzzle"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -18,8 +18,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/member"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -37,7 +37,7 @@ var (
 // clusterNode is the additional state of an orchestrator that is a member of a cluster.
 type clusterNode struct {
 	cfg     *Config
-	storage *storage
+	storage *stores
 	member  *membership.Membership
 	host    *host.Host // nil until it is built, which precedes joining
 
@@ -175,7 +175,7 @@ func (p *clusterNode) checkProbe(ctx context.Context, s cluster.State) error {
 	if other < 0 {
 		return nil
 	}
-	if identified, err := deployment.Identified(ctx, p.storage.log); identified || err != nil {
+	if identified, err := storage.Identified(ctx, p.storage.log); identified || err != nil {
 		return err
 	}
 	found, err := p.storage.blobs.Has(ctx, sha256.Sum256(p.probe()))
@@ -196,7 +196,7 @@ func (o *Orchestrator) join(ctx context.Context) error {
 		return err
 	}
 	o.closers.add(o.member.Close)
-	if err := deployment.RefuseMoved(ctx, o.storage.log); err != nil { // See followMove.
+	if err := storage.RefuseMoved(ctx, o.storage.log); err != nil { // See followMove.
 		return err
 	}
 	// Check again, because two processes may have joined at the same time.

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
-	"github.com/shardy-network/orchestrator/events/x/publictext"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -141,7 +141,7 @@ func (c Config) withDefaults() Config {
 	if c.BlobURL == "" {
 		c.BlobURL = memoryBlobs
 		if c.DataDir != "" {
-			c.BlobURL = deployment.BlobDir(c.DataDir)
+			c.BlobURL = storage.BlobDir(c.DataDir)
 		}
 	}
 	return c
@@ -178,7 +178,7 @@ func (c Config) Validate() error {
 			return err
 		}
 	}
-	if err := publictext.CheckSite(c.OperatorSite); err != nil {
+	if err := safetext.CheckSite(c.OperatorSite); err != nil {
 		return fmt.Errorf("%w: --operator-site %w", ErrConfig, err)
 	}
 	if err := c.Backup.validate(c.DataDir); err != nil {
@@ -210,7 +210,7 @@ func (c Config) api() operator.Config {
 }
 
 // LogDir returns the directory of the event log within a data directory.
-func LogDir(dataDir string) string { return deployment.LogDir(dataDir) }
+func LogDir(dataDir string) string { return storage.LogDir(dataDir) }
 
 // lean reports whether this process keeps no read model or Merkle tree, and so relies on other
 // members for lists, the dashboard and proofs.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -15,7 +15,7 @@ import (
 
 // openGate reads the recent deletions, before anything can store content.
 func (o *Orchestrator) openGate(ctx context.Context) (err error) {
-	dir := o.cfg.inDataDir(deployment.HoldingsDir)
+	dir := o.cfg.inDataDir(storage.HoldingsDir)
 	o.views.holdings = holdings.NewSaved(dir, o.storage.sinceBeginning(o.storage.history()), o.storage.blobs, o.cfg.Logger)
 	o.closers.add(o.views.holdings.Close)
 	o.gate, err = deleter.OpenGate(ctx, o.storage.log, o.storage.blobs, o.forgetErased)

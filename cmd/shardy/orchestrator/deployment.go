@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
 // blobOptions returns the options of the blob store. The log must already be open.
-func (s *storage) blobOptions(readers bucketReaders) blobs.Options {
+func (s *stores) blobOptions(readers bucketReaders) blobs.Options {
 	opts := blobs.Options{Log: s.log, Readers: readers, Space: s.disk}
 	if s.cfg.DataDir != "" {
 		opts.IndexDir = filepath.Join(s.cfg.DataDir, "pack-index")
@@ -26,21 +26,21 @@ func (r bucketReaders) CanReadPacks() bool { return r.o.hosting.Load() && r.o.ho
 
 // stores returns the deployment's stores: the log, the data directory and the bucket. They must
 // already be open.
-func (s *storage) stores() deployment.Stores {
-	all := deployment.Stores{Log: s.log, Guard: s.guard, Dir: s.cfg.DataDir}
+func (s *stores) stores() storage.Stores {
+	all := storage.Stores{Log: s.log, Guard: s.guard, Dir: s.cfg.DataDir}
 	if s.cfg.BlobURL != memoryBlobs {
 		all.Bucket = s.blobs
 	}
-	all.SelfContained = s.cfg.LogURL == "" && s.cfg.BlobURL == deployment.BlobDir(s.cfg.DataDir)
+	all.SelfContained = s.cfg.LogURL == "" && s.cfg.BlobURL == storage.BlobDir(s.cfg.DataDir)
 	return all
 }
 
 // bind verifies that the log, the data directory and the bucket belong to the same
 // deployment, and starts monitoring them. It must run before this process appends anything else to
 // the log.
-func (s *storage) bind(ctx context.Context) (err error) {
+func (s *stores) bind(ctx context.Context) (err error) {
 	s.monitor, err = s.stores().Bind(ctx, s.cfg.Logger)
-	if s.cfg.Cluster != nil && errors.Is(err, deployment.ErrBucket) {
+	if s.cfg.Cluster != nil && errors.Is(err, storage.ErrBucket) {
 		return fmt.Errorf("%w: %w", ErrBlobsApart, err)
 	}
 	if err != nil {
@@ -49,11 +49,11 @@ func (s *storage) bind(ctx context.Context) (err error) {
 	// A member of a cluster keeps to the rules of the others, so it may return to their release. The log shows when
 	// that has ended.
 	if s.cfg.Cluster == nil {
-		if err := deployment.RecordFormat(s.cfg.DataDir); err != nil {
+		if err := storage.RecordFormat(s.cfg.DataDir); err != nil {
 			return fmt.Errorf("data directory: %w", err)
 		}
 	}
-	s.beginning, err = deployment.Beginning(ctx, s.log)
+	s.beginning, err = storage.Beginning(ctx, s.log)
 	if err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}

@@ -2,13 +2,13 @@ package orchestrator
 
 import (
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/diskspace"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 )
 
 // watchDisks starts to keep the reserve. It must run before the process writes to its data directory.
-func (s *storage) watchDisks() {
+func (s *stores) watchDisks() {
 	cfg := diskspace.Config{Reserve: s.cfg.DiskReserve, Measure: pebblelog.DiskSpace, Logger: s.cfg.Logger}
 	if s.cfg.DataDir != "" {
 		cfg.Disks = append(cfg.Disks, diskspace.Disk{Name: "data", Dir: s.cfg.DataDir})
@@ -30,7 +30,7 @@ func (o *Orchestrator) pauseIfFull(full error) {
 }
 
 // diskMetrics returns the state of the disks. It omits the space of one that cannot be measured.
-func (s *storage) diskMetrics() []metrics.Figure {
+func (s *stores) diskMetrics() []metrics.Figure {
 	full := boolValue(s.disk.Err() != nil)
 	all := []metrics.Figure{gauge("disk_full", "1 while uploads and new work are refused for lack of disk space.", full)}
 	for _, d := range s.disk.Disks() {

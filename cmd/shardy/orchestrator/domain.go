@@ -6,10 +6,10 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/operator"
-	"github.com/shardy-network/orchestrator/gateway/x/download"
 )
 
 // acmeKey is the file in the data directory that holds the key of the ACME account.

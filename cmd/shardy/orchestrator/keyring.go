@@ -4,8 +4,8 @@ import (
 	"crypto/ed25519"
 	"sync"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/signatures"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 )
 
 // The keyring counts verifications in rounds of keyringRound. It precomputes tables for a worker's

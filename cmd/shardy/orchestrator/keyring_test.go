@@ -4,7 +4,7 @@ import (
 	"crypto/ed25519"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 )
 
 // TestKeyringPreparesBusyKeysOnly also checks that preparing a key does not change results, and

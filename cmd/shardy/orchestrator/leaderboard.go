@@ -7,21 +7,21 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/browser"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 	"github.com/shardy-network/orchestrator/gateway/x/fleetpage"
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func (v *views) openContributions(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	path := v.cfg.inDataDir(deployment.ContributionsFile)
-	v.contributions, err = contributions.Open(ctx, path, v.storage.history(), v.cfg.Logger)
+	path := v.cfg.inDataDir(storage.ContributionsFile)
+	v.contributions, err = leaderboard.Open(ctx, path, v.storage.history(), v.cfg.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("contributions: %w", err)
 	}

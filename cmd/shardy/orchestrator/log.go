@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -13,10 +13,10 @@ import (
 
 // openLog opens the configured event log: a remote one, the one in the data directory, or an
 // in-memory one.
-func (s *storage) openLog(ctx context.Context) (events.Log, error) {
+func (s *stores) openLog(ctx context.Context) (events.Log, error) {
 	switch {
 	case s.cfg.LogURL != "":
-		s.guard = deployment.NewGuard()
+		s.guard = storage.NewGuard()
 		log, err := kurrent.Open(ctx, s.cfg.LogURL, kurrent.Options{Logger: s.cfg.Logger, Guard: s.guard})
 		if err != nil {
 			return nil, fmt.Errorf("event log: %w", err)
@@ -25,7 +25,7 @@ func (s *storage) openLog(ctx context.Context) (events.Log, error) {
 	case s.cfg.DataDir == "":
 		return memlog.New(), nil
 	}
-	if err := deployment.RefuseNewLog(s.cfg.DataDir); err != nil {
+	if err := storage.RefuseNewLog(s.cfg.DataDir); err != nil {
 		return nil, err
 	}
 	opts := s.cfg.Log
@@ -34,7 +34,7 @@ func (s *storage) openLog(ctx context.Context) (events.Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("event log: %w", err)
 	}
-	s.archiveErr = deployment.CheckArchives(LogDir(s.cfg.DataDir))
+	s.archiveErr = storage.CheckArchives(LogDir(s.cfg.DataDir))
 	if s.archiveErr != nil {
 		s.cfg.Logger.Error("cannot erase archived content", "error", s.archiveErr)
 	}
@@ -44,36 +44,36 @@ func (s *storage) openLog(ctx context.Context) (events.Log, error) {
 // followMove prepares the data directory for a log into which the deployment has moved. It must run
 // after the process has joined the members: a move that ends meanwhile then either sees this process
 // or is seen by it.
-func (s *storage) followMove(ctx context.Context) (err error) {
-	s.move, err = deployment.LastMove(ctx, s.log)
+func (s *stores) followMove(ctx context.Context) (err error) {
+	s.move, err = storage.LastMove(ctx, s.log)
 	if err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
 	if err := s.move.Refusal(); err != nil {
 		return err
 	}
-	return deployment.FollowMove(s.cfg.DataDir, s.move)
+	return storage.FollowMove(s.cfg.DataDir, s.move)
 }
 
 // history returns the log for the readers that use the times of events.
-func (s *storage) history() events.Log { return deployment.OriginalTimes(s.log, s.move) }
+func (s *stores) history() events.Log { return storage.OriginalTimes(s.log, s.move) }
 
 // sinceBeginning returns a view of a log without the events that are older than the deployment.
-func (s *storage) sinceBeginning(log events.Log) events.Log {
-	return deployment.Since(log, s.beginning)
+func (s *stores) sinceBeginning(log events.Log) events.Log {
+	return storage.Since(log, s.beginning)
 }
 
 // logFailed returns a channel that is closed when the embedded log fails permanently, for example
 // on a full or broken disk, after which nothing can be made durable. It returns nil for other logs;
 // the orchestrator waits for a remote log to come back.
-func (s *storage) logFailed() <-chan struct{} {
+func (s *stores) logFailed() <-chan struct{} {
 	if l, ok := s.log.(*pebblelog.Log); ok {
 		return l.Failed()
 	}
 	return nil
 }
 
-func (s *storage) logFailure() error {
+func (s *stores) logFailure() error {
 	if l, ok := s.log.(*pebblelog.Log); ok {
 		return fmt.Errorf("event log stopped: %w", l.Cause())
 	}
@@ -81,7 +81,7 @@ func (s *storage) logFailure() error {
 }
 
 // slowCommits returns how often the embedded log's disk has delayed appends.
-func (s *storage) slowCommits() uint64 {
+func (s *stores) slowCommits() uint64 {
 	if l, ok := s.log.(*pebblelog.Log); ok {
 		return l.SlowCommits()
 	}

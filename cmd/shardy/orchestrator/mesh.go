@@ -12,8 +12,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/settle"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/referee"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/node"
@@ -65,7 +65,7 @@ type MeshConfig struct {
 type sharedLedger struct {
 	cfg     *Config
 	closers *closers
-	storage *storage
+	storage *stores
 	views   *views
 
 	node         *node.Node             // nil without a mesh

@@ -16,16 +16,16 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	"github.com/shardy-network/orchestrator/gateway/referee"
 	"github.com/shardy-network/orchestrator/gateway/x/fleetpage"
 	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
@@ -40,7 +40,7 @@ type Orchestrator struct {
 	cfg     Config
 	started time.Time
 
-	storage  storage
+	storage  stores
 	views    views
 	policy   currentPolicy
 	ledger   sharedLedger
@@ -80,7 +80,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 		return nil, err
 	}
 	o = &Orchestrator{cfg: cfg.withDefaults(), started: time.Now()}
-	o.storage = storage{cfg: &o.cfg, closers: &o.closers}
+	o.storage = stores{cfg: &o.cfg, closers: &o.closers}
 	o.views = views{cfg: &o.cfg, closers: &o.closers, storage: &o.storage}
 	o.reloader = reloader{cfg: &o.cfg}
 	o.ledger = sharedLedger{cfg: &o.cfg, closers: &o.closers, storage: &o.storage, views: &o.views}

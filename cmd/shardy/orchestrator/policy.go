@@ -14,8 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/logread"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -57,7 +57,7 @@ func (p *currentPolicy) observe(to actors.Address, facts []events.Fact) {
 
 // configuredPolicy returns the policy that the configuration asks for, or nil.
 func (o *Orchestrator) configuredPolicy() *eventv1.Policy {
-	p, _ := policyfields.Keep(o.cfg.Policy, o.policy.Load(), cmp.Or(o.cfg.PolicyFields, policyfields.Added))
+	p, _ := apischema.Keep(o.cfg.Policy, o.policy.Load(), cmp.Or(o.cfg.PolicyFields, apischema.Added))
 	return p
 }
 

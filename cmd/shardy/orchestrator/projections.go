@@ -7,18 +7,18 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/holdings"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/traces"
 	"github.com/shardy-network/orchestrator/projections/transparency"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
 )
 
 // views holds the projections of the log that the process queries, and the runner that keeps them
@@ -26,7 +26,7 @@ import (
 type views struct {
 	cfg     *Config
 	closers *closers
-	storage *storage
+	storage *stores
 
 	runner   *projections.Runner
 	open     *openwork.Work
@@ -36,7 +36,7 @@ type views struct {
 	model    *readmodel.Model   // nil on a lean member
 	tree     *transparency.Tree // nil on a lean member
 
-	contributions *contributions.Index // nil on a lean member
+	contributions *leaderboard.Index // nil on a lean member
 }
 
 // buildProjections opens and starts the projections. It waits for the projection of open jobs and
@@ -65,7 +65,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 		}
 	}
 	log := o.storage.sinceBeginning(o.storage.history())
-	retention, err := deployment.OpenRetentionWatch(ctx, o.cfg.DataDir, log, o.cfg.Logger)
+	retention, err := storage.OpenRetentionWatch(ctx, o.cfg.DataDir, log, o.cfg.Logger)
 	if err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
@@ -103,7 +103,7 @@ func (v *views) sharingFirstRead(retention, holdings logread.Projection) []logre
 }
 
 func (v *views) start(
-	log events.Log, all []projections.Projection, retention *deployment.RetentionWatch,
+	log events.Log, all []projections.Projection, retention *storage.RetentionWatch,
 ) (err error) {
 	v.runner, err = projections.NewRunner(log, projections.Options{Logger: v.cfg.Logger, OwnStreams: true}, all...)
 	if err != nil {
@@ -124,7 +124,7 @@ func (v *views) start(
 }
 
 func (v *views) openWork(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	v.open, err = openwork.Open(ctx, v.cfg.inDataDir(deployment.OpenWorkFile), v.storage.log,
+	v.open, err = openwork.Open(ctx, v.cfg.inDataDir(storage.OpenWorkFile), v.storage.log,
 		openwork.Options{Logger: v.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open work: %w", err)
@@ -136,7 +136,7 @@ func (v *views) openWork(ctx context.Context, _ events.Position) (_ projections.
 // openModel opens the read model, which backs lists and the dashboard. A model that belongs to
 // another log is rebuilt.
 func (v *views) openModel(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	v.model, err = readmodel.Open(ctx, v.cfg.inDataDir(deployment.ReadModelFile), v.storage.history(),
+	v.model, err = readmodel.Open(ctx, v.cfg.inDataDir(storage.ReadModelFile), v.storage.history(),
 		readmodel.Options{Logger: v.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("read model: %w", err)

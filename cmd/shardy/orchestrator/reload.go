@@ -11,7 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"

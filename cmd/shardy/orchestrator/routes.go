@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/x/offer"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
+	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/operator"
-	"github.com/shardy-network/orchestrator/gateway/x/mirror"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	"github.com/shardy-network/orchestrator/mesh"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/proof"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/mesh/node"
 	"github.com/shardy-network/orchestrator/mesh/settlement"
 	"github.com/shardy-network/orchestrator/projections"
@@ -40,7 +40,7 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		AnchorEvery: c.AnchorEvery,
 		Share:       c.Share,
 		Logger:      l.cfg.Logger,
-		LogCopied:   l.storage.move.State == deployment.Arrived,
+		LogCopied:   l.storage.move.State == storage.Arrived,
 	})
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (l *sharedLedger) recompute(ctx context.Context, job string) (sum [32]byte,
 }
 
 // specOf reads a job's spec from the first event of its stream.
-func (s *storage) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
+func (s *stores) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
 	stream := actors.Address{Room: actors.JobType, ID: job}.Stream()
 	first, err := logread.Required(s.log, stream).FirstFact(ctx)
 	if err != nil {

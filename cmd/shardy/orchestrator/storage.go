@@ -6,18 +6,18 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/diskspace"
 	"github.com/shardy-network/orchestrator/events/kurrent"
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// storage holds the durable state of a process: its key, the event log and the blob store, with the
+// stores holds the durable state of a process: its key, the event log and the blob store, with the
 // monitors that watch them. Its fields are set during New and are read-only afterwards.
-type storage struct {
+type stores struct {
 	cfg     *Config
 	closers *closers
 
@@ -26,9 +26,9 @@ type storage struct {
 	guard   *kurrent.Guard // nil unless the log is remote
 	blobs   *blobs.Store
 	disk    *diskspace.Guard
-	monitor *deployment.Monitor
+	monitor *storage.Monitor
 
-	move      deployment.Move       // the log's last move
+	move      storage.Move          // the log's last move
 	beginning events.Position       // precedes all events of the deployment
 	restored  *transparency.Restore // the log's last restore, or nil; it cannot change while the log is served
 	origins   []string              // the origins of the checkpoints after each restore, oldest first
@@ -37,12 +37,12 @@ type storage struct {
 }
 
 // open opens the data directory, the log and the blob store. The caller must call bind before it appends to the log.
-func (s *storage) open(ctx context.Context, readers bucketReaders) (err error) {
+func (s *stores) open(ctx context.Context, readers bucketReaders) (err error) {
 	if s.cfg.DataDir != "" {
-		if err := deployment.RefuseBackup(s.cfg.DataDir); err != nil {
+		if err := storage.RefuseBackup(s.cfg.DataDir); err != nil {
 			return err
 		}
-		if err := deployment.RefuseNewerDir(s.cfg.DataDir); err != nil {
+		if err := storage.RefuseNewerDir(s.cfg.DataDir); err != nil {
 			return err
 		}
 		if err := os.MkdirAll(s.cfg.DataDir, 0o700); err != nil {
@@ -76,7 +76,7 @@ func (s *storage) open(ctx context.Context, readers bucketReaders) (err error) {
 }
 
 // readRestore reads the log's restores.
-func (s *storage) readRestore(ctx context.Context) error {
+func (s *stores) readRestore(ctx context.Context) error {
 	all, _, err := transparency.Restores(ctx, s.log, s.key.Public().(ed25519.PublicKey))
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (s *storage) readRestore(ctx context.Context) error {
 }
 
 // restoredText describes the log's last restore, or is empty.
-func (s *storage) restoredText() string {
+func (s *stores) restoredText() string {
 	if s.restored == nil {
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/metrics"
@@ -17,7 +17,7 @@ import (
 
 // openUsage opens the projection of the tenants' usage, and prepares the quotas except for their runner.
 func (v *views) openUsage(ctx context.Context, _ events.Position) (projections.Projection, error) {
-	usage, err := tenants.OpenUsage(ctx, v.cfg.inDataDir(deployment.UsageFile), v.storage.log, v.cfg.Logger)
+	usage, err := tenants.OpenUsage(ctx, v.cfg.inDataDir(storage.UsageFile), v.storage.log, v.cfg.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("usage: %w", err)
 	}

@@ -10,9 +10,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/memo"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/prepare"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
@@ -31,7 +31,7 @@ func (t trial) Prepare(module []byte, reviewed bool) (link.Form, error) {
 	if len(module) < minMemoBytes || !link.IsProgram(module) {
 		return link.Prepare(module, reviewed)
 	}
-	form, err := memo.Do(t.config, fmt.Sprint("prepare ", reviewed), [][]byte{module}, func() (link.Form, error) {
+	form, err := prepare.Memo(t.config, fmt.Sprint("prepare ", reviewed), [][]byte{module}, func() (link.Form, error) {
 		form, err := link.Prepare(module, reviewed)
 		form.Plain = nil // A program's two forms are equal.
 		return form, err
@@ -83,7 +83,7 @@ func (t trial) TrialWithShared(ctx context.Context, original, rewritten, canary 
 		hash.Write(part)
 	}
 	hash.Sum(shared.Name[:0])
-	return memo.Do(t.config, "trial", [][]byte{rewritten, shared.Name[:], canary}, func() (operator.TrialResult, error) {
+	return prepare.Memo(t.config, "trial", [][]byte{rewritten, shared.Name[:], canary}, func() (operator.TrialResult, error) {
 		return t.run(ctx, original, rewritten, shared, canary)
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // ErrPassed means that the log has moved past a fence.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -170,7 +170,7 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 }
 
 // Run is like Compute, but takes a parsed kernel instead of one that was read from a module.
-func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
+func (c *GPU) Run(ctx context.Context, k *wgsl.Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	_, module, _ := k.Twin()
 	read := Read(module)
 	if read == nil {

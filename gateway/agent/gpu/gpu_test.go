@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -61,9 +61,9 @@ func TestGPUMatchesCPU(t *testing.T) {
 	}
 	defer box.Close()
 	for seed := range uint64(21) {
-		sample := kernel.Sample
+		sample := wgsl.Sample
 		if seed%2 == 1 {
-			sample = kernel.SampleShared
+			sample = wgsl.SampleShared
 		}
 		k, input := sample(seed)
 		if after := k.After(1); seed >= 10 && after != nil {
@@ -89,14 +89,14 @@ func TestGPUMatchesCPU(t *testing.T) {
 
 // operations returns a kernel that uses every operation of the language, and an input with values
 // on which drivers tend to disagree.
-func operations(t *testing.T) (*kernel.Kernel, []byte) {
+func operations(t *testing.T) (*wgsl.Kernel, []byte) {
 	t.Helper()
 	const at = "../../../actors/admission/kernel/testdata/operations"
 	text, err := os.ReadFile(at + ".wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := kernel.Parse(text)
+	k, err := wgsl.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func TestNoGPU(t *testing.T) {
 // kernel.
 func TestRefusedKernel(t *testing.T) {
 	c := openGPU(t)
-	k, input := kernel.Sample(1)
+	k, input := wgsl.Sample(1)
 	_, module, _ := k.Twin()
 	bad := Read(module)
 	bad.Shader += "fn nonsense( {"

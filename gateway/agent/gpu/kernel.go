@@ -4,19 +4,19 @@ import (
 	"encoding/json"
 	"iter"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 )
 
 // Kernel describes how to run a module on a GPU: its shader, buffers and passes. Module validation
 // stores this plan in a custom section of the module.
 type Kernel struct {
-	kernel.Plan
+	wgsl.Plan
 	text []byte // the encoded plan, which identifies the kernel
 }
 
 // Read returns the kernel in a module. It returns nil if the module has no plan, or one that module
 // validation would not have written.
-func Read(module []byte) *Kernel { return parse(kernel.PlanIn(module)) }
+func Read(module []byte) *Kernel { return parse(wgsl.PlanIn(module)) }
 
 func parse(text []byte) *Kernel {
 	k := &Kernel{text: text}
@@ -34,14 +34,14 @@ const (
 // withinLimits reports whether the plan respects the limits on kernels. No other plan is passed to
 // the driver.
 func (k *Kernel) withinLimits() bool {
-	if len(k.Buffers) == 0 || len(k.Buffers) > kernel.MaxBuffers || len(k.Passes) == 0 ||
-		len(k.Passes) > kernel.MaxPasses ||
-		k.Cost > kernel.MaxCost || k.Shader == "" {
+	if len(k.Buffers) == 0 || len(k.Buffers) > wgsl.MaxBuffers || len(k.Passes) == 0 ||
+		len(k.Passes) > wgsl.MaxPasses ||
+		k.Cost > wgsl.MaxCost || k.Shader == "" {
 		return false
 	}
 	memory := 0
 	for _, b := range k.Buffers {
-		if b.Bytes == 0 || b.Bytes%4 != 0 || b.Bytes > kernel.MaxBuffer {
+		if b.Bytes == 0 || b.Bytes%4 != 0 || b.Bytes > wgsl.MaxBuffer {
 			return false
 		}
 		memory += int(b.Bytes)
@@ -57,7 +57,7 @@ func (k *Kernel) withinLimits() bool {
 		}
 	}
 	result := k.Buffers[len(k.Buffers)-1]
-	return memory <= kernel.MaxMemory && result.Write && result.Bytes <= kernel.MaxResult
+	return memory <= wgsl.MaxMemory && result.Write && result.Bytes <= wgsl.MaxResult
 }
 
 // Input returns the size of the kernel's input in bytes.

@@ -9,16 +9,16 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 )
 
-func testKernel(t *testing.T, name string) *kernel.Kernel {
+func testKernel(t *testing.T, name string) *wgsl.Kernel {
 	t.Helper()
 	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/" + name + ".wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := kernel.Parse(text)
+	k, err := wgsl.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,22 +43,22 @@ func TestRead(t *testing.T) {
 // Plans that module validation would not have written are rejected.
 func TestHostilePlans(t *testing.T) {
 	_, module, _ := testKernel(t, "reduce").Twin()
-	for name, spoil := range map[string]func(*kernel.Plan){
-		"no buffers":        func(p *kernel.Plan) { p.Buffers = nil },
-		"an empty buffer":   func(p *kernel.Plan) { p.Buffers[0].Bytes = 0 },
-		"half a word":       func(p *kernel.Plan) { p.Buffers[0].Bytes++ },
-		"a buffer of 4 GiB": func(p *kernel.Plan) { p.Buffers[0].Bytes = 1<<32 - 4 },
-		"too much memory": func(p *kernel.Plan) {
-			p.Buffers[0].Bytes, p.Buffers[1].Bytes = kernel.MaxBuffer, kernel.MaxBuffer
+	for name, spoil := range map[string]func(*wgsl.Plan){
+		"no buffers":        func(p *wgsl.Plan) { p.Buffers = nil },
+		"an empty buffer":   func(p *wgsl.Plan) { p.Buffers[0].Bytes = 0 },
+		"half a word":       func(p *wgsl.Plan) { p.Buffers[0].Bytes++ },
+		"a buffer of 4 GiB": func(p *wgsl.Plan) { p.Buffers[0].Bytes = 1<<32 - 4 },
+		"too much memory": func(p *wgsl.Plan) {
+			p.Buffers[0].Bytes, p.Buffers[1].Bytes = wgsl.MaxBuffer, wgsl.MaxBuffer
 		},
-		"a read-only result buffer":              func(p *kernel.Plan) { p.Buffers[2].Write = false },
-		"no passes":                              func(p *kernel.Plan) { p.Passes = nil },
-		"no workgroups":                          func(p *kernel.Plan) { p.Passes[0].Groups[1] = 0 },
-		"2^32 workgroups":                        func(p *kernel.Plan) { p.Passes[0].Groups[0] = 1<<32 - 1 },
-		"a workgroup of size 0":                  func(p *kernel.Plan) { p.Passes[0].Size = 0 },
-		"a pass that costs more than the kernel": func(p *kernel.Plan) { p.Passes[0].Cost = p.Cost + 1 },
-		"excessive cost":                         func(p *kernel.Plan) { p.Cost = 1 << 63 },
-		"no shader":                              func(p *kernel.Plan) { p.Shader = "" },
+		"a read-only result buffer":              func(p *wgsl.Plan) { p.Buffers[2].Write = false },
+		"no passes":                              func(p *wgsl.Plan) { p.Passes = nil },
+		"no workgroups":                          func(p *wgsl.Plan) { p.Passes[0].Groups[1] = 0 },
+		"2^32 workgroups":                        func(p *wgsl.Plan) { p.Passes[0].Groups[0] = 1<<32 - 1 },
+		"a workgroup of size 0":                  func(p *wgsl.Plan) { p.Passes[0].Size = 0 },
+		"a pass that costs more than the kernel": func(p *wgsl.Plan) { p.Passes[0].Cost = p.Cost + 1 },
+		"excessive cost":                         func(p *wgsl.Plan) { p.Cost = 1 << 63 },
+		"no shader":                              func(p *wgsl.Plan) { p.Shader = "" },
 	} {
 		plan := Read(module).Plan
 		if text, _ := json.Marshal(plan); parse(text) == nil {
@@ -99,7 +99,7 @@ func TestSplitWorkgroups(t *testing.T) {
 // Each entry point zeroes the arrays that it uses, directly or through other functions, and no
 // others.
 func TestZeroWorkgroupMemory(t *testing.T) {
-	k, err := kernel.Parse([]byte(`//! dispatch main 2 1 1
+	k, err := wgsl.Parse([]byte(`//! dispatch main 2 1 1
 //! dispatch next 1 1 1
 //! dispatch plain 1 1 1
 @group(0) @binding(0) var<storage, read> data: array<u32, 64>;

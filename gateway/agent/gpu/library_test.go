@@ -15,7 +15,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -98,12 +98,12 @@ func TestOtherLibraries(t *testing.T) {
 
 // suspendChild stops the child process, so that even a fast GPU cannot answer before the test acts.
 // It returns a kernel and its input.
-func suspendChild(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
+func suspendChild(t *testing.T, c *GPU) (*wgsl.Kernel, []byte) {
 	t.Helper()
 	if err := c.child.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	return kernel.Sample(1)
+	return wgsl.Sample(1)
 }
 
 // A child process that dies during a run causes an error, and the next run starts a new one.

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -32,7 +32,7 @@ func TestOutOfMemory(t *testing.T) {
 		t.Skip("memory cannot be limited here")
 	}
 	t.Setenv("LP_NUM_THREADS", "1") // each thread of the software GPU needs memory
-	k, err := kernel.Parse([]byte(large))
+	k, err := wgsl.Parse([]byte(large))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestOutOfMemory(t *testing.T) {
 	if _, _, err := c.Run(t.Context(), k, make([]byte, 4)); err == nil {
 		t.Error("a kernel that needs 256 MiB ran despite the memory limit")
 	}
-	small, input := kernel.Sample(1)
+	small, input := wgsl.Sample(1)
 	if _, _, err := c.Run(t.Context(), small, input); err != nil {
 		t.Errorf("next run: %v", err)
 	}

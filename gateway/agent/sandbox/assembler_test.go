@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
 
 // assembler builds small modules that have one memory and the given bodies for shardy_alloc and

@@ -9,10 +9,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
 // A frame consists of a kind (1 byte), a length (4 bytes, little-endian) and a payload. Every

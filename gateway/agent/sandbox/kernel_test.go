@@ -10,14 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // runTwin runs a kernel's twin (its WebAssembly form) as workers do, and returns the output. The
 // fuel used must equal the kernel's cost for any input.
-func runTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input []byte) []byte {
+func runTwin(t *testing.T, s *Sandbox, k *wgsl.Kernel, input []byte) []byte {
 	t.Helper()
 	_, metered, _ := k.Twin()
 	name := wasm.Name(metered)
@@ -31,20 +31,20 @@ func runTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input []byte) []byte {
 	return got.Output
 }
 
-func testKernel(t *testing.T, name string) *kernel.Kernel {
+func testKernel(t *testing.T, name string) *wgsl.Kernel {
 	t.Helper()
 	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/" + name + ".wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := kernel.Parse(text)
+	k, err := wgsl.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return k
 }
 
-func randomInput(k *kernel.Kernel) []byte {
+func randomInput(k *wgsl.Kernel) []byte {
 	input := make([]byte, k.Input())
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(input)
 	return input
@@ -180,7 +180,7 @@ func TestKernelSamples(t *testing.T) {
 	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
 	for seed := range soaktest.Size[uint64](3, 40, 150) {
-		k, input := kernel.Sample(seed)
+		k, input := wgsl.Sample(seed)
 		checkMeteredTwin(t, s, k, input, runTwin(t, s, k, input))
 	}
 }
@@ -201,7 +201,7 @@ func TestKernelBarriers(t *testing.T) {
 		if _, err := fmt.Sscanf(line, "%d %x", &seed, &want); err != nil {
 			t.Fatal(err)
 		}
-		k, input := kernel.SampleShared(seed)
+		k, input := wgsl.SampleShared(seed)
 		out := runTwin(t, s, k, input)
 		if got := sha256.Sum256(out); !bytes.Equal(got[:], want) {
 			t.Errorf("seed %d: the twin's output differs from the recorded one", seed)
@@ -210,7 +210,7 @@ func TestKernelBarriers(t *testing.T) {
 	}
 }
 
-func checkMeteredTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input, want []byte) {
+func checkMeteredTwin(t *testing.T, s *Sandbox, k *wgsl.Kernel, input, want []byte) {
 	t.Helper()
 	plain, _, _ := k.Twin()
 	metered, err := wasm.Rewrite(plain, wasm.Options{})

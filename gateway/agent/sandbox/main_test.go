@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
 
 // TestMain lets the test binary act as a sandbox's child process, as main does in the real binary.

@@ -5,7 +5,7 @@ package sandbox
 import (
 	"github.com/tetratelabs/wazero/experimental"
 
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
 
 // newAllocator returns an allocator of linear memories on the Go heap.

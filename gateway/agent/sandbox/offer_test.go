@@ -6,21 +6,23 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
 // networkModule returns the interpreter for a shared plan of planWords, which thus also fills the working memory.
-func networkModule(t testing.TB) []byte { return networkModuleFor(t, make([]byte, kernel.MaxInside+1)) }
+func networkModule(t testing.TB) []byte {
+	return networkModuleFor(t, make([]byte, interpreter.MaxInside+1))
+}
 
 func networkModuleFor(t testing.TB, plan []byte) []byte {
-	program, memory, err := kernel.Program(plan, 4*planWords)
+	program, memory, err := interpreter.Program(plan, 4*planWords)
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := []link.File{{Name: kernel.File, Shared: 4 * planWords}}
+	files := []link.File{{Name: interpreter.File, Shared: 4 * planWords}}
 	program, err = link.Bind(program, link.Settings{Memory: memory + 5<<20, Files: files})
 	if err != nil {
 		t.Fatal(err)

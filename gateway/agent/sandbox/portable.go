@@ -3,7 +3,7 @@ package sandbox
 import (
 	"math"
 
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
 
 // codeForWazero removes the code that wazero miscompiles. Admission does that too, but not for GPU kernels, the network

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
 // child is a child process and the pipes to it. Only the goroutine that holds Sandbox.token may

@@ -1,7 +1,7 @@
 package sandbox
 
 import (
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
 
 // Creating an instance takes far longer than a small task does. While consecutive tasks use the

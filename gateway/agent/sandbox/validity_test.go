@@ -13,9 +13,9 @@ import (
 
 	"github.com/tetratelabs/wazero"
 
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin/feature"
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/feature"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 	"github.com/tetratelabs/wazero/sys"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -55,14 +55,14 @@ func do(name string, args ...any) wasiCall { return wasiCall{name, args} }
 // preview1 returns the signatures of all functions of WASI preview 1, as wazero knows them.
 func preview1(t *testing.T) map[string]api.FunctionDefinition {
 	t.Helper()
-	host, err := wasi_snapshot_preview1.NewBuilder(interpreter(t)).Compile(t.Context())
+	host, err := wasi_snapshot_preview1.NewBuilder(interpretingRuntime(t)).Compile(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return host.ExportedFunctions()
 }
 
-func interpreter(t *testing.T) wazero.Runtime {
+func interpretingRuntime(t *testing.T) wazero.Runtime {
 	r := wazero.NewRuntimeWithConfig(t.Context(), wazero.NewRuntimeConfigInterpreter())
 	t.Cleanup(func() { _ = r.Close(t.Context()) })
 	return r
@@ -232,7 +232,7 @@ func underLinkedHost(t *testing.T, probe []byte, chunk string) (r probeRun) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	job, err := interpreter(t).Instantiate(t.Context(), form.Metered)
+	job, err := interpretingRuntime(t).Instantiate(t.Context(), form.Metered)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func underWritableWazero(t *testing.T, probe []byte) probeRun {
 func underWazeroWith(t *testing.T, probe []byte, mount func(dir, guestPath string) wazero.FSConfig) (r probeRun) {
 	t.Helper()
 	root, stdin := probeRoot(t)
-	runtime := interpreter(t)
+	runtime := interpretingRuntime(t)
 	wasi_snapshot_preview1.MustInstantiate(t.Context(), runtime)
 	var stdout, stderr strings.Builder
 	module, err := runtime.InstantiateWithConfig(t.Context(), probe, wazero.NewModuleConfig().WithStartFunctions().

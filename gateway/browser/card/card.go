@@ -20,7 +20,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/gateway/browser"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
@@ -135,7 +135,7 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 	handle("module", "application/wasm", func() []byte { return c.module })
 	handle("input", "application/octet-stream", func() []byte { return c.input })
 	mux.HandleFunc("POST "+root+"output", func(w http.ResponseWriter, r *http.Request) {
-		data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, kernel.MaxResult))
+		data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, wgsl.MaxResult))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
@@ -152,7 +152,7 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 
 // Run runs k on an input of exactly k.Input() bytes, and returns the output and the time that the
 // GPU took.
-func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
+func (c *GPU) Run(ctx context.Context, k *wgsl.Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	if len(input) != k.Input() {
 		return nil, 0, fmt.Errorf("the kernel needs an input of %d bytes, got %d", k.Input(), len(input))
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 )
 
 // Speed is the result of a GPU benchmark.
@@ -23,7 +23,7 @@ const checkedRows = 16
 
 // Runner runs a kernel on a GPU, and returns the output and the time that the GPU took.
 type Runner interface {
-	Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error)
+	Run(ctx context.Context, k *wgsl.Kernel, input []byte) (output []byte, took time.Duration, err error)
 }
 
 // Measure runs the same GPU benchmark as an orchestrator, and returns the best speed. If a product

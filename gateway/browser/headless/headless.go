@@ -11,7 +11,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/shardy-network/orchestrator/gateway/x/jointab"
+	"github.com/shardy-network/orchestrator/gateway/browser/jointab"
 )
 
 // ErrNoBrowser means that no Chromium executable was found.

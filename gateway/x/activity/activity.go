@@ -7,7 +7,7 @@ package activity
 import (
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 )
 
 // A Pace is the state of a worker's sandboxes. Later values are more restrictive.

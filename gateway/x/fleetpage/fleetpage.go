@@ -18,7 +18,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 )
 
 // Path is the URL path of the leaderboard. Its resources and the JSON are below it.
@@ -50,7 +50,7 @@ type Figures struct {
 	Operator    string `json:"operator_name"`
 	Description string `json:"operator_description"`
 	Connected   int64  `json:"connected_workers"`
-	*contributions.Board
+	*leaderboard.Board
 }
 
 // Config configures the pages.
@@ -79,7 +79,7 @@ type Page struct {
 }
 
 type rendering struct {
-	board      *contributions.Board
+	board      *leaderboard.Board
 	html, json []byte
 	err        error // the reason why the fields above are missing
 	project    []byte
@@ -99,7 +99,7 @@ func New(cfg Config) *Page {
 }
 
 // Board returns the counts that the page shows.
-func (p *Page) Board() (*contributions.Board, error) {
+func (p *Page) Board() (*leaderboard.Board, error) {
 	current := p.current()
 	return current.board, current.err
 }
@@ -120,7 +120,7 @@ type view struct {
 	Path      string   // of the page's resources
 	Public    bool     // whether the project has a page
 	Figures   *Figures // nil if they are private or incomplete
-	Leaders   []contributions.Row
+	Leaders   []leaderboard.Row
 	Running   []Run
 	RunsKnown bool
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 )
 
 func get(p *Page, path string) *httptest.ResponseRecorder {
@@ -22,7 +22,7 @@ func TestTextStaysText(t *testing.T) {
 	const markup = "</title><i>"
 	runs := func(context.Context) ([]Run, error) { return []Run{{Title: markup}}, nil }
 	load := func(context.Context) (Figures, error) {
-		board := &contributions.Board{Leaders: []contributions.Row{{Name: markup}}}
+		board := &leaderboard.Board{Leaders: []leaderboard.Row{{Name: markup}}}
 		return Figures{Board: board}, nil
 	}
 	p := New(Config{Operator: markup, Description: markup, HasLeaderboard: true, Load: load, Runs: runs})
@@ -40,7 +40,7 @@ func TestProjectPageOmitsPrivateOrIncompleteFigures(t *testing.T) {
 			HasLeaderboard: public,
 			Runs:           func(context.Context) ([]Run, error) { return nil, err },
 			Load: func(context.Context) (Figures, error) {
-				return Figures{Board: &contributions.Board{Results: 987, Leaders: []contributions.Row{{Name: "Ada"}}}}, err
+				return Figures{Board: &leaderboard.Board{Results: 987, Leaders: []leaderboard.Row{{Name: "Ada"}}}}, err
 			},
 		})
 		page := get(p, "/").Body.String()
@@ -58,7 +58,7 @@ func TestCallersShareOneLoad(t *testing.T) {
 			if loads == 1 {
 				return Figures{}, context.DeadlineExceeded
 			}
-			return Figures{Board: new(contributions.Board)}, nil
+			return Figures{Board: new(leaderboard.Board)}, nil
 		}})
 		for i, want := range []int{http.StatusServiceUnavailable, http.StatusOK} {
 			for _, path := range []string{Path, Path + "?again", Path + "/data.json"} {

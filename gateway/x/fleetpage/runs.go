@@ -1,7 +1,7 @@
 package fleetpage
 
 import (
-	"github.com/shardy-network/orchestrator/events/x/publictext"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -20,7 +20,7 @@ type Run struct {
 // those titles by connecting as a worker.
 func PublicRuns(pipelines []readmodel.PipelineRow) (runs []Run) {
 	for _, p := range pipelines {
-		title := publictext.Title.OrEmpty(p.Title)
+		title := safetext.Title.OrEmpty(p.Title)
 		if title == "" || p.Pool != "" || p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 			continue
 		}

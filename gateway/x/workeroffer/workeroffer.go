@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/x/version"
+	"github.com/shardy-network/orchestrator/events/version"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 

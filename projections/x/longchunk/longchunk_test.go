@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
-	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/host/x/stored"
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -9,9 +9,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/quorum"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
-	"github.com/shardy-network/orchestrator/actors/x/segment"
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/host/x/stored"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/host/stored"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

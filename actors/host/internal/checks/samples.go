@@ -6,7 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 )
 
 // Samples runs a sampler for each of this process's running pipelines that has a sample.

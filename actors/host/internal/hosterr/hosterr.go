@@ -4,7 +4,7 @@ package hosterr
 import (
 	"errors"
 
-	"github.com/shardy-network/orchestrator/actors/x/declare"
+	"github.com/shardy-network/orchestrator/actors/internal/declare"
 )
 
 // Package host exports and documents these errors.

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/x/resumetest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/resumetest"
 )
 
 var stops = flag.Int("stops", 1000, "the number of states that are compared")

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
@@ -42,7 +42,7 @@ func TestLostContentFailsWorkUntilItIsSentAgain(t *testing.T) {
 			t.Fatalf("the output has %d bytes, want %d: %v", len(got), len(want), err)
 		}
 	}
-	path := func(sum []byte) string { return filepath.Join(deployment.BlobDir(s.Dir), blobs.Key([32]byte(sum))) }
+	path := func(sum []byte) string { return filepath.Join(storage.BlobDir(s.Dir), blobs.Key([32]byte(sum))) }
 	spoil := func(sum []byte) { s.Must(os.Truncate(path(sum), 70_000)) }
 	var spec *eventv1.JobSpec
 	var workers []*site.Worker
@@ -101,7 +101,7 @@ func TestLostContentFailsWorkUntilItIsSentAgain(t *testing.T) {
 // checkNoWorkerFailed reads the log of a stopped site, and checks that no lost attempt was a worker's failure.
 func checkNoWorkerFailed(s *site.Site) {
 	s.Helper()
-	log, err := pebblelog.Open(deployment.LogDir(s.Dir), pebblelog.Options{})
+	log, err := pebblelog.Open(storage.LogDir(s.Dir), pebblelog.Options{})
 	s.Must(err)
 	defer log.Close()
 	for r, err := range log.ReadAll(s.Context(), 0, events.Filter{Types: []string{"AssignmentStripped"}}) {

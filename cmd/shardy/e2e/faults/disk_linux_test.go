@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -62,7 +62,7 @@ func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
 				strings.Contains(text, "goroutine ") {
 				t.Errorf("stderr must report the full disk, without a stack trace:\n%s", text)
 			}
-			if _, err := pebblelog.Fsck(deployment.LogDir(s.Dir)); err != nil {
+			if _, err := pebblelog.Fsck(storage.LogDir(s.Dir)); err != nil {
 				t.Errorf("fsck: %v", err)
 			}
 			s.Start()

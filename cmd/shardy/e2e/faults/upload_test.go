@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -27,7 +27,7 @@ func TestDeletionErasesUploadsOfKilledRun(t *testing.T) {
 	var files []string
 	for i := range 40 {
 		chunk := bytes.Repeat([]byte{'A' + byte(i)}, 500_000)
-		files = append(files, filepath.Join(deployment.BlobDir(s.Dir), blobs.Key(events.NewBlob(chunk).Sum())))
+		files = append(files, filepath.Join(storage.BlobDir(s.Dir), blobs.Key(events.NewBlob(chunk).Sum())))
 		_, err := input.Write(chunk)
 		s.Must(err)
 	}

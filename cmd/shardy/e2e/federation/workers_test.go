@@ -14,8 +14,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	rules "github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -63,7 +63,7 @@ func (o *operator) preAdmitWorkers() {
 	if len(o.workers) == 0 {
 		return
 	}
-	log, err := pebblelog.Open(deployment.LogDir(o.Dir), pebblelog.Options{})
+	log, err := pebblelog.Open(storage.LogDir(o.Dir), pebblelog.Options{})
 	o.Must(err)
 	defer func() { o.Must(log.Close()) }()
 	for _, h := range o.workers {

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/x/resumetest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/resumetest"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
 // resumable returns the job of runJob, with its files as shared data.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -235,7 +235,7 @@ func TestOneWorkgroupRefutesWrongResult(t *testing.T) {
 	dishonest := s.StartWorker("liar", s.Addr, "--dishonest", "lie")
 	s.AwaitAdmitted(dishonest)
 	s.AwaitIdle(3)
-	k, err := kernel.Parse([]byte(squaresKernel))
+	k, err := wgsl.Parse([]byte(squaresKernel))
 	s.Must(err)
 	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(squaresKernel)})
 	s.Must(err)
@@ -290,7 +290,7 @@ func TestSpotCheckCorrectsColluders(t *testing.T) {
 	p.RingerPerMillion = 1_000_000
 	s := site.Open(t, p)
 	colluders := s.StartWorkers(2, "--dishonest", "collude")
-	k, err := kernel.Parse([]byte(twiceKernel))
+	k, err := wgsl.Parse([]byte(twiceKernel))
 	s.Must(err)
 	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twiceKernel)})
 	s.Must(err)
@@ -344,7 +344,7 @@ func TestDisputeFindsFirstDivergingPass(t *testing.T) {
 	dishonest := s.StartWorker("liar", s.Addr, "--dishonest", "lie")
 	s.AwaitAdmitted(dishonest)
 	s.AwaitIdle(3)
-	k, err := kernel.Parse([]byte(multiPassKernel))
+	k, err := wgsl.Parse([]byte(multiPassKernel))
 	s.Must(err)
 	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(multiPassKernel)})
 	s.Must(err)

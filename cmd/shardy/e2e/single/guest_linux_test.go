@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/guest"
-	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -44,12 +44,12 @@ func openGuestSite(t *testing.T, cores int) guestSite {
 
 func (s guestSite) file(suffix string) string { return filepath.Join(s.LogDir, s.worker.Name+suffix) }
 
-func (s guestSite) report() (r guest.Report) {
+func (s guestSite) report() (r limits.Report) {
 	s.Must(control.Ask(s.file(".state"), "status", &r))
 	return r
 }
 
-func (s guestSite) configure(fields string, applied func(guest.Report) bool) {
+func (s guestSite) configure(fields string, applied func(limits.Report) bool) {
 	text := "\ufeff{\"on-battery\": true,\r\n" + fields + "}\r\n"
 	s.Must(os.WriteFile(s.file(".settings.json"), []byte(text), 0o600))
 	s.Poll("the worker has read "+fields, func() bool { return applied(s.report()) })
@@ -97,9 +97,9 @@ func TestOwnerControlsAWorker(t *testing.T) {
 	s.awaitStates("SR", "SS")
 
 	command("pause")
-	s.configure(`"cpu-share": 3`, func(r guest.Report) bool { return r.SettingsError != "" })
+	s.configure(`"cpu-share": 3`, func(r limits.Report) bool { return r.SettingsError != "" })
 	closed := time.Now().AddDate(0, 0, 3).Format("Mon")
-	s.configure(`"hours": "`+closed+`"`, func(r guest.Report) bool { return !r.Operators[0].Connected })
+	s.configure(`"hours": "`+closed+`"`, func(r limits.Report) bool { return !r.Operators[0].Connected })
 	command("finish")
 	s.Poll("the worker has exited", func() bool { return command("status").Code == 5 })
 	<-s.worker.Done()
@@ -127,11 +127,11 @@ func TestGuestFigures(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		return 100 * float64(clock()-before) / float64(time.Since(begin)) / float64(cores)
 	}
-	s.configure(`"cpu-share": 30`, func(r guest.Report) bool { return r.Settings.CPUShare == 30 })
+	s.configure(`"cpu-share": 30`, func(r limits.Report) bool { return r.Settings.CPUShare == 30 })
 	time.Sleep(time.Second)
 	t.Logf("CPU use at a share of 30%%: %.1f%% of %d cores", percent(workerCPU), cores)
 
-	s.configure(`"only-idle": true`, func(r guest.Report) bool { return r.Settings.OnlyIdle })
+	s.configure(`"only-idle": true`, func(r limits.Report) bool { return r.Settings.OnlyIdle })
 	t.Logf("CPU use in idle-only mode on an idle machine: %.1f%%", percent(workerCPU))
 	if r := s.report(); r.State != "working" {
 		t.Fatalf("the worker is %s %v, so the slowdown would mean nothing", r.State, r.Paused)

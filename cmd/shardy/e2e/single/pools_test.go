@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -180,7 +180,7 @@ func TestRefereeStaysInThePool(t *testing.T) {
 			s.AwaitAdmitted(referees...)
 			s.StartWorkers(2, "--dishonest", "collude", "--invitation", invitation)
 
-			k, err := kernel.Parse([]byte(twiceKernel))
+			k, err := wgsl.Parse([]byte(twiceKernel))
 			s.Must(err)
 			admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twiceKernel)})
 			s.Must(err)

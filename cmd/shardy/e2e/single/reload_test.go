@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload/reloadtest"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload/reloadtest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -23,7 +23,7 @@ func newSweepUser(t *testing.T, s *site.Site) sweepUser {
 	u := sweepUser{Site: s, dir: t.TempDir()}
 	source, err := filepath.Abs("testdata/solver.c")
 	s.Must(err)
-	u.shell(0, "clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -s -o solver.wasm "+quoting.Shell(source), "")
+	u.shell(0, "clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -s -o solver.wasm "+safetext.QuoteShell(source), "")
 	return u
 }
 

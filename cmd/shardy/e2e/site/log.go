@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -73,7 +73,7 @@ type History struct {
 // ReadHistory reads the log of a stopped orchestrator.
 func (s *Site) ReadHistory() *History {
 	s.Helper()
-	log, err := pebblelog.Open(deployment.LogDir(s.Dir), pebblelog.Options{})
+	log, err := pebblelog.Open(storage.LogDir(s.Dir), pebblelog.Options{})
 	s.Must(err)
 	defer log.Close()
 	h := &History{

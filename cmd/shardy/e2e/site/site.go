@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/launch"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
@@ -284,7 +284,7 @@ func (s *Site) Poll(condition string, done func() bool) {
 // each command yields the recorded facts.
 func (s *Site) CheckLog() {
 	s.Helper()
-	if _, err := pebblelog.Fsck(deployment.LogDir(s.Dir)); err != nil {
+	if _, err := pebblelog.Fsck(storage.LogDir(s.Dir)); err != nil {
 		s.Errorf("fsck: %v", err)
 	}
 	r := s.Shardy("audit", "replay", "--data-dir", s.Dir, "--json")

@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
-	"github.com/shardy-network/orchestrator/gateway/x/jointab"
+	"github.com/shardy-network/orchestrator/gateway/browser/jointab"
 )
 
 // TestHeadlessBrowserWorker checks that a headless browser computes jobs alongside a native worker

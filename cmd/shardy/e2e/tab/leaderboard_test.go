@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
-	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
+	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 )
 
 func saveName(tab *browsertest.Tab, name, wantStatus string) {

@@ -22,11 +22,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -112,14 +112,14 @@ type job struct {
 }
 
 func newJob(b *testing.B, p *plan.Plan) *job {
-	program, memory, err := kernel.Program(p.Bytes, p.MemoryBytes)
+	program, memory, err := interpreter.Program(p.Bytes, p.MemoryBytes)
 	if err != nil {
 		b.Fatal(err)
 	}
 	j := &job{plan: p, sample: randomSample(p)}
 	settings := link.Settings{Memory: memory + 128<<20}
-	if size := len(p.Bytes); size > kernel.MaxInside {
-		settings.Files = []link.File{{Name: kernel.File, Shared: uint32(size)}}
+	if size := len(p.Bytes); size > interpreter.MaxInside {
+		settings.Files = []link.File{{Name: interpreter.File, Shared: uint32(size)}}
 		j.shared = &sandbox.Shared{Name: sha256.Sum256(p.Bytes), Size: uint64(size), Load: func(context.Context) iter.Seq2[[]byte, error] {
 			return func(yield func([]byte, error) bool) {
 				for part := range slices.Chunk(p.Bytes, 16<<20) {

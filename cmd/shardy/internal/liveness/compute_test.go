@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/x/segment/segmenttest"
-	"github.com/shardy-network/orchestrator/actors/x/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
+	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host/hosttest"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
@@ -56,7 +56,7 @@ func (p *process) connect(ctx context.Context) (events.Log, error) {
 			}
 		}
 	}()
-	log, err := kurrent.Open(ctx, store.URI(), kurrent.Options{Network: client, Guard: deployment.NewGuard(), Logger: p.logger})
+	log, err := kurrent.Open(ctx, store.URI(), kurrent.Options{Network: client, Guard: storage.NewGuard(), Logger: p.logger})
 	if err != nil {
 		return nil, err
 	}

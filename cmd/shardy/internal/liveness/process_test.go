@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/rooms"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/member"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/eventstest"

@@ -10,7 +10,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 

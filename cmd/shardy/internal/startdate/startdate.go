@@ -11,7 +11,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/gateway/client"
 )
 

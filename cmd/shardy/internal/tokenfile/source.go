@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

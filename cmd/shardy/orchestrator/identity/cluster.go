@@ -14,8 +14,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -165,7 +165,7 @@ func ReadCluster(file string) (*Cluster, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0 {
-		return nil, fmt.Errorf("%w: chmod 600 %s", ErrClusterOpen, quoting.Shell(file))
+		return nil, fmt.Errorf("%w: chmod 600 %s", ErrClusterOpen, safetext.QuoteShell(file))
 	}
 	data, err := written.File(file, maxClusterBytes)
 	if errors.Is(err, written.ErrTooLarge) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
-	"github.com/shardy-network/orchestrator/gateway/x/download"
+	"github.com/shardy-network/orchestrator/gateway/download"
 )
 
 const (

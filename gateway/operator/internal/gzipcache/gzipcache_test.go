@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/gateway/x/download"
+	"github.com/shardy-network/orchestrator/gateway/download"
 )
 
 var text = bytes.Repeat([]byte("0123456789"), 100_000)

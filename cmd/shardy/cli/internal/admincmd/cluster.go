@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // ClusterCommand returns "shardy cluster".
@@ -49,7 +49,7 @@ func clusterInvite(a *core.App) *cobra.Command {
 			}
 			return a.PrintLines(
 				"Copy "+file+" to the machine of each member, and keep it secret: anyone who can read it can join the cluster.",
-				"Start each member with: shardy serve --cluster "+quoting.Shell(file)+
+				"Start each member with: shardy serve --cluster "+safetext.QuoteShell(file)+
 					" --node NAME --log URL --blob-url URL --data-dir DIR --cluster-listen HOST:PORT",
 			)
 		}),

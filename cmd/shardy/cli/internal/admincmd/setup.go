@@ -10,12 +10,12 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/server"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/autotls"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/serverhost"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
-	"github.com/shardy-network/orchestrator/events/x/publictext"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -37,9 +37,9 @@ var setupFlags = []struct {
 	check               func(string) error
 }{
 	{name: "domain", setting: "domain", help: "host name that points at this machine", check: autotls.CheckName},
-	{name: "name", setting: "operator-name", help: "public name of the project", check: publictext.OperatorName.Check},
-	{name: "description", setting: "operator-description", help: "public purpose of the project", check: publictext.Description.Check},
-	{name: "site", setting: "operator-site", help: "URL of the project's own site", check: publictext.CheckSite},
+	{name: "name", setting: "operator-name", help: "public name of the project", check: safetext.OperatorName.Check},
+	{name: "description", setting: "operator-description", help: "public purpose of the project", check: safetext.Description.Check},
+	{name: "site", setting: "operator-site", help: "URL of the project's own site", check: safetext.CheckSite},
 }
 
 // SetupCommand returns "shardy setup".
@@ -66,7 +66,7 @@ func SetupCommand(a *core.App) *cobra.Command {
 			}
 			changes[f.setting] = given.Value.String()
 		}
-		cfg, err := serverhost.Plan(changes)
+		cfg, err := server.Plan(changes)
 		if err != nil {
 			return core.Usage(err)
 		}
@@ -75,10 +75,10 @@ func SetupCommand(a *core.App) *cobra.Command {
 	return c
 }
 
-func setUp(ctx context.Context, a *core.App, cfg *serverhost.Config) error {
+func setUp(ctx context.Context, a *core.App, cfg *server.Config) error {
 	address, err := cmdline.CleanAddress(cfg.Listen)
 	if err != nil {
-		return fmt.Errorf("%s: listen: %w", serverhost.ConfigFile, err)
+		return fmt.Errorf("%s: listen: %w", server.ConfigFile, err)
 	}
 	saved, err := a.ReadConfig()
 	if err != nil {

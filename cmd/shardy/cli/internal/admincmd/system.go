@@ -14,8 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -152,7 +152,7 @@ func policySet(a *core.App) *cobra.Command {
 				return err
 			}
 			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{
-				Policy: p, Reason: reason, StatedFields: policyfields.Stated(fields),
+				Policy: p, Reason: reason, StatedFields: apischema.Stated(fields),
 			})
 			return workcmd.ReportDone(a, err, "policy", "changed")
 		}),

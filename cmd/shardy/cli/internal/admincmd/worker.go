@@ -10,7 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -51,7 +51,7 @@ func moderateName(hidden bool) workerAction {
 }
 
 func nameText(w *operatorv1.Worker) string {
-	return contributions.DescribeName(w.Claim.GetDisplayName(), w.NameHidden)
+	return leaderboard.DescribeName(w.Claim.GetDisplayName(), w.NameHidden)
 }
 
 func workerList(a *core.App) *cobra.Command {

@@ -8,15 +8,15 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/verification"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/phrase"
-	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/openwork"
-	"github.com/shardy-network/orchestrator/projections/x/suspects"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -65,7 +65,7 @@ func explainPipeline(ctx context.Context, a *core.App, from logcmd.Flags, text s
 }
 
 // readMark finds the workers that were caught since a pipeline's submission, with the orchestrator's own projection.
-func readMark(ctx context.Context, log audit.Log, id string) (mark suspects.Mark, err error) {
+func readMark(ctx context.Context, log audit.Log, id string) (mark verification.Mark, err error) {
 	stream := logread.Required(log, actors.PipelineAddress(id).Stream())
 	s, err := logread.Fold(ctx, stream, pipeline.EntityType.Zero(id), pipeline.EntityType.Evolve)
 	if err != nil {
@@ -88,7 +88,7 @@ func readMark(ctx context.Context, log audit.Log, id string) (mark suspects.Mark
 		}
 	}
 	caught, _ := work.Caught(submission.Pos)
-	return suspects.OfPipeline(&s, caught), nil
+	return verification.MarkOfPipeline(&s, caught), nil
 }
 
 // fetchStatement returns a story that has only the orchestrator's statement.

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
 // Commands returns "shardy cc", "shardy c++" and "shardy build".

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
 )
 
 // MicroPerUnit is the number of micro-units in a unit. The ledger counts money in micro-units.

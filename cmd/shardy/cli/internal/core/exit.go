@@ -11,11 +11,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -88,7 +88,7 @@ func ExitCode(err error) int {
 	if _, ok := errors.AsType[*dataset.InputError](err); ok {
 		return ExitUsage
 	}
-	if _, ok := errors.AsType[*ledgerverify.RejectedError](err); ok {
+	if _, ok := errors.AsType[*verify.RejectedError](err); ok {
 		return ExitRefused
 	}
 	if Reason(err) == "BAD_POSITION" { // Only a flag can supply a position that the log does not have.
@@ -101,7 +101,7 @@ func ExitCode(err error) int {
 		return code
 	}
 	switch {
-	case errors.Is(err, deployment.ErrMismatch):
+	case errors.Is(err, storage.ErrMismatch):
 		return ExitRefused
 	case errors.Is(err, blobs.ErrUnavailable):
 		return ExitUnavailable

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -40,13 +40,13 @@ const MaxPolicyFile = 1 << 20
 
 // ParsePolicy parses a complete policy in the form that "shardy policy show" prints. It rejects a
 // policy that omits a field, because the zero value would silently turn that rule off.
-// The exceptions are the fields of [policyfields.Optional].
+// The exceptions are the fields of [apischema.Optional].
 func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 	p := new(eventv1.Policy)
 	if err := written.Message(data, p); err != nil {
 		return nil, err
 	}
-	missing, err := written.Missing(data, p.ProtoReflect().Descriptor(), policyfields.Optional()...)
+	missing, err := written.Missing(data, p.ProtoReflect().Descriptor(), apischema.Optional()...)
 	if err != nil {
 		return nil, err
 	}

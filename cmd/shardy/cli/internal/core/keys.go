@@ -12,8 +12,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 

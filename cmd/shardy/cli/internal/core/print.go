@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // Printed text passes through OneLine, because worker names, failure details, labels, reasons and
@@ -67,4 +67,4 @@ func (a *App) eraseProgress() {
 }
 
 // OneLine makes untrusted text safe to print as one line of a terminal.
-func OneLine(s string) string { return cmdline.OneLine(s) }
+func OneLine(s string) string { return safetext.OneLine(s) }

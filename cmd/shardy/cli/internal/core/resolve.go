@@ -9,7 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/projections/x/contributions"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -182,7 +182,7 @@ func (c *Client) PipelineIDs(ctx context.Context) IDLister {
 
 // ResolveWorker returns the key of the worker with a tag from the leaderboard, or with a unique hex prefix.
 func (c *Client) ResolveWorker(ctx context.Context, text string) ([]byte, error) {
-	if len(text) == contributions.TagLength {
+	if len(text) == leaderboard.TagLength {
 		key, err := c.findTag(ctx, strings.ToLower(text))
 		if key != nil || err != nil {
 			return key, err
@@ -204,7 +204,7 @@ func (c *Client) findTag(ctx context.Context, tag string) ([]byte, error) {
 			return nil, err
 		}
 		for _, w := range res.Workers {
-			if contributions.Tag(w.Key) == tag {
+			if leaderboard.Tag(w.Key) == tag {
 				return w.Key, nil
 			}
 		}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/client"
 )
 
@@ -35,6 +35,6 @@ func repeatWithFlag(c *cobra.Command) func(string) string {
 		if c.Flags().Lookup("request-id") == nil {
 			return "look for it with `shardy pipeline list` before you repeat the command"
 		}
-		return "to repeat it safely, run the command again with --request-id " + quoting.Shell(requestID)
+		return "to repeat it safely, run the command again with --request-id " + safetext.QuoteShell(requestID)
 	}
 }

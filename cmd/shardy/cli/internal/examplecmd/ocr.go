@@ -14,14 +14,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/raster"
 )
 
 // samplePageChunks is the total number of chunks that the three networks need for the built-in
@@ -152,7 +152,7 @@ func (p *scan) text() string {
 }
 
 func (p *scan) result() pageResult {
-	out := pageResult{Page: quoting.UTF8(p.name), Lines: []lineResult{}}
+	out := pageResult{Page: safetext.UTF8(p.name), Lines: []lineResult{}}
 	for _, row := range ocr.Rows(p.lines) {
 		for _, l := range row {
 			one := lineResult{Text: l.Text, Score: l.Score}

@@ -7,12 +7,12 @@ import (
 	"math"
 	"path/filepath"
 
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 // Input sizes and thresholds for the PaddleOCR networks.

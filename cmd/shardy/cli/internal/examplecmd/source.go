@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
 )
 
 // runSource builds an example with a locally installed compiler and runs it on the workers.

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 // An axisGuess gives sizes to the dynamic axes of images, and to those of other inputs such as texts

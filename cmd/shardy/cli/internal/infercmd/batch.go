@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 // A job's fuel limit is fuelMargin times the estimate for its samples, plus startFuel for loading
@@ -127,9 +127,9 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 // while they are uploaded.
 func (n *Network) program(s stage) (program []byte, shared workcmd.Chunks, err error) {
 	if !s.isShared() {
-		encoded, err := n.readPlan(s, 0, kernel.MaxInside)
+		encoded, err := n.readPlan(s, 0, interpreter.MaxInside)
 		if err == nil {
-			program, _, err = kernel.Program(encoded, s.plan.MemoryBytes)
+			program, _, err = interpreter.Program(encoded, s.plan.MemoryBytes)
 		}
 		return program, shared, err
 	}
@@ -140,7 +140,7 @@ func (n *Network) program(s stage) (program []byte, shared workcmd.Chunks, err e
 		runtime.GC() // The copies of earlier parts would otherwise double the heap.
 		return n.readPlan(s, int64(i)*workcmd.PartBytes, workcmd.PartBytes)
 	}
-	program, _ = kernel.Shared(s.plan.MemoryBytes)
+	program, _ = interpreter.Shared(s.plan.MemoryBytes)
 	return program, shared, nil
 }
 

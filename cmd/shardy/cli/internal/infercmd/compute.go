@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/localplan"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -49,7 +49,7 @@ func (w *workload) compute(ctx context.Context, a *core.App, api *core.Client, f
 // explain names the sample and the node at which a chunk has failed. It returns "" unless the
 // workers' diagnosis has both.
 func (w *workload) explain(failed *operatorv1.FailedChunk) string {
-	f, ok := kernel.ParseFailure(failed.Stderr)
+	f, ok := interpreter.ParseFailure(failed.Stderr)
 	c, known := w.inputChunk(failed)
 	if !ok || !known || int(failed.Stage) >= len(w.network.stages) {
 		return ""
@@ -70,7 +70,7 @@ func (w *workload) inputChunk(failed *operatorv1.FailedChunk) (c chunk, ok bool)
 	return w.chunks[*failed.InputChunk], true
 }
 
-func (w *workload) describeFailure(sample, stage int, f kernel.Failure) string {
+func (w *workload) describeFailure(sample, stage int, f interpreter.Failure) string {
 	where := "an unknown node"
 	if nodes := w.network.stages[stage].plan.Nodes; f.Node < len(nodes) {
 		where = nodes[f.Node]
@@ -151,11 +151,11 @@ func (w *workload) findBadSamples(ctx context.Context, first, count int, found f
 }
 
 // firstFailure computes samples locally, stage by stage. The failure is nil if they all succeed.
-func (w *workload) firstFailure(ctx context.Context, first, count int) (stage int, _ *kernel.Failure, err error) {
+func (w *workload) firstFailure(ctx context.Context, first, count int) (stage int, _ *interpreter.Failure, err error) {
 	data, err := w.samples.Read(first, count)
 	for stage = 0; err == nil && stage < len(w.network.stages); stage++ {
 		data, err = w.network.local.Run(ctx, w.network.stages[stage].plan, data)
-		if bad, ok := errors.AsType[*localplan.SampleError](err); ok {
+		if bad, ok := errors.AsType[*inference.SampleError](err); ok {
 			return stage, &bad.Failure, nil
 		}
 	}

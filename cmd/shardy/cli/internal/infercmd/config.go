@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
 )
 
 const maxConfigBytes = 16 << 20

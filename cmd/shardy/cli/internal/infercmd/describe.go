@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 // networkDescription is the --json output of "infer" without --input.

@@ -6,11 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/boxes"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/boxes"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 // boxFlags has the flags that go with --boxes.

@@ -16,13 +16,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 var familiesDir = flag.String("families", "testdata/families", "directory of the archives that TestFamilies runs")
@@ -159,7 +159,7 @@ func newFamilyWorker(t *testing.T) *familyWorker {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { box.Close() })
-	program, memory := kernel.Interpreter(32 << 20)
+	program, memory := interpreter.Interpreter(32 << 20)
 	if program, err = link.Bind(program, link.Settings{Memory: memory + 16<<20}); err != nil {
 		t.Fatal(err)
 	}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
-	"github.com/shardy-network/orchestrator/actors/network/shader"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/shader"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 // gpuKernel is a network compiled to a kernel for a fixed number of samples per chunk.
 type gpuKernel struct {
 	*shader.Kernel
-	parsed *kernel.Kernel
+	parsed *wgsl.Kernel
 }
 
 // listing returns the network's planned steps and buffers, from which compileKernel generates a GPU
@@ -42,9 +42,9 @@ func compileKernel(l *plan.Listing, samples int) (k gpuKernel, err error) {
 	if err != nil {
 		return k, err
 	}
-	k.parsed, err = kernel.Parse(k.Text)
+	k.parsed, err = wgsl.Parse(k.Text)
 	if err != nil {
-		if e, ok := errors.AsType[*kernel.Error](err); ok {
+		if e, ok := errors.AsType[*wgsl.Error](err); ok {
 			err = errors.New("the network is too large for a kernel: " + e.Text)
 		}
 	}

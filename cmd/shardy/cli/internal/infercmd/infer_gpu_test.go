@@ -8,15 +8,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
 // mustCompileKernel compiles g to a kernel for the given number of samples.
@@ -129,7 +129,7 @@ func compileWithPixels(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []by
 	if err != nil {
 		t.Fatal(err)
 	}
-	program, _, err := kernel.Program(p.Bytes, p.MemoryBytes)
+	program, _, err := interpreter.Program(p.Bytes, p.MemoryBytes)
 	if err != nil {
 		t.Fatal(err)
 	}

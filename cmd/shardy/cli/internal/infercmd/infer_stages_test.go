@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
 // The output of a network is bit for bit the same for any number of stages.
@@ -44,7 +44,7 @@ func TestStagesPreserveOutput(t *testing.T) {
 		}
 		data, largest := infertest.EncodeFloats(infertest.Sequence(80)), 0 // two samples
 		for _, p := range plans {
-			program, _, err := kernel.Program(p.Bytes, p.MemoryBytes)
+			program, _, err := interpreter.Program(p.Bytes, p.MemoryBytes)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,12 +9,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/localplan"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/mapped"
+	"github.com/shardy-network/orchestrator/gateway/client/inference"
 )
 
 // A Network is an ONNX model with its execution plan, or with the reason why it could not be
@@ -31,7 +30,7 @@ type Network struct {
 	sizes           map[string][]int // input shapes from --size
 	pixels          *plan.Pixels     // pixel normalisation; nil unless the input is images
 	requestedStages int              // 0 means as many as necessary
-	local           localplan.Runner // evaluates the constant parts of the network, and has its open files
+	local           inference.Runner // evaluates the constant parts of the network, and has its open files
 	jobMemory       uint64           // memory available to a job, in bytes
 	maxOutput       uint64           // the value of --max-output
 	// variants, if not nil, replaces sizes with the input shapes of each variant of the plan. variantOf
@@ -59,7 +58,7 @@ type NetworkOptions struct {
 // OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
 // be described; an invalid file is.
 func OpenNetwork(a *core.App, file string, o NetworkOptions) (*Network, error) {
-	files := new(mapped.Files)
+	files := new(inference.MappedFiles)
 	data, err := readModel(a, files, file)
 	if err != nil {
 		return nil, err
@@ -78,7 +77,7 @@ func OpenNetwork(a *core.App, file string, o NetworkOptions) (*Network, error) {
 }
 
 // readModel returns the contents of a model file, which it adds to files.
-func readModel(a *core.App, files *mapped.Files, file string) ([]byte, error) {
+func readModel(a *core.App, files *inference.MappedFiles, file string) ([]byte, error) {
 	info, err := os.Stat(file)
 	if file == "-" || err != nil || !info.Mode().IsRegular() {
 		return a.ReadInputWith(files.Spool, file, onnx.MaxBytes)
@@ -97,16 +96,16 @@ func (n *Network) Close() error { return n.local.Files.Close() }
 
 // NewNetwork is like [OpenNetwork], but takes the contents of the model file.
 func NewNetwork(file string, data []byte, o NetworkOptions) (*Network, error) {
-	return newNetwork(file, data, new(mapped.Files), o)
+	return newNetwork(file, data, new(inference.MappedFiles), o)
 }
 
-func newNetwork(file string, data []byte, files *mapped.Files, o NetworkOptions) (n *Network, err error) {
+func newNetwork(file string, data []byte, files *inference.MappedFiles, o NetworkOptions) (n *Network, err error) {
 	n = &Network{
 		file:            file,
 		bytes:           len(data),
 		requestedStages: o.Stages,
 		jobMemory:       cmp.Or(o.JobMiB<<20, defaultJobMemory),
-		local:           localplan.Runner{Files: files, CacheDir: cachedir.Resolve("", "compiled")},
+		local:           inference.Runner{Files: files, CacheDir: cachedir.Resolve("", "compiled")},
 	}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)

@@ -13,9 +13,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
 )
 
 // startRecording implements --provenance for the command c.

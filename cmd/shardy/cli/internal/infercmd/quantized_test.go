@@ -6,10 +6,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
 // Sums of quantised values are exact even where float32 would lose precision. The reference is

@@ -2,8 +2,8 @@ package infercmd
 
 import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 // report prints a message, which --json lists among the notes. Unlike a note, it is printed after any number of others.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/network/kernel"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
@@ -159,7 +159,7 @@ func largestNeeds(stages []stage) (memory, weights, passed uint64) {
 func (n *Network) split(count int) (stages []stage, err error) {
 	plans, err := n.whole.Split(count)
 	for _, p := range plans {
-		_, memory := kernel.Shared(p.MemoryBytes) // An embedded plan needs the same.
+		_, memory := interpreter.Shared(p.MemoryBytes) // An embedded plan needs the same.
 		stages = append(stages, stage{plan: p, memory: memory, twoCopies: n.twoCopies})
 	}
 	return stages, err
@@ -203,7 +203,7 @@ func (n *Network) computeLocally(ctx context.Context, data []byte) ([]byte, erro
 }
 
 // isShared reports whether the stage's plan is too large to embed in the program.
-func (s *stage) isShared() bool { return s.plan.Size() > kernel.MaxInside }
+func (s *stage) isShared() bool { return s.plan.Size() > interpreter.MaxInside }
 
 // formatStages describes the stages: their number, the size of their weights, and the data passed
 // between them.
@@ -273,7 +273,7 @@ func (s *stage) settings(c cost, maxMemory uint64) link.Settings {
 	}
 	set := link.Settings{Memory: min(s.jobMemory(c), maxMemory)}
 	if s.isShared() {
-		set.Files = []link.File{{Name: kernel.File, Shared: uint32(s.plan.Size())}}
+		set.Files = []link.File{{Name: interpreter.File, Shared: uint32(s.plan.Size())}}
 	}
 	return set
 }

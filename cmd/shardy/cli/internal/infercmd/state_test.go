@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 )
 
 func TestStateInputs(t *testing.T) {

@@ -3,7 +3,7 @@ package infercmd
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
 
 func addTableFlags(o *dataset.TableOptions, c *cobra.Command) {

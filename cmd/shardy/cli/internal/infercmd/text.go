@@ -10,14 +10,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/textmodel"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenize"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/textmodel"
 )
 
 const maxTokenizerBytes = 256 << 20
@@ -138,7 +137,7 @@ func newTextNetwork(a *core.App, n *Network, f *inferFlags, texts int) (*textNet
 	if err != nil {
 		return nil, err
 	}
-	tokenizer, err := tokenize.Parse(data)
+	tokenizer, err := textmodel.ParseTokenizer(data)
 	if err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}

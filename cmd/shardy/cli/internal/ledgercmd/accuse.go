@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -57,7 +57,7 @@ func accuseLog(ctx context.Context, a *core.App, s *txFlags, files []string, acc
 			return err
 		}
 	}
-	origin, err := ledgerverify.CheckConflictingCheckpoints(pair[0], pair[1])
+	origin, err := verify.CheckConflictingCheckpoints(pair[0], pair[1])
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func accuseLog(ctx context.Context, a *core.App, s *txFlags, files []string, acc
 	if err := a.Confirm("accuse %x of signing two conflicting logs", accused); err != nil {
 		return err
 	}
-	return sendTransaction(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{
+	return sendTransaction(ctx, a, s, verify.EquivocationAction(&ledgerv1.Equivocation{
 		Kind: &ledgerv1.Equivocation_Checkpoints{Checkpoints: &ledgerv1.CheckpointPair{Orchestrator: accused, First: pair[0], Second: pair[1]}},
 	}))
 }
@@ -89,7 +89,7 @@ func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string)
 	if err != nil {
 		return err
 	}
-	pairs, err := ledgerverify.ConflictingVotes(data)
+	pairs, err := verify.ConflictingVotes(data)
 	if err != nil {
 		return core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
@@ -100,7 +100,7 @@ func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string)
 	}
 	var errs []error
 	for _, p := range pairs {
-		errs = append(errs, sendTransaction(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})))
+		errs = append(errs, sendTransaction(ctx, a, s, verify.EquivocationAction(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})))
 	}
 	return cmp.Or(errs...)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 )
 
 func ledgerAddress(a *core.App) *cobra.Command {

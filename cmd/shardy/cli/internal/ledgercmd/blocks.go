@@ -11,8 +11,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -174,7 +174,7 @@ func parseBlock(text string) (*operatorv1.GetBlockRequest, error) {
 	if err != nil {
 		return nil, core.Usagef("block %q: want a height or a full hash", text)
 	}
-	return ledgerverify.BlockRequest(height), nil
+	return verify.BlockRequest(height), nil
 }
 
 func ledgerBlock(a *core.App) *cobra.Command {
@@ -202,11 +202,11 @@ func showBlock(a *core.App, res *operatorv1.GetBlockResponse) error {
 	encoded := res.GetBlock().GetBlock()
 	h, err := light.ParseHeader("", encoded.GetHeader())
 	if err != nil {
-		return ledgerverify.ClassifyError(err)
+		return verify.ClassifyError(err)
 	}
-	txs := make([]ledgerverify.Transaction, len(encoded.GetTransactions()))
+	txs := make([]verify.Transaction, len(encoded.GetTransactions()))
 	for i, tx := range encoded.GetTransactions() {
-		if txs[i], err = ledgerverify.DecodeTransaction(tx); err != nil {
+		if txs[i], err = verify.DecodeTransaction(tx); err != nil {
 			return err
 		}
 	}

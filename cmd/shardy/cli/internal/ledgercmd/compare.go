@@ -7,7 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -17,8 +17,8 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 	if len(addresses) < 2 {
 		return core.Usagef("--at: give at least two orchestrators")
 	}
-	peers := make([]ledgerverify.Peer, len(addresses))
-	c := ledgerverify.Comparison{Agree: true}
+	peers := make([]verify.Peer, len(addresses))
+	c := verify.Comparison{Agree: true}
 	for i, text := range addresses {
 		clean, err := cmdline.CleanAddress(text)
 		if err != nil {
@@ -27,7 +27,7 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 		// Send no token. The configured token is for one orchestrator and must not leak to the
 		// others, and the ledger API is public.
 		api := core.DialAt("", clean)
-		p := ledgerverify.Peer{Address: clean, Source: api}
+		p := verify.Peer{Address: clean, Source: api}
 		p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
 		if err != nil {
 			return fmt.Errorf("%s: %w", clean, err)
@@ -62,7 +62,7 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 	return err
 }
 
-func showComparison(a *core.App, c ledgerverify.Comparison) error {
+func showComparison(a *core.App, c verify.Comparison) error {
 	verdict := fmt.Sprintf("the orchestrators agree on block %d", c.Height)
 	switch {
 	case c.Fork != nil:

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -17,7 +17,7 @@ import (
 // FuzzProofFile checks that no proof file can prove a false balance for the test account.
 func FuzzProofFile(f *testing.F) {
 	m := chaintest.New(f, 4, 2)
-	root, err := ledgerverify.ParseGenesis(m.Genesis)
+	root, err := verify.ParseGenesis(m.Genesis)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -28,14 +28,14 @@ func FuzzProofFile(f *testing.F) {
 		f.Fatal(err)
 	}
 	key := chaintest.Public(chaintest.Key(1000))
-	place, _, err := ledgerverify.StateKey(ledgerverify.AccountRequest(key))
+	place, _, err := verify.StateKey(verify.AccountRequest(key))
 	if err != nil {
 		f.Fatal(err)
 	}
 	truth, _ := m.State.Account(key)
 	before, _ := root.State.Account(key)
 	seed, err := proto.Marshal(&operatorv1.ProofFile{
-		Genesis: root.Hash[:], Place: ledgerverify.AccountRequest(key),
+		Genesis: root.Hash[:], Place: verify.AccountRequest(key),
 		State: &operatorv1.GetProofResponse{Header: last.Block.Header, Certificate: certificate, Proof: m.State.Prove(place)},
 	})
 	if err != nil {
@@ -47,7 +47,7 @@ func FuzzProofFile(f *testing.F) {
 		if proto.Unmarshal(data, file) != nil {
 			return
 		}
-		h, err := ledgerverify.CheckProof(root, file)
+		h, err := verify.CheckProof(root, file)
 		if err != nil {
 			return
 		}
@@ -101,7 +101,7 @@ func FuzzGenesisFile(f *testing.F) {
 	f.Add(chaintest.New(f, 1, 1).Genesis)
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, data []byte) {
-		root, err := ledgerverify.ParseGenesis(data)
+		root, err := verify.ParseGenesis(data)
 		if err != nil {
 			return
 		}

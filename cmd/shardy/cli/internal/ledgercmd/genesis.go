@@ -15,10 +15,10 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/mesh"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -55,7 +55,7 @@ func genesisCreate(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			root, err := ledgerverify.ParseGenesis(encoded)
+			root, err := verify.ParseGenesis(encoded)
 			if err != nil {
 				return core.Usagef("%w%s", err, stakeHint(g))
 			}
@@ -228,7 +228,7 @@ func genesisShow(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			root, err := ledgerverify.ParseGenesis(encoded)
+			root, err := verify.ParseGenesis(encoded)
 			if err != nil {
 				return core.Exitf(core.ExitRefused, "%s: %w", args[0], err)
 			}
@@ -242,7 +242,7 @@ func genesisShow(a *core.App) *cobra.Command {
 	}
 }
 
-func showGenesis(a *core.App, root *ledgerverify.Genesis) error {
+func showGenesis(a *core.App, root *verify.Genesis) error {
 	g := root.Document
 	pairs := []any{
 		"chain", g.ChainId, "hash", core.Hex(root.Hash[:]), "begins", core.FormatTime(g.TimeUs), "money", core.FormatMoney(root.State.Supply().Total),

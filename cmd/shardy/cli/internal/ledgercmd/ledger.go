@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -174,11 +174,11 @@ func ledgerBalance(a *core.App) *cobra.Command {
 
 // balanceResult is the --json output of "ledger balance".
 type balanceResult struct {
-	Key      string                     `json:"key"`
-	Known    bool                       `json:"known"`
-	Account  any                        `json:"account,omitempty"`
-	Height   uint64                     `json:"height"`
-	Verified *ledgerverify.Verification `json:"verified,omitempty"`
+	Key      string               `json:"key"`
+	Known    bool                 `json:"known"`
+	Account  any                  `json:"account,omitempty"`
+	Height   uint64               `json:"height"`
+	Verified *verify.Verification `json:"verified,omitempty"`
 }
 
 func showBalance(ctx context.Context, a *core.App, api *core.Client, key []byte, genesis string) error {
@@ -186,7 +186,7 @@ func showBalance(ctx context.Context, a *core.App, api *core.Client, key []byte,
 	if err != nil {
 		return err
 	}
-	entry, err := ledgerverify.FetchValue(ctx, api, root, ledgerverify.AccountRequest(key))
+	entry, err := verify.FetchValue(ctx, api, root, verify.AccountRequest(key))
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -98,7 +98,7 @@ func (f proofFlags) request(ctx context.Context, api *core.Client, args []string
 	if len(args) > 0 {
 		var key []byte
 		key, err = api.ResolveAccount(ctx, args[0])
-		err = add(ledgerverify.AccountRequest(key), err)
+		err = add(verify.AccountRequest(key), err)
 	}
 	if f.anchor != "" && err == nil {
 		var key []byte
@@ -176,13 +176,13 @@ func writeProof(ctx context.Context, a *core.App, args []string, f proofFlags) e
 	if err != nil {
 		return err
 	}
-	file, err := ledgerverify.FetchProof(ctx, api, root, req)
+	file, err := verify.FetchProof(ctx, api, root, req)
 	if err != nil {
 		return err
 	}
-	h, err := ledgerverify.CheckProof(root, file)
+	h, err := verify.CheckProof(root, file)
 	if err != nil {
-		return ledgerverify.ClassifyError(err)
+		return verify.ClassifyError(err)
 	}
 	encoded, err := proto.Marshal(file)
 	if err != nil {
@@ -216,7 +216,7 @@ func checkProofFile(a *core.App, args []string, f proofFlags) error {
 	if err := proto.Unmarshal(encoded, file); err != nil {
 		return core.Exitf(core.ExitRefused, "%s is not a proof file: %w", f.check, err)
 	}
-	h, err := ledgerverify.CheckProof(root, file)
+	h, err := verify.CheckProof(root, file)
 	if err != nil {
 		return core.Exitf(core.ExitRefused, "%s failed verification: %w", f.check, err)
 	}
@@ -224,7 +224,7 @@ func checkProofFile(a *core.App, args []string, f proofFlags) error {
 }
 
 // showProof prints the state entry that a verified proof establishes.
-func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h ledgerverify.StateValue) error {
+func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h verify.StateValue) error {
 	if a.JSON {
 		doc := map[string]any{
 			"file":     name,

@@ -10,8 +10,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -74,16 +74,16 @@ func workerReceipts(a *core.App) *cobra.Command {
 
 // loadReceipts returns the stored receipts that match the flags, newest first. It skips receipts
 // with an invalid signature.
-func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, error) {
+func loadReceipts(a *core.App, f receiptFlags) ([]*verify.ReceiptRow, error) {
 	dir := f.dir
 	if dir == "" {
 		dir = receipts.Beside(f.keyFile)
 	}
-	var rows []*ledgerverify.ReceiptRow
+	var rows []*verify.ReceiptRow
 	entries, invalid := 0, 0
 	torn, err := receipts.Read(dir, func(k *workerv1.KeptReceipt) bool {
 		entries++
-		more, ok := ledgerverify.ReceiptRows(k)
+		more, ok := verify.ReceiptRows(k)
 		if !ok {
 			invalid++
 		}
@@ -106,7 +106,7 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 	if invalid > 0 {
 		a.Logf("skipped %d entries in %s that are not signed by the orchestrator they name", invalid, dir)
 	}
-	slices.SortStableFunc(rows, func(x, y *ledgerverify.ReceiptRow) int { return int(min(max(y.AtUs-x.AtUs, -1), 1)) })
+	slices.SortStableFunc(rows, func(x, y *verify.ReceiptRow) int { return int(min(max(y.AtUs-x.AtUs, -1), 1)) })
 	if f.limit > 0 && len(rows) > int(f.limit) {
 		a.Logf("%d older receipts are not shown: use --limit 0 to show all", len(rows)-int(f.limit))
 		rows = rows[:f.limit]
@@ -116,10 +116,10 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 
 // printReceipts prints rows as a table or as JSON. If checked is set, the table includes the
 // ledger's columns.
-func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) error {
+func printReceipts(a *core.App, rows []*verify.ReceiptRow, checked bool) error {
 	if a.JSON {
 		if rows == nil {
-			rows = []*ledgerverify.ReceiptRow{}
+			rows = []*verify.ReceiptRow{}
 		}
 		return a.PrintJSON(map[string]any{"receipts": rows})
 	}
@@ -149,9 +149,9 @@ func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) e
 }
 
 // verdictText formats the outcome of checking a receipt against the ledger, for the LEDGER column.
-func verdictText(c *ledgerverify.ReceiptResult) string {
+func verdictText(c *verify.ReceiptResult) string {
 	text := strings.ReplaceAll(c.Verdict, "_", " ")
-	if c.Verdict == ledgerverify.VerdictCheated && c.Proven {
+	if c.Verdict == verify.VerdictCheated && c.Proven {
 		text += ": proven"
 	}
 	return text
@@ -162,7 +162,7 @@ func shortHash(hex string) string { return hex[:min(16, len(hex))] }
 
 // checkReceipts looks up each recorded result in the ledger, and then prints the outcomes or
 // exports a claim.
-func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ledgerverify.ReceiptRow) error {
+func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*verify.ReceiptRow) error {
 	api, err := a.Dial()
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*led
 	if !trusted {
 		a.Logf("the genesis %x came from the orchestrator: use --genesis to give one that you trust", root.Hash)
 	}
-	claims, err := ledgerverify.CheckReceipts(ctx, api, root, rows)
+	claims, err := verify.CheckReceipts(ctx, api, root, rows)
 	if err != nil {
 		return err
 	}

@@ -9,14 +9,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/claim"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 // exportClaim writes a claim: the proof that an orchestrator recorded this worker's result and then
 // settled the job with that result without paying the worker. It returns an error unless claims has
 // exactly one element.
-func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *ledgerverify.Genesis, claims []*ledgerv1.Claim, rows []*ledgerverify.ReceiptRow) error {
+func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *verify.Genesis, claims []*ledgerv1.Claim, rows []*verify.ReceiptRow) error {
 	switch n := len(claims); {
 	case n == 0:
 		if err := printReceipts(a, rows, true); err != nil {
@@ -65,14 +65,14 @@ func verifyClaim(a *core.App, f receiptFlags) error {
 }
 
 // showClaim prints the facts that a verified claim establishes.
-func showClaim(a *core.App, name string, size int, root *ledgerverify.Genesis, v claim.Verdict) error {
+func showClaim(a *core.App, name string, size int, root *verify.Genesis, v claim.Verdict) error {
 	paid := make([]string, len(v.Paid))
 	for i, key := range v.Paid {
 		paid[i] = hex.EncodeToString(key)
 	}
 	if a.JSON {
 		return a.PrintJSON(map[string]any{
-			"file": name, "bytes": size, "verdict": ledgerverify.VerdictCheated, "proven": true, "chain_id": v.Chain, "genesis": core.Hex(root.Hash[:]),
+			"file": name, "bytes": size, "verdict": verify.VerdictCheated, "proven": true, "chain_id": v.Chain, "genesis": core.Hex(root.Hash[:]),
 			"orchestrator": core.Hex(v.Orchestrator), "worker": core.Hex(v.Worker), "job": v.Job, "slot": v.Slot, "token": v.Token,
 			"checksum": core.Hex(v.Checksum), "recorded_us": v.RecordedUs, "transaction": core.Hex(v.Transaction[:]), "block": core.Hex(v.Block[:]),
 			"height": v.Height, "time_us": v.TimeUs, "price": v.Price, "paid": paid,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 )
 
 func genesisFlag(c *cobra.Command, to *string) {
@@ -18,7 +18,7 @@ func genesisFlag(c *cobra.Command, to *string) {
 // trustedGenesis returns the genesis that the --genesis flag or the context names, or nil if
 // neither does. A file is read locally. For a hash, the genesis is fetched from the orchestrator
 // and must have that hash.
-func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (*ledgerverify.Genesis, error) {
+func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (*verify.Genesis, error) {
 	if given == "" {
 		r, err := a.ResolveSettings()
 		if err != nil {
@@ -32,7 +32,7 @@ func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given st
 	case !core.IsHex32(given):
 		return readGenesisFile(a, given)
 	}
-	root, err := ledgerverify.FetchGenesis(ctx, api)
+	root, err := verify.FetchGenesis(ctx, api)
 	if err != nil {
 		return nil, err
 	}
@@ -44,20 +44,20 @@ func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given st
 
 // trustedOrFetchedGenesis returns the trusted genesis if there is one, and otherwise the one that
 // the orchestrator reports.
-func trustedOrFetchedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (root *ledgerverify.Genesis, trusted bool, err error) {
+func trustedOrFetchedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (root *verify.Genesis, trusted bool, err error) {
 	if root, err = trustedGenesis(ctx, a, api, given); root != nil || err != nil {
 		return root, true, err
 	}
-	root, err = ledgerverify.FetchGenesis(ctx, api)
+	root, err = verify.FetchGenesis(ctx, api)
 	return root, false, err
 }
 
-func readGenesisFile(a *core.App, name string) (*ledgerverify.Genesis, error) {
+func readGenesisFile(a *core.App, name string) (*verify.Genesis, error) {
 	encoded, err := a.ReadBinary(name, ledger.MaxGenesisBytes)
 	if err != nil {
 		return nil, err
 	}
-	root, err := ledgerverify.ParseGenesis(encoded)
+	root, err := verify.ParseGenesis(encoded)
 	if err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", name, err)
 	}

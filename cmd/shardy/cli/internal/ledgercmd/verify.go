@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 )
 
 func ledgerVerify(a *core.App) *cobra.Command {
@@ -50,7 +50,7 @@ func verifyLedger(ctx context.Context, a *core.App, genesis string, from uint64)
 	if err != nil {
 		return err
 	}
-	r, err := ledgerverify.VerifyChain(ctx, api, root, status, from)
+	r, err := verify.VerifyChain(ctx, api, root, status, from)
 	r.Trusted = trusted
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func verifyLedger(ctx context.Context, a *core.App, genesis string, from uint64)
 	return err
 }
 
-func showChain(a *core.App, r ledgerverify.ChainReport) error {
+func showChain(a *core.App, r verify.ChainReport) error {
 	verdict := "good: every block is linked and certified, and was re-executed"
 	switch {
 	case r.Bad != nil:

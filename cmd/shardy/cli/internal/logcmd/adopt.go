@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
@@ -60,15 +60,15 @@ func storeFlags(c *cobra.Command, to *Flags) {
 
 // openStores opens the log that the flags select, and the blob store at the location bucket. The
 // caller must close both.
-func openStores(ctx context.Context, from Flags, bucket string) (s deployment.Stores, err error) {
-	if err := deployment.RefuseBackup(from.Dir); err != nil {
+func openStores(ctx context.Context, from Flags, bucket string) (s storage.Stores, err error) {
+	if err := storage.RefuseBackup(from.Dir); err != nil {
 		return s, core.Exitf(core.ExitRefused, "%w", err)
 	}
 	s.Dir = from.Dir
 	if from.URI != "" {
-		s.Guard = deployment.NewGuard()
+		s.Guard = storage.NewGuard()
 		s.Log, err = OpenRemote(ctx, from.URI, s.Guard)
-	} else if err = deployment.RefuseNewLog(from.Dir); err == nil {
+	} else if err = storage.RefuseNewLog(from.Dir); err == nil {
 		s.Log, err = OpenLog(from.Dir)
 	}
 	if err != nil {
@@ -80,25 +80,25 @@ func openStores(ctx context.Context, from Flags, bucket string) (s deployment.St
 	return s, nil
 }
 
-func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res deployment.Adopted, err error) {
+func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res storage.Adopted, err error) {
 	if _, err := os.Stat(from.Dir); err != nil {
 		return res, err
 	}
-	s, err := openStores(ctx, from, cmp.Or(from.Blobs, deployment.BlobDir(from.Dir)))
+	s, err := openStores(ctx, from, cmp.Or(from.Blobs, storage.BlobDir(from.Dir)))
 	if err != nil {
 		return res, err
 	}
 	defer func() { err = errors.Join(err, s.Bucket.Close(), s.Log.Close()) }()
-	m, err := deployment.LastMove(ctx, s.Log)
+	m, err := storage.LastMove(ctx, s.Log)
 	if err == nil {
 		err = m.CheckReclaim(ctx, s.Log)
 	}
 	switch {
 	case err != nil:
 		return res, err
-	case m.State == deployment.Arriving && !reclaim:
+	case m.State == storage.Arriving && !reclaim:
 		return res, fmt.Errorf("%w. Only if that log is lost, `shardy log adopt --reclaim` returns to this one, without the events that were not copied", m.Refusal())
-	case m.State == deployment.Left && !reclaim:
+	case m.State == storage.Left && !reclaim:
 		return res, m.Refusal()
 	}
 	if err := m.CompleteDecision(ctx, s.Log); err != nil {
@@ -117,7 +117,7 @@ func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res depl
 }
 
 // recordLoss records a restore if the log has lost events.
-func recordLoss(ctx context.Context, a *core.App, s deployment.Stores) error {
+func recordLoss(ctx context.Context, a *core.App, s storage.Stores) error {
 	var key ed25519.PrivateKey
 	if keys, err := identity.NewCluster(s.Dir); err == nil {
 		key = ed25519.NewKeyFromSeed(keys.Server[:])

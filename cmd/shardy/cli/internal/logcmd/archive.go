@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 )
 
 // archiveResult is the --json output of "log archive".
@@ -45,7 +45,7 @@ func logArchive(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			res := archiveResult{uint64(until), uint64(head), deployment.ArchiveDir(LogDir(dir))}
+			res := archiveResult{uint64(until), uint64(head), storage.ArchiveDir(LogDir(dir))}
 			if a.JSON {
 				return a.PrintJSON(res)
 			}

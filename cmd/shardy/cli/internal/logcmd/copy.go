@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/logcopy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
@@ -95,7 +95,7 @@ func printCopy(a *core.App, f copyFlags, res logcopy.Result) error {
 
 // bucketToCopy checks the data directory, and returns the location of the blob store.
 func bucketToCopy(f copyFlags) (string, error) {
-	if err := deployment.RefuseBackup(f.dir); err != nil {
+	if err := storage.RefuseBackup(f.dir); err != nil {
 		return "", core.Exitf(core.ExitRefused, "%w", err)
 	}
 	if _, err := os.Stat(f.dir); err != nil {
@@ -108,7 +108,7 @@ func bucketToCopy(f copyFlags) (string, error) {
 	}
 	at := f.blobs
 	if at == "" {
-		at = deployment.BlobDir(f.dir)
+		at = storage.BlobDir(f.dir)
 	}
 	if _, err := os.Stat(at); err != nil && !strings.Contains(f.blobs, "://") {
 		return "", fmt.Errorf("no blob store; give --blobs the value of serve --blob-url: %w", err)
@@ -121,12 +121,12 @@ func copyLog(ctx context.Context, a *core.App, f copyFlags) (res logcopy.Result,
 	if err != nil {
 		return res, err
 	}
-	dir, err := filepath.Abs(deployment.LogDir(f.dir))
+	dir, err := filepath.Abs(storage.LogDir(f.dir))
 	if err != nil {
 		return res, err
 	}
 	uri := f.to + f.from // One of them is empty.
-	remote, err := OpenRemote(ctx, uri, deployment.NewGuard())
+	remote, err := OpenRemote(ctx, uri, storage.NewGuard())
 	if err != nil {
 		return res, err
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
@@ -25,10 +25,10 @@ func Command(a *core.App) *cobra.Command {
 
 // LogDir returns the directory of the event log within a data directory or a backup.
 func LogDir(dataDir string) string {
-	if deployment.IsBackup(dataDir) {
+	if storage.IsBackup(dataDir) {
 		return dataDir
 	}
-	return deployment.LogDir(dataDir)
+	return storage.LogDir(dataDir)
 }
 
 // requireLog returns an error if dataDir has no event log, because opening it would create an empty

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 )
 
 // describeMove says why the log whose last move is m is not the deployment's current log.
-func describeMove(m deployment.Move) string {
-	if m.State == deployment.Arriving {
+func describeMove(m storage.Move) string {
+	if m.State == storage.Arriving {
 		return fmt.Sprintf("this log is an unfinished copy of %q", m.Other)
 	}
 	return fmt.Sprintf("the deployment has moved from this log to %q", m.Other)
@@ -22,7 +22,7 @@ func describeMove(m deployment.Move) string {
 // because the command itself reports a log that is damaged or unavailable, and an auditor may lack
 // access to system streams.
 func warnIfMoved(ctx context.Context, w io.Writer, log events.Log) {
-	if m, err := deployment.LastMove(ctx, log); err == nil && !m.Usable() {
+	if m, err := storage.LastMove(ctx, log); err == nil && !m.Usable() {
 		fmt.Fprintln(w, core.OneLine("warning: "+describeMove(m)+", which may have later events"))
 	}
 }
@@ -35,7 +35,7 @@ func (l *Flags) WarnIfMoved(ctx context.Context, log events.Log) {
 
 // refuseOldBackup returns an error unless the log is the deployment's current log.
 func refuseOldBackup(ctx context.Context, log events.Log) error {
-	m, err := deployment.LastMove(ctx, log)
+	m, err := storage.LastMove(ctx, log)
 	if err != nil || m.Usable() {
 		return err
 	}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/backup"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/logcopy"
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
@@ -96,7 +96,7 @@ func restore(ctx context.Context, a *core.App, source string, f restoreFlags) (r
 		cfg.Checkpoints = append(cfg.Checkpoints, signed)
 	}
 	if f.to.URI != "" {
-		log, openErr := OpenRemote(ctx, f.to.URI, deployment.NewGuard())
+		log, openErr := OpenRemote(ctx, f.to.URI, storage.NewGuard())
 		if openErr != nil {
 			return res, openErr
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections"
@@ -81,7 +81,7 @@ func bucketToSweep(from Flags) (at string, none bool, err error) {
 	case from.Dir == "":
 		return "", false, core.Usagef("--log requires --blobs or --data-dir to locate the blob store")
 	}
-	at = deployment.BlobDir(from.Dir)
+	at = storage.BlobDir(from.Dir)
 	_, err = os.Stat(at)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && from.URI == "":
@@ -150,7 +150,7 @@ const missingIdentityHint = "Start the orchestrator once with this version and i
 // log for the store: an earlier release left the embedded log behind when a data directory moved to
 // a remote log, and the newer blobs may belong to that remote log.
 func refuseNewerContent(ctx context.Context, log events.Log, store *blobs.Store, referenced projections.BlobSet) error {
-	last, err := deployment.LastEvent(ctx, log, 0)
+	last, err := storage.LastEvent(ctx, log, 0)
 	if err != nil {
 		return err
 	}

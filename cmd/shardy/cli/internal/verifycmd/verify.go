@@ -16,13 +16,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 )
 
 const help = `Check the files of a run that was made with --provenance FILE. This needs no orchestrator, and no trust in its operator, its workers or FILE.
@@ -109,7 +109,7 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 		return report, provenance.Uncheckedf("this release cannot check the command %.40q", s.Command[0])
 	}
 	start, startErr := os.Getwd()
-	runtimes, err := runtimedir.Default("")
+	runtimes, err := pythonjob.DefaultDir("")
 	if err := cmp.Or(startErr, err); err != nil {
 		return report, provenance.Uncheckedf("%v", err)
 	}
@@ -227,10 +227,10 @@ func (r result) print(a *core.App) error {
 	}
 	words := []string{"shardy"}
 	if r.Directory != "." {
-		words = []string{"cd", quoting.Shell(r.Directory), "&& shardy"}
+		words = []string{"cd", safetext.QuoteShell(r.Directory), "&& shardy"}
 	}
 	for _, word := range r.Command {
-		words = append(words, quoting.Shell(word))
+		words = append(words, safetext.QuoteShell(word))
 	}
 	lines := []string{
 		"command: " + strings.Join(words, " "),

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/nativerun"

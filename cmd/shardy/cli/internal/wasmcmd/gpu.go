@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
@@ -22,13 +22,13 @@ func GPUCommand(a *core.App) *cobra.Command {
 
 // kernelLintResult is the --json output of "gpu lint".
 type kernelLintResult struct {
-	Name        string        `json:"name"`
-	Cost        uint64        `json:"cost"`
-	InputBytes  int           `json:"input_bytes"`
-	OutputBytes int           `json:"output_bytes"`
-	MemoryBytes uint64        `json:"memory_bytes"`
-	Passes      []kernel.Pass `json:"passes"`
-	Shader      string        `json:"shader"`
+	Name        string      `json:"name"`
+	Cost        uint64      `json:"cost"`
+	InputBytes  int         `json:"input_bytes"`
+	OutputBytes int         `json:"output_bytes"`
+	MemoryBytes uint64      `json:"memory_bytes"`
+	Passes      []wgsl.Pass `json:"passes"`
+	Shader      string      `json:"shader"`
 }
 
 func gpuLint(a *core.App) *cobra.Command {
@@ -37,7 +37,7 @@ func gpuLint(a *core.App) *cobra.Command {
 		Use: "lint FILE", Short: "Validate a kernel and show its cost in fuel (instructions)", Args: cobra.ExactArgs(1),
 		Example: "  shardy gpu lint primes.wgsl",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			text, err := a.ReadInput(args[0], kernel.MaxBytes+1)
+			text, err := a.ReadInput(args[0], wgsl.MaxBytes+1)
 			if err != nil {
 				return err
 			}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
@@ -80,7 +80,7 @@ func gpuRun(a *core.App) *cobra.Command {
 			if a.JSON && outputFile == "-" {
 				outputFile = ""
 			}
-			text, err := a.ReadInput(args[0], kernel.MaxBytes+1)
+			text, err := a.ReadInput(args[0], wgsl.MaxBytes+1)
 			if err != nil {
 				return err
 			}
@@ -88,7 +88,7 @@ func gpuRun(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			input, err := a.ReadInput(inputFile, kernel.MaxMemory)
+			input, err := a.ReadInput(inputFile, wgsl.MaxMemory)
 			if err != nil {
 				return err
 			}
@@ -170,7 +170,7 @@ func reportKernelRun(ctx context.Context, a *core.App, r kernelRunResult, output
 }
 
 // runOnCPU runs the kernel's twin, the equivalent WebAssembly module, on the CPU.
-func runOnCPU(ctx context.Context, k *kernel.Kernel, input []byte) ([]byte, error) {
+func runOnCPU(ctx context.Context, k *wgsl.Kernel, input []byte) ([]byte, error) {
 	_, module, _ := k.Twin()
 	return runKernelModule(ctx, k, module, k.Cost(), input)
 }
@@ -180,7 +180,7 @@ const maxSpotCheckWords = 1000
 // spotCheck picks random words of a GPU's output, recomputes on the CPU the workgroups that write
 // them, and compares the results. count is the number of recomputed workgroups.
 func spotCheck(
-	ctx context.Context, k *kernel.Kernel, input, output []byte, words int,
+	ctx context.Context, k *wgsl.Kernel, input, output []byte, words int,
 ) (count int, agrees bool, err error) {
 	sampled := make([]int, words)
 	var groups [][3]uint32
@@ -203,11 +203,11 @@ func spotCheck(
 	if err != nil {
 		return 0, false, err
 	}
-	return len(groups), kernel.Fits(part, output, sampled), nil
+	return len(groups), wgsl.Fits(part, output, sampled), nil
 }
 
 // runKernelModule runs a WebAssembly module that was generated from k, in a new sandbox.
-func runKernelModule(ctx context.Context, k *kernel.Kernel, module []byte, fuel uint64, input []byte) ([]byte, error) {
+func runKernelModule(ctx context.Context, k *wgsl.Kernel, module []byte, fuel uint64, input []byte) ([]byte, error) {
 	box, err := sandbox.New(sandbox.Config{
 		MaxModuleMemory: max(k.Memory(), 1<<26),
 		MaxPayload:      max(uint64(len(input)), 1<<26),

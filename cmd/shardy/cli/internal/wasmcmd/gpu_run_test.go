@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 )
 
 // TestSpotCheck checks two simulated GPU results: the correct one, and one with a single flipped
@@ -16,7 +16,7 @@ func TestSpotCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := kernel.Parse(text)
+	k, err := wgsl.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}

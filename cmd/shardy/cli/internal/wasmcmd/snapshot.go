@@ -12,8 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/prepare"
 )
 
 // snapshotResult is the --json output of "wasm snapshot".
@@ -49,8 +49,8 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 				Engine: engine, RunTimeout: cmp.Or(timeout, noTimeout), CacheDir: cachedir.Resolve(cacheDir, "compiled"),
 			}
 			defer a.Waiting("the program to compile and run its initialiser")()
-			taken, err := snapshot.Take(ctx, box, module, workcmd.SharedData(&program.SharedData))
-			if refusal, ok := errors.AsType[*snapshot.Refusal](err); ok {
+			taken, err := prepare.TakeSnapshot(ctx, box, module, workcmd.SharedData(&program.SharedData))
+			if refusal, ok := errors.AsType[*prepare.Refusal](err); ok {
 				workcmd.PrintStderr(a, refusal.Stderr)
 				return core.Exitf(core.ExitRefused, "%s: %w", args[0], err)
 			} else if err != nil {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )

@@ -4,10 +4,10 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -130,7 +130,7 @@ func (f *RunFlags) configure(a *core.App, file string, module []byte) (bound []b
 	if len(f.packages) > 0 {
 		return nil, 0, core.Usagef("--package applies only to Python scripts, but %s is not one", file)
 	}
-	if kernel.Is(module) {
+	if wgsl.Is(module) {
 		if chunk, err = applyKernelDefaults(a, file, module, f); err != nil {
 			return nil, 0, err
 		}

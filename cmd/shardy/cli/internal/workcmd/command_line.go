@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // shellText is a part of a command line whose words are already quoted.
@@ -22,15 +22,15 @@ type shellText string
 func CommandLine(a *core.App, format string, args ...any) string {
 	line := "shardy "
 	if a.Flags.Context != "" {
-		line += "--context " + quoting.Shell(a.Flags.Context) + " "
+		line += "--context " + safetext.QuoteShell(a.Flags.Context) + " "
 	}
 	if a.Flags.Address != "" {
-		line += "--address " + quoting.Shell(redact.Passwords(a.Flags.Address)) + " "
+		line += "--address " + safetext.QuoteShell(redact.Passwords(a.Flags.Address)) + " "
 	}
 	args = slices.Clone(args)
 	for i, arg := range args {
 		if word, ok := arg.(string); ok {
-			args[i] = quoting.Shell(word)
+			args[i] = safetext.QuoteShell(word)
 		}
 	}
 	return line + fmt.Sprintf(format, args...)
@@ -39,7 +39,7 @@ func CommandLine(a *core.App, format string, args ...any) string {
 func shellWords(words []string) shellText {
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		quoted[i] = quoting.Shell(word)
+		quoted[i] = safetext.QuoteShell(word)
 	}
 	return shellText(strings.Join(quoted, " "))
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/startdate"
 	"github.com/shardy-network/orchestrator/events/phrase"

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/credential"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/credential"
 )
 
 // credentialsFlag is the value of --credentials. The zero value means credentialsWarn.

@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
 // ParseKernel parses a WGSL kernel. Its errors start with file:line:column, which editors
 // understand.
-func ParseKernel(file string, text []byte) (*kernel.Kernel, error) {
-	k, err := kernel.Parse(text)
-	if e, ok := errors.AsType[*kernel.Error](err); ok {
+func ParseKernel(file string, text []byte) (*wgsl.Kernel, error) {
+	k, err := wgsl.Parse(text)
+	if e, ok := errors.AsType[*wgsl.Error](err); ok {
 		return nil, core.Exitf(core.ExitRefused, "%s:%d:%d: %s", file, e.Line, e.Column, e.Text)
 	}
 	return k, err
@@ -47,7 +47,7 @@ func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (ch
 // fillBuffers assigns the --data files to the kernel's read buffers, adds them to p.SharedData, and
 // returns their total size. The kernel's input is the shared data followed by the chunk, so the
 // files must fill the first read buffers.
-func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err error) {
+func fillBuffers(a *core.App, k *wgsl.Kernel, p *ProgramFlags) (bytes int, err error) {
 	files := map[string]string{}
 	for _, d := range p.data {
 		name, path, _ := strings.Cut(d, "=")

@@ -11,8 +11,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/events/x/publictext"
-	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -107,7 +107,7 @@ func (o *Options) jobSpec(module []byte) (*eventv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := publictext.Title.Check(o.title); err != nil {
+	if err := safetext.Title.Check(o.title); err != nil {
 		return nil, core.Usagef("--title %v", err)
 	}
 	spec := &eventv1.JobSpec{
@@ -153,7 +153,7 @@ func (o *Options) newJob(module, payload []byte) (*operatorv1.NewJob, error) {
 		return nil, err
 	}
 	spec.RequestId = o.requestID
-	return &operatorv1.NewJob{Spec: spec, Payload: payload, Overrides: policyfields.Overrides(o.policy())}, nil
+	return &operatorv1.NewJob{Spec: spec, Payload: payload, Overrides: apischema.Overrides(o.policy())}, nil
 }
 
 // pipelineSpec returns the spec of a pipeline with the given stages, whose policies it sets.

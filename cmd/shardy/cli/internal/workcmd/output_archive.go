@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // markerFile marks a directory whose subdirectories were unpacked from archives, and may be replaced.
@@ -33,15 +33,15 @@ func markOutputDir(dir string) error {
 }
 
 // taskDirs returns the set for the directories that a run writes in dir.
-func (f *RunFlags) taskDirs(dir string) *taskdir.Set {
-	return &taskdir.Set{Dir: dir, OnlyResults: f.Recorder != nil}
+func (f *RunFlags) taskDirs(dir string) *submit.TaskDirs {
+	return &submit.TaskDirs{Dir: dir, OnlyResults: f.Recorder != nil}
 }
 
-// replaceWithArchive replaces the named directory, once its archive is unpacked. task is as in taskdir.Set.Install.
+// replaceWithArchive replaces the named directory, once its archive is unpacked. task is as in submit.TaskDirs.Install.
 func (w *dirWriter) replaceWithArchive(name, task string, archive []byte) error {
 	dir := filepath.Join(w.dir, name)
 	return core.WithTempPath(dir, func(unpacked string) error {
-		if err := taskdir.Unpack(unpacked, archive); err != nil {
+		if err := submit.UnpackFiles(unpacked, archive); err != nil {
 			return contentError{fmt.Errorf("%s: %w", dir, err)}
 		}
 		if err := w.removeFor(name, unpacked); err != nil {
@@ -52,7 +52,7 @@ func (w *dirWriter) replaceWithArchive(name, task string, archive []byte) error 
 }
 
 // reportKept tells the user where their files are, if any had to leave the directories of tasks.
-func reportKept(a *core.App, dirs *taskdir.Set) {
+func reportKept(a *core.App, dirs *submit.TaskDirs) {
 	if kept := dirs.Kept(); len(kept) > 0 {
 		warn(a, "files that are not recorded as results were moved to "+firstNames(kept))
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 func archiveOf(t testing.TB, headers ...*tar.Header) []byte {
@@ -27,7 +27,7 @@ func archiveOf(t testing.TB, headers ...*tar.Header) []byte {
 
 func newArchiveWriter(t *testing.T) *dirWriter {
 	dir := t.TempDir()
-	return &dirWriter{app: new(core.App), dir: dir, archives: &taskdir.Set{Dir: dir}}
+	return &dirWriter{app: new(core.App), dir: dir, archives: &submit.TaskDirs{Dir: dir}}
 }
 
 func TestBadArchiveLeavesEarlierOutput(t *testing.T) {

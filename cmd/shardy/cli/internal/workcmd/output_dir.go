@@ -14,7 +14,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -28,7 +28,7 @@ type dirWriter struct {
 	names    []string
 	byOrigin bool
 	// archives is set if each output is a tar archive, which is unpacked into a directory of that name.
-	archives *taskdir.Set
+	archives *submit.TaskDirs
 
 	written map[uint32]writtenOutput // by chunk
 	// unusable holds, by chunk, why its latest result could not be written. A correction may still replace it.

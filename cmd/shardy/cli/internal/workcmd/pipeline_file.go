@@ -14,8 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

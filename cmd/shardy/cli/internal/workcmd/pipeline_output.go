@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -31,7 +31,7 @@ func (f outputFlags) toDir() bool { return f.files || f.archives }
 
 // arguments returns the flags as they would be typed, with a leading space.
 func (f outputFlags) arguments() shellText {
-	text := " -o " + quoting.Shell(f.to)
+	text := " -o " + safetext.QuoteShell(f.to)
 	switch {
 	case f.toDir() && (f.to == "" || f.to == "-"):
 		text = " -o DIRECTORY"
@@ -72,7 +72,7 @@ func (f outputFlags) write(ctx context.Context, s outputSource) error {
 	}
 	w := &dirWriter{app: s.app, api: s.api, dir: f.to, byOrigin: f.files}
 	if f.archives {
-		w.archives = &taskdir.Set{Dir: w.dir}
+		w.archives = &submit.TaskDirs{Dir: w.dir}
 		defer reportKept(s.app, w.archives)
 	}
 	if _, err := w.download(ctx, s.id); err != nil {

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 )
 
 // The commands that compile a source file, the second argument, to a program, the first.
@@ -61,17 +61,17 @@ func refuseUncompiled(file string, content []byte) error {
 			file, format, rebuildAdvice(stem, content))
 	}
 	if l, ok := languages[strings.ToLower(extension)]; ok {
-		out := quoting.Shell(stem + ".wasm")
+		out := safetext.QuoteShell(stem + ".wasm")
 		return core.Exitf(core.ExitRefused, "%s is %s source code: build it with `%s`, and pass %s instead",
-			file, l.name, fmt.Sprintf(l.build, out, quoting.Shell(file)), out)
+			file, l.name, fmt.Sprintf(l.build, out, safetext.QuoteShell(file)), out)
 	}
 	if pythonjob.IsScript(file, content) {
-		return core.Exitf(core.ExitRefused, "%s is a Python script, which needs a deployment's runtime: use `shardy run %s`", file, quoting.Shell(file))
+		return core.Exitf(core.ExitRefused, "%s is a Python script, which needs a deployment's runtime: use `shardy run %s`", file, safetext.QuoteShell(file))
 	}
 	if bytes.HasPrefix(content, []byte("#!")) || scriptExtensions[extension] {
 		name := filepath.Base(file)
 		return core.Exitf(core.ExitRefused, "%s is a script, but a job must be WebAssembly: pass a build of its interpreter for WASI preview 1 "+
-			"instead, as in `INTERPRETER.wasm --data %s --arg %s`", file, quoting.Shell(name+"="+file), quoting.Shell("/data/"+name))
+			"instead, as in `INTERPRETER.wasm --data %s --arg %s`", file, safetext.QuoteShell(name+"="+file), safetext.QuoteShell("/data/"+name))
 	}
 	return nil
 }
@@ -80,15 +80,15 @@ func refuseUncompiled(file string, content []byte) error {
 // by strings that compilers leave in it.
 func rebuildAdvice(stem string, executable []byte) string {
 	has := func(text string) bool { return bytes.Contains(executable, []byte(text)) }
-	out := quoting.Shell(stem + ".wasm")
+	out := safetext.QuoteShell(stem + ".wasm")
 	switch {
 	case has("\xff Go buildinf:"):
 		return fmt.Sprintf("with `"+buildGo+"`", out, ".")
 	case has("rust_begin_unwind"), has("RUST_BACKTRACE"):
-		return fmt.Sprintf("with `"+buildRust+"` or `cargo build --release --target wasm32-wasip1`", out, quoting.Shell(stem+".rs"))
+		return fmt.Sprintf("with `"+buildRust+"` or `cargo build --release --target wasm32-wasip1`", out, safetext.QuoteShell(stem+".rs"))
 	case has("libstdc++"), has("libc++"):
-		return fmt.Sprintf("with `"+buildCPP+"` or `shardy build make`", out, quoting.Shell(stem+".cpp"))
+		return fmt.Sprintf("with `"+buildCPP+"` or `shardy build make`", out, safetext.QuoteShell(stem+".cpp"))
 	}
 	return fmt.Sprintf("for WASI preview 1; for C, the command is `"+buildC+"` or `shardy build make`",
-		out, quoting.Shell(stem+".c"))
+		out, safetext.QuoteShell(stem+".c"))
 }

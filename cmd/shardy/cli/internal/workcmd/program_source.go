@@ -7,8 +7,8 @@ import (
 	"os/exec"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
 // ReadModule reads a file that the user has named as a module or a program. It compiles C and C++ source, and removes

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
 )
 
 // isRecorded reports whether a flag of c belongs in a provenance file. The flags for the connection, the owner and the

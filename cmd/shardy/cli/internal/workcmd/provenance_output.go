@@ -9,9 +9,9 @@ import (
 	"strconv"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
-	"github.com/shardy-network/orchestrator/projections/x/tasktable"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 )
 
 // converter describes the files that "shardy run" writes. table is nil unless the output is one.
@@ -56,7 +56,7 @@ func (f outputFlags) convertToDir(names []string, outputs provenance.Outputs, fi
 		if !f.archives {
 			return files.Copy(path, bytes.NewReader(data))
 		}
-		return taskdir.Walk(data, func(h *tar.Header, content io.Reader) error {
+		return submit.WalkFiles(data, func(h *tar.Header, content io.Reader) error {
 			if h.Typeflag == tar.TypeDir {
 				return nil
 			}

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -11,12 +11,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -96,14 +95,14 @@ func (s *script) replay(ctx context.Context, a *core.App, r *Replay, recorded pr
 	return cmp.Or(p.Prepare(module), share(p, &Chunks{InMemory: runtime.Parts}, &s.flags.SharedData, s.code(packages)))
 }
 
-func (r *Replay) loadRuntime(ctx context.Context, name string) (*runtimedir.Local, error) {
+func (r *Replay) loadRuntime(ctx context.Context, name string) (*pythonjob.Local, error) {
 	if !pythonjob.IsRuntime(name) {
 		return nil, provenance.Uncheckedf("the file names no Python runtime for a script")
 	}
-	dir := runtimedir.Find(r.Runtimes, name)
-	built, err := runtimedir.Read(dir)
-	if errors.Is(err, runtimedir.ErrNotBuilt) {
-		return nil, provenance.Uncheckedf("the script needs a runtime in %s: %s, or set SHARDY_RUNTIMES", dir, runtimedir.Remedy(name, dir))
+	dir := pythonjob.FindBuilt(r.Runtimes, name)
+	built, err := pythonjob.ReadBuilt(dir)
+	if errors.Is(err, pythonjob.ErrNotBuilt) {
+		return nil, provenance.Uncheckedf("the script needs a runtime in %s: %s, or set SHARDY_RUNTIMES", dir, pythonjob.Remedy(name, dir))
 	}
 	if err != nil {
 		return nil, err
@@ -112,7 +111,7 @@ func (r *Replay) loadRuntime(ctx context.Context, name string) (*runtimedir.Loca
 }
 
 // compile returns the records of the packages' bytecode.
-func (r *Replay) compile(ctx context.Context, runtime *runtimedir.Local, packages []pythonjob.File) ([]byte, error) {
+func (r *Replay) compile(ctx context.Context, runtime *pythonjob.Local, packages []pythonjob.File) ([]byte, error) {
 	p := &provenance.Program{Stage: provenance.Stage{Fuel: runtime.FuelLimit}}
 	job := &Chunks{InMemory: [][]byte{pythonjob.CompileJob()}}
 	if err := cmp.Or(p.Prepare(runtime.Program), share(p, &Chunks{InMemory: runtime.Parts}, job)); err != nil {
@@ -122,7 +121,7 @@ func (r *Replay) compile(ctx context.Context, runtime *runtimedir.Local, package
 }
 
 // bindVariant returns the module that ResolveRuntime admits for the script, whose packages have the given size.
-func (s *script) bindVariant(runtime *runtimedir.Local, packages int) ([]byte, error) {
+func (s *script) bindVariant(runtime *pythonjob.Local, packages int) ([]byte, error) {
 	v := s.variant
 	v.MemoryBytes = cmp.Or(v.MemoryBytes, s.memory(runtime.Runtime, packages))
 	if proto.Size(v) == 0 {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
 // RunFlags are the flags of "shardy run".

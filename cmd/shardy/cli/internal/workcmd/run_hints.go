@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -121,7 +121,7 @@ func workerHint(ctx context.Context, a *core.App, api *core.Client) string {
 	if err != nil {
 		return "to start one, run: shardy worker"
 	}
-	return "to start one, run: shardy worker --server " + quoting.Shell(r.Address.Value)
+	return "to start one, run: shardy worker --server " + safetext.QuoteShell(r.Address.Value)
 }
 
 // startExplainingWaits runs explainWaits in the background until stop is called. It does nothing

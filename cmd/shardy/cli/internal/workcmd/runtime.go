@@ -10,10 +10,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/prepare"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -50,7 +49,7 @@ func runtimeAdd(a *core.App) *cobra.Command {
 			a.Logf("compiling and testing the interpreter, which may take a minute")
 			defer a.Waiting("this machine to compile and initialise the interpreter")()
 			r, err := built.Register(ctx, api, sandbox.Config{CacheDir: cachedir.Resolve("", "compiled")})
-			if refusal, ok := errors.AsType[*snapshot.Refusal](err); ok {
+			if refusal, ok := errors.AsType[*prepare.Refusal](err); ok {
 				PrintStderr(a, refusal.Stderr)
 				return core.Exitf(core.ExitRefused, "%w", err)
 			} else if err != nil {
@@ -66,24 +65,24 @@ func runtimeAdd(a *core.App) *cobra.Command {
 }
 
 // readRuntime reads the runtime in the directory that args holds, or in the default one.
-func readRuntime(args []string) (*runtimedir.Built, error) {
+func readRuntime(args []string) (*pythonjob.Built, error) {
 	var dir string
 	if len(args) > 0 {
 		dir = args[0]
 	} else {
-		root, err := runtimedir.Default("")
+		root, err := pythonjob.DefaultDir("")
 		if err != nil {
 			return nil, err
 		}
-		dir = runtimedir.Find(root, pythonjob.Runtime)
+		dir = pythonjob.FindBuilt(root, pythonjob.Runtime)
 	}
-	built, err := runtimedir.Read(dir)
-	if errors.Is(err, runtimedir.ErrNotBuilt) {
+	built, err := pythonjob.ReadBuilt(dir)
+	if errors.Is(err, pythonjob.ErrNotBuilt) {
 		name := filepath.Base(dir)
 		if !pythonjob.IsRuntime(name) {
 			name = pythonjob.Runtime
 		}
-		return nil, core.Exitf(core.ExitNotFound, "%w: %s", err, runtimedir.Remedy(name, dir))
+		return nil, core.Exitf(core.ExitNotFound, "%w: %s", err, pythonjob.Remedy(name, dir))
 	}
 	return built, err
 }

@@ -8,7 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
+	"github.com/shardy-network/orchestrator/gateway/written/flagvalue"
 )
 
 // MaxChunks is the maximum number of chunks in a pipeline's input.
@@ -198,7 +198,7 @@ func (f *RunFlags) parseSplit() (mode string, size uint64, records int, err erro
 	case !counted || !isText && mode != "bytes":
 		return "", 0, 0, core.Usagef("--split %s: want lines, csv, fasta, fastq, sdf or records, each optionally with =N, or bytes=N or files", f.split)
 	}
-	number, err = cmdline.PlainWhole(number)
+	number, err = flagvalue.PlainWhole(number)
 	if err != nil {
 		return "", 0, 0, core.Usagef("--split %s: %w", f.split, err)
 	}

@@ -3,7 +3,7 @@ package workcmd
 import (
 	"iter"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
 )
 
 // readAhead is the number of bytes of small consecutive chunks that are read at once.

@@ -8,8 +8,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events/manifest"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // origin returns the file, the parameters, the lines or the bytes that chunk i was made from, or "" if they are
@@ -35,7 +35,7 @@ func (p *Chunks) origin(i int) string {
 
 // escapeOrigin writes each byte of a control character or of invalid UTF-8 as \xNN. Other text stays as it
 // is, because the origin of a file serves as its name.
-func escapeOrigin(text string) string { return quoting.Escape(text, unicode.IsControl) }
+func escapeOrigin(text string) string { return safetext.Escape(text, unicode.IsControl) }
 
 // isAlteredOrigin reports whether an origin may have been escaped or shortened.
 func isAlteredOrigin(origin string) bool {

@@ -7,7 +7,7 @@ import (
 	"iter"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
 )
 
 // A pipe yields the chunks of an input of unknown size that can be read only once. It produces the

@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
 )
 
 func (in Input) splitPipe(mode string, size uint64) (Chunks, error) {

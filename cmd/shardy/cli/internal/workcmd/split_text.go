@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
 )
 
 // csvFlags describe a CSV file whose format cannot be inferred.

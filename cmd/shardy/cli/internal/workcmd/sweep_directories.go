@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -110,7 +110,7 @@ func (o *sweepOutput) unpackAll(ctx context.Context, dir string) error {
 	for task := range o.table.Tasks.Len {
 		stored, err := o.store.Get(task)
 		if err == nil && stored != nil && stored[0] == "" {
-			err = taskdir.Unpack(filepath.Join(dir, strconv.Itoa(task)), []byte(stored[1]))
+			err = submit.UnpackFiles(filepath.Join(dir, strconv.Itoa(task)), []byte(stored[1]))
 		}
 		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 			return fmt.Errorf("%s: %w", o.describe(task), err)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
-	"github.com/shardy-network/orchestrator/projections/x/tasktable"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -12,12 +12,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/taskdir"
 	"github.com/shardy-network/orchestrator/events/phrase"
-	"github.com/shardy-network/orchestrator/projections/x/tasktable"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -25,7 +25,7 @@ type sweepOutput struct {
 	file, dir string          // see RunFlags.tableOutput
 	// present says that the table has the outcomes so far, whatever the state of the pipeline.
 	present bool
-	dirs    *taskdir.Set // in dir
+	dirs    *submit.TaskDirs // in dir
 
 	// store holds for each task the cause of its failure, or "", and then its standard error or its output.
 	store   *sweep.Store

@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
 // An adapted module imports one function, of the type (first, end, stack i32) -> i32. See [Runner.Offer].

@@ -1,0 +1,187 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/projections/transparency"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// A Reader answers the reads of a run from an orchestrator's stores. It is safe for concurrent use.
+type Reader struct {
+	Log   events.Log
+	Blobs *blobs.Store
+
+	pageBytes int // tests lower it
+}
+
+// A response ends after the decision or the blob with which it reaches these sizes.
+const (
+	pageBytes    = 4 << 20
+	contentBytes = 8 << 20
+)
+
+// ReadBackupRecords returns the next page of Shardy's own records.
+func (r Reader) ReadBackupRecords(
+	ctx context.Context, req *operatorv1.ReadBackupRecordsRequest,
+) (*operatorv1.ReadBackupRecordsResponse, error) {
+	head, err := r.Log.Head(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var after events.Position
+	for _, b := range req.After {
+		if after, err = r.locate(ctx, b); err != nil {
+			return nil, err
+		}
+		if after == 0 {
+			return &operatorv1.ReadBackupRecordsResponse{Diverged: true}, nil
+		}
+	}
+	res := &operatorv1.ReadBackupRecordsResponse{Head: uint64(head)}
+	whole, size := 0, 0 // whole counts the leaves up to the end of the last whole decision
+	for record, err := range r.Log.ReadAll(ctx, after, events.Filter{}) {
+		if err != nil {
+			return nil, err
+		}
+		if !rooms.Owns(record.Stream) {
+			continue
+		}
+		leaf := transparency.AppendLeaf(nil, &record)
+		res.Leaves = append(res.Leaves, leaf)
+		size += len(leaf)
+		if record.Type == erasureDecided {
+			sums, err := r.erasedBy(ctx, record)
+			if err != nil {
+				return nil, err
+			}
+			res.Erasures = append(res.Erasures, &operatorv1.BackupErasure{Leaf: uint32(len(res.Leaves) - 1), Sha256: sums})
+			size += 32 * len(sums)
+		}
+		if e, err := events.DecodeEnvelope(record); err == nil && e.Index+1 < e.Count {
+			continue
+		}
+		whole = len(res.Leaves)
+		res.Position = uint64(record.Pos)
+		if size >= cmp.Or(r.pageBytes, pageBytes) {
+			break
+		}
+	}
+	res.Leaves = res.Leaves[:whole]
+	res.Erasures = slices.DeleteFunc(res.Erasures, func(e *operatorv1.BackupErasure) bool { return int(e.Leaf) >= whole })
+	return res, nil
+}
+
+var erasureDecided = events.TypeOf(new(eventv1.ErasureDecided))
+
+// erasedBy returns the content that a decision erases. It reads only the decision's own round, which may have
+// begun before the previous backup.
+func (r Reader) erasedBy(ctx context.Context, decided events.Record) (sums [][]byte, _ error) {
+	var round []events.Fact // newest first
+	for rev, begun := decided.Rev, false; rev > 0 && !begun; rev-- {
+		for e, err := range logread.Required(r.Log, decided.Stream).Facts(ctx, events.Span{From: rev, Limit: 1}) {
+			if err != nil {
+				return nil, err
+			}
+			_, begun = e.Fact.(*eventv1.ErasureCompleted)
+			round = append(round, e.Fact)
+		}
+	}
+	var s deletion.State
+	for _, fact := range slices.Backward(round) {
+		var err error
+		if s, err = deletion.Evolve(s, fact); err != nil {
+			return nil, err
+		}
+	}
+	for i := range s.Sums {
+		sums = append(sums, s.Sums[i][:])
+	}
+	return sums, nil
+}
+
+// locate returns the position of a bookmarked record, or 0 if the log lacks it.
+func (r Reader) locate(ctx context.Context, b *operatorv1.RecordBookmark) (events.Position, error) {
+	if !rooms.Owns(b.GetStream()) || len(b.Id) != len(events.ID{}) {
+		return 0, nil
+	}
+	want := events.Bookmark{Stream: b.Stream, Rev: b.Revision, ID: events.ID(b.Id), Checksum: b.Checksum}
+	record, found, err := logread.Optional(r.Log, b.Stream).At(ctx, b.Revision)
+	if !found || record.Bookmark(record.Stream, record.Rev) != want {
+		return 0, err
+	}
+	return record.Pos, nil
+}
+
+// parallelBlobs is the number of blobs that are opened at once. It hides the latency of a remote log or bucket.
+const parallelBlobs = 16
+
+// ReadBackupContent returns the first blobs of a request. Every hash must have 32 bytes.
+func (r Reader) ReadBackupContent(
+	ctx context.Context, req *operatorv1.ReadBackupContentRequest,
+) (*operatorv1.ReadBackupContentResponse, error) {
+	res := new(operatorv1.ReadBackupContentResponse)
+	size := 0
+	for sums := range slices.Chunk(req.Sha256, parallelBlobs) {
+		var readers [parallelBlobs]io.ReadCloser
+		var errs [parallelBlobs]error
+		var opening sync.WaitGroup
+		for i, sum := range sums {
+			opening.Go(func() { readers[i], _, errs[i] = r.Blobs.Open(ctx, [32]byte(sum)) })
+		}
+		opening.Wait()
+		var failure error
+		for i := range sums {
+			if failure == nil && size < contentBytes {
+				var b *operatorv1.BackupBlob
+				b, failure = readBlob(readers[i], errs[i])
+				res.Blobs = append(res.Blobs, b)
+				size += len(b.GetData())
+			}
+			if errs[i] == nil {
+				readers[i].Close()
+			}
+		}
+		if failure != nil {
+			return nil, failure
+		}
+		if size >= contentBytes {
+			break
+		}
+	}
+	if !req.Explain || !slices.ContainsFunc(res.Blobs, func(b *operatorv1.BackupBlob) bool { return !b.Found }) {
+		return res, nil
+	}
+	erased, err := projections.ReadErasures(ctx, r.Log, r.Blobs)
+	for i, b := range res.Blobs {
+		b.Deleted = !b.Found && erased[[32]byte(req.Sha256[i])] != nil
+	}
+	return res, err
+}
+
+// readBlob reads the result of blobs.Store.Open.
+func readBlob(content io.Reader, err error) (*operatorv1.BackupBlob, error) {
+	var data []byte
+	if err == nil {
+		if data, err = io.ReadAll(content); err != nil && !errors.Is(err, blobs.ErrCorrupt) {
+			return nil, fmt.Errorf("%w: %v", blobs.ErrUnavailable, err)
+		}
+	}
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
+		return new(operatorv1.BackupBlob), nil
+	}
+	return &operatorv1.BackupBlob{Found: true, Data: data}, err
+}

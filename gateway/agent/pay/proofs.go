@@ -1,0 +1,115 @@
+package pay
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/actors/ledger/trie"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+)
+
+// Proofs proves a Ledger. The fields hold encoded messages of shardy.ledger.v1.
+type Proofs struct {
+	Changes     [][]byte `json:"changes"` // a ValidatorsProof for each change that the caller lacks
+	Header      []byte   `json:"header"`
+	Certificate []byte   `json:"certificate"`
+	Entries     [][]byte `json:"entries"` // a TrieProof for each of Query.Keys
+}
+
+// Query names the entries of the ledger that concern a worker.
+type Query struct {
+	Operator, Worker []byte
+	Jobs             []string
+}
+
+// Keys returns the trie keys of the operator's account, the worker's account and the jobs' settlements.
+func (q Query) Keys() []trie.Hash {
+	keys := []trie.Hash{seal.AccountKey(q.Operator), seal.AccountKey(q.Worker)}
+	for _, job := range q.Jobs {
+		keys = append(keys, seal.SettledKey(q.Operator, job))
+	}
+	return keys
+}
+
+// NewLedger summarises two accounts at a height. It leaves JobSettled to the caller.
+func NewLedger(chain string, height uint64, params *ledgerv1.Params, operator, worker *ledgerv1.Account) Ledger {
+	l := Ledger{
+		Chain:       chain,
+		Height:      height,
+		Fee:         params.GetFee(),
+		Window:      params.GetWindowBlocks(),
+		TreasuryPPM: params.GetTreasuryPpm(),
+		Funds:       offer.Funds(operator),
+		Balance:     worker.GetBalance(),
+		Stake:       worker.GetStake(),
+		Earned:      worker.GetEarned(),
+	}
+	for _, part := range worker.GetUnbonding() {
+		l.Stake += part.GetAmount()
+	}
+	return l
+}
+
+// verifier checks proofs against a genesis. It is not safe for concurrent use.
+type verifier struct {
+	genesis *ledgerv1.Genesis
+	client  light.Client
+}
+
+func newVerifier(g *ledgerv1.Genesis) *verifier {
+	return &verifier{genesis: g, client: offer.NewClient(g)}
+}
+
+// verify returns the values that p proves.
+func (v *verifier) verify(q Query, p *Proofs) (Ledger, error) {
+	keys := q.Keys()
+	if p == nil || len(p.Entries) != len(keys) {
+		return Ledger{}, errors.New("proofs are missing")
+	}
+	header, err := light.ParseHeader(v.client.Chain, p.Header)
+	if err != nil {
+		return Ledger{}, err
+	}
+	if header.Height == 0 { // The first block has no certificate, but the genesis itself states its accounts.
+		g := v.genesis
+		return NewLedger(header.ChainId, 0, g.Params, offer.Endowed(g, q.Operator), offer.Endowed(g, q.Worker)), nil
+	}
+	if err := v.follow(header.ValidatorsVersion, p.Changes); err != nil {
+		return Ledger{}, err
+	}
+	values := make([][]byte, len(keys))
+	for i, key := range keys {
+		entry := new(ledgerv1.TrieProof)
+		if err := proto.Unmarshal(p.Entries[i], entry); err != nil {
+			return Ledger{}, fmt.Errorf("proof %d: %w", i, err)
+		}
+		values[i], _, err = v.client.Held(p.Header, p.Certificate, entry, key)
+		if err != nil {
+			return Ledger{}, err
+		}
+	}
+	var operator, worker ledgerv1.Account
+	if err := errors.Join(proto.Unmarshal(values[0], &operator), proto.Unmarshal(values[1], &worker)); err != nil {
+		return Ledger{}, err
+	}
+	l := NewLedger(header.ChainId, header.Height, v.genesis.Params, &operator, &worker)
+	l.JobSettled = slices.ContainsFunc(values[2:], func(value []byte) bool { return value != nil })
+	return l, nil
+}
+
+func (v *verifier) follow(version uint64, encoded [][]byte) error {
+	changes := make([]*ledgerv1.ValidatorsProof, len(encoded))
+	for i := range changes {
+		changes[i] = new(ledgerv1.ValidatorsProof)
+		if err := proto.Unmarshal(encoded[i], changes[i]); err != nil {
+			return fmt.Errorf("change of the validators: %w", err)
+		}
+	}
+	return v.client.FollowTo(version, changes)
+}

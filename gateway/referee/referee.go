@@ -1,0 +1,330 @@
+package referee
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Config configures a [Referee].
+type Config struct {
+	// Sandbox runs the local computations. The referee does not close it.
+	Sandbox *sandbox.Sandbox
+	// LongSandbox is a second sandbox, for [Referee.RunLong]. The referee does not close it.
+	LongSandbox *sandbox.Sandbox
+	// IdleSandboxes have the lowest priority, and compute samples while UseIdleCores returns true.
+	IdleSandboxes []*sandbox.Sandbox
+	UseIdleCores  func() bool
+	// Faster maps each of those sandboxes to one with a faster engine, if the binary has one. See [Referee.sandboxFor].
+	Faster map[*sandbox.Sandbox]*sandbox.Sandbox
+	// Cache is the directory in which the sandboxes keep compiled code, or empty.
+	Cache CodeCache
+	// Blobs holds modules, inputs and outputs.
+	Blobs host.Blobs
+	// CPUPerMinute returns how long each of the two sandboxes may run per minute, on average.
+	CPUPerMinute func() time.Duration
+	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
+	// for the referee.
+	TrustedWorkers [][]byte
+	// Secret keeps workers from deriving the IDs of the jobs that the referee submits.
+	Secret []byte
+	// Connected reports whether a worker is connected to this process, and may compute the jobs of
+	// the named pool. The empty name stands for unrestricted jobs.
+	Connected func(worker []byte, pool string) bool
+	// Policy returns the deployment's current policy.
+	Policy func() *eventv1.Policy
+	// Logger receives warnings about check jobs that cannot be submitted.
+	Logger *slog.Logger
+}
+
+// Host is the subset of [host.Host] through which the referee runs jobs on workers.
+type Host interface {
+	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
+	Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
+	Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error)
+	Observe(fn func(to actors.Address, facts []events.Fact)) (stop func())
+}
+
+// Referee recomputes chunks to decide disputes and check verdicts. It implements [host.Referee],
+// [host.LongRunner], [host.Refuter] and [host.Spotter], and is safe for concurrent use.
+type Referee struct {
+	jobs      *checkJobs
+	box       *sandbox.Sandbox
+	blobs     host.Blobs
+	budget    *cpuBudget
+	shortRun  time.Duration // the time limit of RunShort in the sandbox
+	sandboxMu sync.Mutex    // held while the sandbox runs
+	loadTime  time.Duration // the sandbox's time for the latest module that a sample had to load; guarded by sandboxMu
+	public    moduleSet     // modules that Referee.trace has generated and is asking workers to run; see IsPublic
+
+	longBox    *sandbox.Sandbox
+	longBudget *cpuBudget
+
+	faster     map[*sandbox.Sandbox]*sandbox.Sandbox
+	loadFailed *lru.Cache[string, struct{}] // the modules that a sample could not load
+
+	idle  *idleCores
+	cache CodeCache
+	kinds *lru.Cache[[32]byte, moduleKind]
+}
+
+var (
+	_ host.Referee    = (*Referee)(nil)
+	_ host.LongRunner = (*Referee)(nil)
+	_ host.Refuter    = (*Referee)(nil)
+	_ host.Spotter    = (*Referee)(nil)
+)
+
+// New returns a referee. Call [Referee.Attach] before using it.
+func New(cfg Config) *Referee {
+	kinds, _ := lru.New[[32]byte, moduleKind](maxKinds) // fails only for a size below 1
+	loadFailed, _ := lru.New[string, struct{}](maxKinds)
+	return &Referee{
+		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
+		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), kinds: kinds,
+		cache: cfg.Cache, faster: cfg.Faster, loadFailed: loadFailed,
+		idle: &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
+	}
+}
+
+// Attach connects the referee to the host for the rest of the host's life. It is separate from [New]
+// because the host's configuration refers to the referee.
+func (r *Referee) Attach(h Host) {
+	r.jobs.host = h
+	h.Observe(r.jobs.observe)
+}
+
+// Concurrency returns the number of concurrent calls to [Referee.Run] that can make progress: one in
+// the sandbox, and a few on each of up to 64 trusted workers.
+func (r *Referee) Concurrency() int {
+	return 1 + checksPerWorker*min(len(r.jobs.trusted), 64)
+}
+
+// IsPublic reports whether workers must be allowed to fetch a module that has not been admitted,
+// because the referee has generated it and is waiting for a worker to run it.
+func (r *Referee) IsPublic(module [32]byte) bool { return r.public.has(module) }
+
+const (
+	// budgetTimeout is how long a caller with a deadline of its own waits for the CPU budget to refill.
+	budgetTimeout = time.Minute
+	// untilRefilled is how long a dispute waits for it. With a limit, a slow machine would turn disputes into dead
+	// letters. Only a budget of zero ends the wait.
+	untilRefilled = never - 1
+	// shortRun is the sandbox's time after which a chunk counts as long.
+	shortRun = 10 * time.Second
+	// maxRetryPause ends the repetitions of a long run whose sandbox keeps failing. The pauses between them double
+	// from one second.
+	maxRetryPause = 32 * time.Second
+)
+
+// Run computes a whole chunk, on a trusted worker if one is connected and in the local sandbox
+// otherwise. It returns the result or the reason why there is none; a failure of the sandbox itself
+// is not a result. check is set if the run only verifies an accepted result and does not decide a
+// dispute. Such a run does not wait for CPU time, and leaves a quarter of the budget for disputes.
+//
+// A run in the sandbox fails after a minute.
+func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
+	ruling, _ := r.runWithin(ctx, spec, check, budgetTimeout, time.Minute)
+	return ruling
+}
+
+// RunShort is like [Referee.Run], but returns nil if the chunk takes longer than shortRun in the sandbox, or if
+// this machine cannot run it at the moment.
+func (r *Referee) RunShort(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
+	ruling, final := r.runWithin(ctx, spec, check, untilRefilled, r.shortRun)
+	if !final {
+		return nil
+	}
+	return ruling
+}
+
+// runWithin waits up to wait for the budget, and gives the sandbox up to limit. final is false if the ruling
+// is a failure that more time may avoid.
+func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bool, wait, limit time.Duration,
+) (ruling *eventv1.RecordReferee, final bool) {
+	if ruling := r.jobs.runOnTrustedWorker(ctx, spec, byPolicy); ruling != nil {
+		return ruling, true
+	}
+	r.sandboxMu.Lock()
+	defer r.sandboxMu.Unlock()
+	var reserve time.Duration
+	if check {
+		wait = 0
+		reserve = r.budget.perMinute() / 4
+	}
+	if !r.budget.await(ctx, wait, reserve) {
+		return budgetExhausted(), true
+	}
+	before := r.box.TimeUsed()
+	res, err := r.runInSandbox(ctx, r.box, spec, limit)
+	final = !errors.Is(err, sandbox.ErrTimeout) && !mayPass(err)
+	budget := r.budget
+	if !final {
+		budget = r.longBudget // Long chunks must not use up the budget of short ones.
+	}
+	budget.spend(r.box.TimeUsed() - before)
+	return newRuling(spec, res, err), final
+}
+
+// mayPass reports whether a run has failed for a lack of resources on this machine.
+func mayPass(err error) bool {
+	return errors.Is(err, sandbox.ErrStart) || errors.Is(err, sandbox.ErrMemory) || errors.Is(err, sandbox.ErrKilled) ||
+		errors.Is(err, sandbox.ErrCompile) && errors.Is(err, sandbox.ErrTimeout) || errors.Is(err, errStoreOutput)
+}
+
+var errStoreOutput = errors.New("store output")
+
+// RunLong computes a chunk for which [Referee.RunShort] returned nil. It waits until the earlier long runs
+// are paid for, and may then take as long as a worker may. Calls MUST NOT overlap.
+func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
+	if ruling := r.jobs.runOnTrustedWorker(ctx, spec, byPolicy); ruling != nil {
+		return ruling
+	}
+	for pause := time.Second; r.longBudget.await(ctx, untilRefilled, 0); pause *= 2 {
+		charge := r.longBudget.meter(r.longBox)
+		res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun(spec))
+		charge()
+		if !mayPass(err) || pause > maxRetryPause || ctxtime.Sleep(ctx, pause) != nil {
+			return newRuling(spec, res, err)
+		}
+	}
+	return budgetExhausted()
+}
+
+// longRun returns the time limit of a long run.
+func (r *Referee) longRun(spec *eventv1.JobSpec) time.Duration {
+	return max(time.Minute, time.Duration(maxTimeoutMs(spec, r.jobs.policy().GetStandard()))*time.Millisecond)
+}
+
+// maxTimeoutMs returns the longest time for the referee's computation of a job. A segment may be unable to stop before
+// the end of its chunk, which the referee cannot know in advance, so only its fuel limits it.
+func maxTimeoutMs(spec *eventv1.JobSpec, p *eventv1.JobPolicy) uint32 {
+	if spec.GetSegment() != nil {
+		return policy.MaxTimeoutMs
+	}
+	return p.GetMaxExecutionTimeoutMs()
+}
+
+// newRuling converts the outcome of a run in a sandbox.
+func newRuling(spec *eventv1.JobSpec, res sandbox.Result, err error) *eventv1.RecordReferee {
+	if err != nil {
+		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
+	}
+	sum := sha256.Sum256(res.Output)
+	misfit := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
+	if eventv1.ResultStatus(res.Status) == eventv1.ResultStatus_RESULT_STATUS_OK {
+		misfit = job.Misfit(spec.GetOutput(), res.Output)
+	}
+	return &eventv1.RecordReferee{
+		Misfit:    misfit,
+		Outcome:   eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED,
+		Status:    eventv1.ResultStatus(res.Status),
+		Output:    &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(res.Output))},
+		Fuel:      res.FuelUsed,
+		Detail:    secrecy.WithoutPath(res.Detail), // Viewers see the detail.
+		Diagnosis: quorum.NewDiagnosis(eventv1.ResultStatus(res.Status), res.Detail, res.Errors),
+	}
+}
+
+func budgetExhausted() *eventv1.RecordReferee {
+	return &eventv1.RecordReferee{
+		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
+		Detail:  "the referee has used up its CPU time for this minute",
+	}
+}
+
+// runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
+// can be downloaded.
+func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
+	if err := r.loadModule(ctx, box, spec); err != nil {
+		return sandbox.Result{}, err
+	}
+	res, err := r.compute(ctx, box, spec, nil, timeout)
+	if err != nil {
+		return sandbox.Result{}, err
+	}
+	return res, r.store(ctx, res)
+}
+
+func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec) error {
+	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
+		return errors.New("job names no module or input")
+	}
+	name := [32]byte(spec.Module)
+	if err := box.Reload(ctx, name); !errors.Is(err, sandbox.ErrNotLoaded) {
+		return err
+	}
+	module, err := r.blobs.Get(ctx, name)
+	if err != nil {
+		return fmt.Errorf("module: %w", err)
+	}
+	return r.cache.load(name, func() error { return box.Load(ctx, name, module) })
+}
+
+// compute runs a chunk whose module is loaded. It reads the input if that is nil.
+func (r *Referee) compute(
+	ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, input []byte, timeout time.Duration,
+) (_ sandbox.Result, err error) {
+	if input == nil {
+		input, err = r.blobs.Get(ctx, [32]byte(spec.Input.Sha256))
+	}
+	if err != nil {
+		return sandbox.Result{}, fmt.Errorf("input: %w", err)
+	}
+	return box.Run(ctx, sandbox.Task{
+		Module: [32]byte(spec.Module), Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit,
+		MaxOutput: spec.GetOutput().GetMaxBytes(), Timeout: timeout,
+	})
+}
+
+func (r *Referee) store(ctx context.Context, res sandbox.Result) error {
+	if _, err := r.blobs.Put(ctx, res.Output); err != nil {
+		return fmt.Errorf("%w: %w", errStoreOutput, err)
+	}
+	return nil
+}
+
+// sharedData describes a job's shared data to the sandbox. It returns nil if the job has none.
+func (r *Referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
+	if len(list) == 0 {
+		return nil
+	}
+	x := new(sandbox.Shared)
+	names := make([][32]byte, len(list))
+	for i, b := range list {
+		names[i] = [32]byte(b.Sha256)
+		x.Size += b.Size
+	}
+	x.Name = proof.Bound([32]byte{}, names...)
+	x.Load = func(ctx context.Context) iter.Seq2[[]byte, error] {
+		return func(yield func([]byte, error) bool) {
+			for _, name := range names {
+				part, err := r.blobs.Get(ctx, name)
+				if !yield(part, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+	return x
+}

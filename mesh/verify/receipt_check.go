@@ -1,0 +1,364 @@
+package verify
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/claim"
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// These are values of [ReceiptResult.Verdict]. The remaining ones are in the verdicts map below.
+// VerdictCheated means that the job was settled with the worker's result, but without paying the
+// worker.
+const (
+	VerdictCheated = "cheated"
+	verdictSlashed = "slashed"
+	verdictOpen    = "open"
+	verdictUnknown = "unknown"
+)
+
+var verdicts = map[claim.Fate]string{
+	claim.Paid: "paid", claim.LeftOut: VerdictCheated, claim.Contradicted: "contradicted", claim.Unattested: "unattested",
+	claim.EarlierRound: "earlier_round", claim.Crowded: "crowded", claim.Forfeited: "forfeited",
+}
+
+// jobKey identifies a job in the ledger. It includes the orchestrator, because two orchestrators
+// may use the same job name.
+type jobKey struct{ orchestrator, job string } // orchestrator is the raw public key
+
+// verifiedBlock is a block whose certificate and contents have been verified.
+type verifiedBlock struct {
+	claim.Evidence // Index and Action are not set
+	header         *ledgerv1.Header
+	hash           ledger.Hash
+	settled        map[jobKey]blockSettlement
+}
+
+// blockSettlement is a settlement in a successful transaction, with its position in the block.
+type blockSettlement struct {
+	index, action int
+	id            ledger.Hash
+	settlement    *ledgerv1.Settlement
+}
+
+// receiptChecker compares receipts with the ledger. It trusts data from the orchestrator only if a
+// quorum has signed it.
+type receiptChecker struct {
+	api     Source
+	genesis *Genesis
+	blocks  map[uint64]*verifiedBlock // cache by height; nil for a pruned block
+	claims  []*ledgerv1.Claim         // one per row with VerdictCheated
+}
+
+// CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in
+// the row's Check field. For each result whose job was settled with that result but without paying
+// the worker, it returns a claim: a proof of the omission that anyone with the genesis can verify.
+func CheckReceipts(ctx context.Context, api Source, genesis *Genesis, rows []*ReceiptRow) ([]*ledgerv1.Claim, error) {
+	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}}
+	if err := x.checkRows(ctx, rows); err != nil {
+		return nil, ClassifyError(err)
+	}
+	return x.claims, nil
+}
+
+func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) error {
+	var open []*ReceiptRow
+	for _, r := range rows {
+		if r.Kind != "recorded" {
+			continue
+		}
+		at, err := x.findSettlement(ctx, r)
+		if err != nil {
+			return err
+		}
+		if at == 0 {
+			open = append(open, r)
+			continue
+		}
+		if err := x.classify(ctx, r, at); err != nil {
+			return err
+		}
+	}
+	return x.searchTransactions(ctx, open)
+}
+
+// findSettlement looks up the row's job in the ledger's state, initialises r.Check from that entry
+// alone, and returns the height of the block that settled the job. It returns 0 if the job is not
+// settled or its entry has expired.
+func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (height uint64, err error) {
+	h, err := retryRateLimited(ctx, func() (StateValue, error) {
+		return FetchValue(ctx, x.api, x.genesis, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{
+			Settled: &operatorv1.JobPlace{Orchestrator: r.receipt.Orchestrator, Job: r.Job},
+		}})
+	})
+	if err != nil {
+		return 0, err
+	}
+	r.Check = &ReceiptResult{Verdict: verdictOpen, AsOf: h.Header.Height}
+	settled, _ := h.Value.(*ledgerv1.Settled)
+	// The state drops a settlement after EvidenceBlocks blocks, so its absence proves that the job
+	// is open only on a younger chain.
+	if settled == nil {
+		r.Check.Proven = h.Header.Height <= x.genesis.State.Params().EvidenceBlocks
+		return 0, nil
+	}
+	r.Check.Proven = true
+	r.Check.Height, r.Check.Checksum, r.Check.Verdict = settled.Height, hex.EncodeToString(settled.Checksum), verdictUnknown
+	return settled.Height, nil
+}
+
+// classify sets r.Check from the job's settlement in the block at the given height.
+func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uint64) error {
+	b, err := x.fetchBlock(ctx, height)
+	if err != nil {
+		return err
+	}
+	c := r.Check
+	if b == nil {
+		c.Detail = "this orchestrator has pruned the block: query another orchestrator"
+		if c.Checksum != "" && c.Checksum != r.Checksum {
+			c.Verdict = verdicts[claim.Contradicted]
+		}
+		return nil
+	}
+	at, ok := b.settled[jobKey{string(r.receipt.Orchestrator), r.Job}]
+	if !ok {
+		return fmt.Errorf("%w: the state records that block %d settles job %s, but the block does not", ledger.ErrBlock, height, r.Job)
+	}
+	outcome := claim.Judge(r.receipt.Worker, r.result, at.settlement.Decision)
+	c.Verdict, c.Height, c.Block, c.TimeUs = verdicts[outcome], height, hex.EncodeToString(b.hash[:]), b.header.TimeUs
+	c.Transaction, c.Checksum = hex.EncodeToString(at.id[:]), hex.EncodeToString(at.settlement.Decision.Checksum)
+	switch outcome {
+	case claim.LeftOut:
+		return x.addClaim(r, b, at)
+	case claim.Contradicted:
+		return x.findSlash(ctx, r, height)
+	}
+	return nil
+}
+
+// addClaim builds the proof that a result was left out of its settlement, verifies it as a third
+// party would, and appends it to x.claims.
+func (x *receiptChecker) addClaim(r *ReceiptRow, b *verifiedBlock, at blockSettlement) error {
+	e := b.Evidence
+	e.Orchestrator, e.Receipts, e.Result = r.receipt.Orchestrator, r.receipt.GetRecorded(), r.index
+	e.Index, e.Action = at.index, at.action
+	c, err := claim.Make(e)
+	if err != nil {
+		return err
+	}
+	v, err := claim.Check(c, *x.genesis.LightClient())
+	if err != nil {
+		return err
+	}
+	r.Check.Detail = v.String()
+	x.claims = append(x.claims, c)
+	return nil
+}
+
+// fetchBlock fetches, verifies and caches a block. It returns nil if the orchestrator has pruned
+// the block.
+func (x *receiptChecker) fetchBlock(ctx context.Context, height uint64) (*verifiedBlock, error) {
+	if b, ok := x.blocks[height]; ok {
+		return b, nil
+	}
+	res, err := retryRateLimited(ctx, func() (*operatorv1.GetBlockResponse, error) {
+		return x.api.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: height}})
+	})
+	if connect.CodeOf(err) == connect.CodeNotFound {
+		x.blocks[height] = nil
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	b, err := x.verifyBlock(ctx, height, res)
+	if err == nil {
+		x.blocks[height] = b
+	}
+	return b, err
+}
+
+func (x *receiptChecker) verifyBlock(ctx context.Context, height uint64, res *operatorv1.GetBlockResponse) (*verifiedBlock, error) {
+	inner := res.GetBlock().GetBlock()
+	h, err := light.ParseHeader(x.genesis.State.Chain(), inner.GetHeader())
+	if err != nil {
+		return nil, err
+	}
+	client := x.genesis.LightClient()
+	changes, err := followValidators(ctx, x.api, client, h.ValidatorsVersion)
+	if err != nil {
+		return nil, err
+	}
+	if err := light.VerifyCertificate(inner.Header, client.Validators, res.Block.GetCertificate()); err != nil {
+		return nil, err
+	}
+	txs, results := seal.Root(inner.GetTransactions()), seal.Root(ledger.EncodeReceipts(res.GetReceipts()))
+	if h.Height != height || len(res.Receipts) != len(inner.Transactions) || !bytes.Equal(txs[:], h.Transactions) || !bytes.Equal(results[:], h.Results) {
+		return nil, fmt.Errorf("%w: the contents of block %d do not match its header", ledger.ErrBlock, height)
+	}
+	b := &verifiedBlock{header: h, hash: seal.HeaderHash(inner.Header), settled: map[jobKey]blockSettlement{}}
+	b.Block, b.Results, b.Changes = res.Block, res.Receipts, changes
+	for i, encoded := range inner.Transactions {
+		t, err := DecodeTransaction(encoded)
+		if err != nil {
+			return nil, err
+		}
+		if res.Receipts[i].GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
+			continue
+		}
+		for j, action := range t.Body.Actions {
+			if s := action.GetTaskVerified(); s != nil {
+				b.settled[jobKey{string(t.Body.Sender), s.GetDecision().GetJob()}] = blockSettlement{i, j, t.ID, s}
+			}
+		}
+	}
+	return b, nil
+}
+
+// searchTransactions scans each orchestrator's transactions for settlements that have expired from
+// the state. A job is settled after its results are recorded, so the scan stops at the time of the
+// oldest receipt, less maxClockSkew.
+func (x *receiptChecker) searchTransactions(ctx context.Context, open []*ReceiptRow) error {
+	wanted := map[jobKey][]*ReceiptRow{}
+	oldest := map[string]int64{}
+	for _, r := range open {
+		orchestrator := string(r.receipt.Orchestrator)
+		wanted[jobKey{orchestrator, r.Job}] = append(wanted[jobKey{orchestrator, r.Job}], r)
+		if t, ok := oldest[orchestrator]; !ok || r.AtUs < t {
+			oldest[orchestrator] = r.AtUs
+		}
+	}
+	for orchestrator, since := range oldest {
+		req := &operatorv1.ListTransactionsRequest{Account: []byte(orchestrator)}
+		err := x.forEachTransaction(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
+			for _, action := range v.GetBody().GetActions() {
+				if action.GetTaskVerified() == nil {
+					continue
+				}
+				at := jobKey{orchestrator, action.GetTaskVerified().GetDecision().GetJob()}
+				if err := x.classifyAll(ctx, wanted[at], at, v.Height); err != nil {
+					return false, err
+				}
+			}
+			return v.TimeUs > since-maxClockSkew.Microseconds(), nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// classifyAll classifies rows by the block that, according to the unverified transaction list,
+// settles their job. It leaves the rows unchanged unless the verified block contains a successful
+// settlement of that job.
+func (x *receiptChecker) classifyAll(ctx context.Context, rows []*ReceiptRow, at jobKey, height uint64) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	b, err := x.fetchBlock(ctx, height)
+	if err != nil {
+		return err
+	}
+	if b == nil {
+		return nil
+	}
+	if _, ok := b.settled[at]; !ok {
+		return nil
+	}
+	for _, r := range rows {
+		r.Check.Proven = true
+		if err := x.classify(ctx, r, height); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxClockSkew is the largest assumed difference between the clocks of orchestrators and
+// validators.
+const maxClockSkew = time.Hour
+
+// findSlash searches for a transaction that slashed the row's worker for a contradicted result, and
+// records it in r.Check.
+func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled uint64) error {
+	req := &operatorv1.ListTransactionsRequest{Account: r.receipt.Worker, Job: r.Job}
+	return x.forEachTransaction(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
+		if !r.slashedBy(v.GetBody()) {
+			return v.Height > settled, nil
+		}
+		b, err := x.fetchBlock(ctx, v.Height)
+		if err != nil || b == nil {
+			return true, err
+		}
+		txs := b.Block.GetBlock().GetTransactions() // v is untrusted, so read the transaction from the verified block
+		if int(v.Index) >= len(txs) || b.Results[v.Index].GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
+			return v.Height > settled, nil
+		}
+		t, err := DecodeTransaction(txs[v.Index])
+		if err != nil || !r.slashedBy(t.Body) {
+			return v.Height > settled, err
+		}
+		r.Check.Verdict, r.Check.Slash = verdictSlashed, hex.EncodeToString(t.ID[:])
+		return false, nil
+	})
+}
+
+// slashedBy reports whether t was sent by the receipt's orchestrator and slashes its worker for its
+// job.
+func (r *ReceiptRow) slashedBy(t *ledgerv1.Transaction) bool {
+	return bytes.Equal(t.GetSender(), r.receipt.Orchestrator) && slices.ContainsFunc(t.GetActions(), func(action *ledgerv1.Action) bool {
+		d := action.GetConsensusMismatch().GetDecision()
+		return d.GetJob() == r.Job && slices.ContainsFunc(d.GetContradicted(), func(c *ledgerv1.Result) bool {
+			return bytes.Equal(c.GetWorker(), r.receipt.Worker)
+		})
+	})
+}
+
+// forEachTransaction calls visit for each transaction that matches req, newest first, until visit
+// returns false.
+func (x *receiptChecker) forEachTransaction(ctx context.Context, req *operatorv1.ListTransactionsRequest, visit func(*operatorv1.TransactionView) (more bool, err error)) error {
+	req.PageSize = 256
+	for {
+		res, err := retryRateLimited(ctx, func() (*operatorv1.ListTransactionsResponse, error) { return x.api.ListTransactions(ctx, req) })
+		if err != nil {
+			return err
+		}
+		for _, v := range res.Transactions {
+			if more, err := visit(v); err != nil || !more {
+				return err
+			}
+		}
+		if req.PageToken = res.NextPageToken; req.PageToken == "" {
+			return nil
+		}
+	}
+}
+
+// retryRateLimited retries call with exponential backoff for as long as the orchestrator reports
+// that its rate limit is exceeded. The ledger API is public, but rate limited.
+func retryRateLimited[T any](ctx context.Context, call func() (T, error)) (T, error) {
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+		res, err := call()
+		if connect.CodeOf(err) != connect.CodeResourceExhausted {
+			return res, err
+		}
+		select {
+		case <-ctx.Done():
+			return res, err
+		case <-time.After(pause):
+		}
+	}
+}
