@@ -10,7 +10,7 @@ packages_of() {
     gateway/browser* | projections/dashboard | cmd/shardy/e2e/tab) owner=browser ;;
     cmd | cmd/shardy/e2e/single) owner=deploy ;;
     cmd/shardy) owner=manual ;;
-    actors/network/* | gateway/agent/gpu | cmd/shardy/cli | cmd/shardy/internal/localplan | cmd/shardy/internal/dataset) owner=models ;;
+    actors/workload/inference/* | gateway/agent/gpu | cmd/shardy/cli | gateway/client/inference | gateway/client/inference/dataset) owner=models ;;
     cmd/shardy/e2e/models) owner=models ;;
     cmd/shardy/e2e/windows) owner=platforms ;;
     cmd/shardy/e2e/engines) owner=engines ;;
@@ -28,10 +28,10 @@ race_packages_of() {
   local package owner concurrency='^\s*go \w.*[({)]$|\.Go\(|AfterFunc\(|\bchan\b|"sync(/atomic)?"$'
   git grep -lP "$concurrency" -- '*.go' ':!*/testdata/*' ':!*.pb.go' | xargs dirname | sort -u | while read -r package; do
     case $package in
-    actors/crew | actors/host* | gateway | gateway/operator* | projections | projections/openwork | projections/x/*) owner=race ;;
-    events | events/blobs | events/fanout | events/memlog | events/pebblelog | events/x/*) owner=race ;;
+    actors/crew | actors/host* | gateway | gateway/operator* | projections | projections/openwork | projections/leaderboard | projections/tasktable) owner=race ;;
+    events | events/blobs | events/fanout | events/memlog | events/pebblelog | events/diskspace | events/logread | events/saved) owner=race ;;
     cmd/shardy/e2e/single) owner=race-rest ;;
-    cmd | cmd/shardy/e2e/*) owner=none ;; # The tests of cmd only read the source.
+    cmd | cmd/shardy/demo | cmd/shardy/e2e/*) owner=none ;; # The tests of cmd only read the source.
     *) owner=race-rest ;;
     esac
     [ "$owner" != "$1" ] || echo "./$package"

@@ -54,14 +54,14 @@ var importers = map[string][]string{
 	"github.com/EventStore":             {"events/kurrent", "events/esdbserver"}, // esdbserver uses it only in tests
 	"google.golang.org/grpc":            {"events/kurrent", "events/esdbserver", "proto"},
 	"github.com/gorilla/websocket":      {"gateway/socket"},
-	"github.com/cockroachdb/pebble":     {"events/pebblelog", "events/x/saved", "events/internal/guardedfs"},
+	"github.com/cockroachdb/pebble":     {"events/pebblelog", "events/saved", "events/internal/guardedfs"},
 	"modernc.org/sqlite":                {"projections/readmodel"},
-	"golang.org/x/mod":                  {"projections/transparency", "projections/audit", "actors/ledger", "actors/checkpoint", "events/x/version"},
+	"golang.org/x/mod":                  {"projections/transparency", "projections/audit", "actors/ledger", "actors/checkpoint", "events/version"},
 	"github.com/prometheus":             {"projections/metrics"},
 	"go.opentelemetry.io":               {"projections/traces"},
 	"github.com/chromedp":               {"gateway/browser", "projections/dashboard", "cmd"},
 	"github.com/evanw/esbuild":          {"gateway/browser"},
-	"github.com/tetratelabs/wazero":     {"gateway/agent/sandbox", "cmd/shardy/internal/toolchain"},
+	"github.com/tetratelabs/wazero":     {"gateway/agent/sandbox", "gateway/client/toolchain"},
 	"github.com/bytecodealliance":       {"gateway/agent/sandbox"},
 	"github.com/elastic/go-seccomp-bpf": {"gateway/agent/sandbox"},
 	"github.com/mmcloughlin/avo":        {"gateway/agent/sandbox/internal/vector/generate"},
@@ -69,14 +69,14 @@ var importers = map[string][]string{
 	"github.com/ebitengine/purego":      {"gateway/agent/gpu"},
 	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},
 	"github.com/spf13/cobra":            {"cmd"},
-	"github.com/shirou/gopsutil":        {"cmd/internal/guest/machine"},
+	"github.com/shirou/gopsutil":        {"gateway/agent/limits"},
 	"github.com/aws":                    {"events/blobs"},
-	"github.com/mholt/acmez":            {"cmd/shardy/internal/autotls"},
-	"filippo.io/age":                    {"cmd/shardy/internal/backup"},
-	"github.com/sugarme":                {"cmd/shardy/internal/tokenize"},
-	"github.com/dlclark/regexp2":        {"cmd/shardy/internal/tokenize"},
+	"github.com/mholt/acmez":            {"cmd/internal/server/autotls"},
+	"filippo.io/age":                    {"cmd/internal/storage/backup"},
+	"github.com/sugarme":                {"gateway/client/inference/textmodel"},
+	"github.com/dlclark/regexp2":        {"gateway/client/inference/textmodel"},
 	"gocloud.dev":                       {"events/blobs"},
-	"github.com/consensys/gnark-crypto": {"actors/proof"},
+	"github.com/consensys/gnark-crypto": {"actors/verification/proof"},
 	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},
 	"time/tzdata":                       {},
 	"math/rand":                         {},
@@ -264,14 +264,14 @@ func TestBannedCalls(t *testing.T) {
 var logLoops = map[string][]string{
 	// These pass events on to other readers, and derive no state from them.
 	"Read": {"gateway/operator/events.go"},
-	"Tail": {"gateway/operator/events.go", "events/esdbserver/hub.go", "cmd/shardy/internal/deployment/times.go"},
+	"Tail": {"gateway/operator/events.go", "events/esdbserver/hub.go", "cmd/internal/storage/times.go"},
 	// These search, copy or verify the log in one pass. An index that continues from a position uses a Scanner.
 	"ReadAll": {
 		"actors/host/recovery.go",
 		"cmd/shardy/cli/internal/auditcmd",
-		"cmd/shardy/internal/backup",
-		"cmd/shardy/internal/deployment",
-		"cmd/shardy/internal/logcopy",
+		"cmd/internal/storage/backup",
+		"cmd/internal/storage",
+		"cmd/internal/storage/logcopy",
 		"mesh/settlement",
 		"projections/audit",
 		"projections/erasures.go",
@@ -286,7 +286,7 @@ var logLoops = map[string][]string{
 func TestLogIsReadThroughLogread(t *testing.T) {
 	for _, s := range sources(t) {
 		test := strings.HasSuffix(s.file, "_test.go") || strings.HasSuffix(s.dir, "test")
-		if test || under(s.dir, []string{"events/x/logread", "cmd/shardy/e2e"}) {
+		if test || under(s.dir, []string{"events/logread", "cmd/shardy/e2e"}) {
 			continue
 		}
 		for n := range ast.Preorder(s.ast) {
@@ -310,7 +310,7 @@ func checkLogLoop(t *testing.T, s source, loop *ast.RangeStmt) {
 			continue
 		}
 		if allowed, reads := logLoops[method.Sel.Name]; reads && !under(s.file, allowed) {
-			t.Errorf("%s loops over the log's %s; use package events/x/logread", s.file, method.Sel.Name)
+			t.Errorf("%s loops over the log's %s; use package events/logread", s.file, method.Sel.Name)
 		}
 	}
 }

@@ -19,10 +19,10 @@ func TestUploadsDoNotDependOnFusedArithmetic(t *testing.T) {
 	soaktest.SkipShort(t)
 	args := []string{"build", "-gcflags=-S", "./shardy/examples/ocr"}
 	for _, name := range []string{"onnx", "plan", "shader"} {
-		args = append(args, "../actors/network/"+name)
+		args = append(args, "../actors/workload/inference/"+name)
 	}
-	for _, name := range []string{"dataset", "modelconfig", "raster", "split", "textmodel", "tokenize"} {
-		args = append(args, "./shardy/internal/"+name)
+	for _, name := range []string{"inference/dataset", "inference/modelconfig", "inference/raster", "inference/textmodel", "submit/split"} {
+		args = append(args, "../gateway/client/"+name)
 	}
 	build := exec.CommandContext(t.Context(), "go", args...)
 	build.Env = append(os.Environ(), "GOOS=linux", "GOARCH=arm64", "CGO_ENABLED=0")

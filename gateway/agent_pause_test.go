@@ -8,33 +8,33 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		pace      activity.Pace
+		pace      sharing.Pace
 		length    time.Duration
 		timeLimit time.Duration
 		stripped  eventv1.StripReason // unspecified if the task is kept
 	}{
-		"short": {pace: activity.Paused, length: 25 * time.Second, timeLimit: time.Hour},
+		"short": {pace: sharing.Paused, length: 25 * time.Second, timeLimit: time.Hour},
 		"long": {
-			pace: activity.Paused, length: time.Minute, timeLimit: time.Hour,
+			pace: sharing.Paused, length: time.Minute, timeLimit: time.Hour,
 			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
 		},
 		"late after resuming": {
-			pace: activity.Paused, length: 5 * time.Second, timeLimit: 10 * time.Second,
+			pace: sharing.Paused, length: 5 * time.Second, timeLimit: 10 * time.Second,
 			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
 		},
 		"late at a low share": {
-			pace: activity.Reduced, length: time.Minute, timeLimit: 10 * time.Second,
+			pace: sharing.Reduced, length: time.Minute, timeLimit: 10 * time.Second,
 			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
 		},
 		"stopped": {
-			pace: activity.Stopped, length: time.Minute, timeLimit: 10 * time.Second,
+			pace: sharing.Stopped, length: time.Minute, timeLimit: 10 * time.Second,
 			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
 		},
 	} {
@@ -56,11 +56,11 @@ func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
 				start("first")
 				<-runner.began
 				a.SetPace(c.pace)
-				if c.pace >= activity.Paused {
+				if c.pace >= sharing.Paused {
 					r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(key)].Credits == 0 })
 				}
 				time.Sleep(c.length)
-				a.SetPace(activity.Full)
+				a.SetPace(sharing.Full)
 				job := "first"
 				if c.stripped != eventv1.StripReason_STRIP_REASON_UNSPECIFIED {
 					f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress(job, 0), nil)
@@ -91,7 +91,7 @@ func TestThrottledAgentDeclaresItsShareAndHandsBackOnlyTheLateTask(t *testing.T)
 			cfg.HTTP = &http.Client{Transport: &http.Transport{DialContext: r.dialer, DisableKeepAlives: true}}
 		})
 		r.host.waitReady(t, key)
-		a.SetPace(activity.Reduced)
+		a.SetPace(sharing.Reduced)
 		a.SetCPUShare(30)
 		r.host.eventually(t, "the share", func() bool { return r.host.ready[string(key)].CPUShare == 30 })
 		for _, job := range []string{"late", "kept"} {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -20,7 +19,7 @@ import (
 func TestMain(m *testing.M) {
 	// The tests mostly wait for timers, so run more of them at once than there are CPUs.
 	soaktest.SetParallel(8)
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // reverseRunner returns the reversed input as the output of every task.

@@ -12,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -59,7 +58,7 @@ const maxCommandRetries = 12
 
 // retryPause returns a delay that starts at 10 ms and doubles with each attempt, up to 5 s.
 func retryPause(attempt int) time.Duration {
-	return backoff.Delay(10*time.Millisecond, 5*time.Second, attempt)
+	return ctxtime.Backoff(10*time.Millisecond, 5*time.Second, attempt)
 }
 
 // extendDeadline asks a task's slot to move its deadline to timeout from now.

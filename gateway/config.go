@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/safetext"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 )
 
@@ -149,7 +149,7 @@ type BenchmarkConfig struct {
 
 // retryDelay returns the delay after the given number of failed benchmarks.
 func (b BenchmarkConfig) retryDelay(tests int) time.Duration {
-	return backoff.Delay(b.Pause, b.MaxPause, tests-1)
+	return ctxtime.Backoff(b.Pause, b.MaxPause, tests-1)
 }
 
 // maxAdmissionPause is the longest time for which a worker without a tier waits for its next test.

@@ -109,7 +109,7 @@ type Deps struct {
 	Blobs        Blobs
 	Challenges   Challenges
 	// Verifiers maps proof systems to their verifiers. The default has Freivalds and Groth16 from
-	// actors/proof. If a job requires a system that is missing here, its results are rejected.
+	// actors/verification/proof. If a job requires a system that is missing here, its results are rejected.
 	Verifiers map[eventv1.ProofSystem]proof.Verifier
 	// Attested verifies attestations. Default: proof.Statement.Verify.
 	Attested proof.Attested

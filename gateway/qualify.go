@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
-	"github.com/shardy-network/orchestrator/actors/x/miscompile"
+	"github.com/shardy-network/orchestrator/events/version"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -178,7 +178,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 		GPUMops:     v.Proven.GetGpuMops(),
 		Referee:     slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
-	d.PortableOnly = miscompile.Affects(s.profile)
+	d.PortableOnly = version.Miscompiles(s.profile)
 	s.phase.Store(uint32(wire.PhaseWork))
 	// Admitted is sent before the dispatcher is notified, so that it precedes the first task.
 	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Admitted{Admitted: &workerv1.Admitted{

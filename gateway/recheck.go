@@ -10,7 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -135,7 +135,7 @@ func (b *benchmarkBudget) allowFullBenchmark() bool {
 func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
 	r.stop()
 	delay := cfg.Look << min(r.count, maxRecheckDoublings)
-	r.timer = time.AfterFunc(backoff.Jitter(delay), f)
+	r.timer = time.AfterFunc(ctxtime.Jitter(delay), f)
 }
 
 func (r *recheckSchedule) stop() {

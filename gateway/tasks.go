@@ -5,7 +5,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
-	"github.com/shardy-network/orchestrator/actors/x/recall"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -41,7 +40,7 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 		return false
 	}
 	t := s.work.tasks.get(token)
-	if t != nil && t.cameWithWorker() && recall.ForAbsence(reason) {
+	if t != nil && t.cameWithWorker() && assignment.RecalledForAbsence(reason) {
 		// The worker returned while its absence was being recorded. recallOverdueTasks limits the task's time.
 		s.work.mu.Unlock()
 		return true

@@ -13,7 +13,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 const (
@@ -91,7 +91,7 @@ func (c *dialState) recordResult(id peer.ID, err error, step, limit time.Duratio
 		clear(c.backoffs)
 	}
 	w := c.backoffs[id]
-	d := backoff.Delay(step, limit, w.failures)
+	d := ctxtime.Backoff(step, limit, w.failures)
 	w.failures++
 	w.until = time.Now().Add(d - d/10 + rand.N(d/5+1))
 	c.backoffs[id] = w

@@ -16,7 +16,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -24,7 +23,7 @@ import (
 // testTimeout is generous so that tests pass on a busy machine.
 const testTimeout = 2 * time.Minute
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { soaktest.MainWithLeakCheck(m) }
 
 func keyOf(n int) ed25519.PrivateKey {
 	var seed [32]byte

@@ -11,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/logread"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 )
 
 // projectionRun is the state of one running projection.
@@ -73,7 +72,7 @@ func (r *projectionRun) loop(ctx context.Context) error {
 		if r.p.Position() != before {
 			failures = 0
 		}
-		delay := backoff.Jitter(backoff.Delay(r.opts.MinBackoff, r.opts.MaxBackoff, failures))
+		delay := ctxtime.Jitter(ctxtime.Backoff(r.opts.MinBackoff, r.opts.MaxBackoff, failures))
 		failures++
 		r.opts.Logger.Warn("projection failed and will be restarted",
 			"projection", r.p.Name(), "error", err, "again_in", delay)

@@ -3,6 +3,8 @@
 //
 // Package secrecy knows which fields of a record are confidential. This package knows from whom they are hidden, and
 // for how long. It reads nothing itself: where a decision depends on the state of a job, the caller supplies that.
+//
+// This package is not offered to other programs, and may change in any release.
 package access
 
 import "slices"

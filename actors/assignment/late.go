@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/recall"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -30,7 +29,7 @@ var lapseReasons = []eventv1.StripReason{
 // AcceptsLateResult reports whether a slot that has recalled an attempt with this reason still accepts
 // its result. If so, the slot recalls the attempt once more when it closes.
 func AcceptsLateResult(recallReason string) bool {
-	return slices.ContainsFunc(lapseReasons, func(r eventv1.StripReason) bool { return recall.Text(r) == recallReason })
+	return slices.ContainsFunc(lapseReasons, func(r eventv1.StripReason) bool { return RecallText(r) == recallReason })
 }
 
 // A LateError refuses the result of a lapsed attempt. Its worker, or one of the same owner or network,

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/recall"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -82,7 +81,7 @@ func stripReason(facts []events.Fact) eventv1.StripReason {
 func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 	effects := append(make([]actors.Effect, 0, 5), actors.Disarm{}, s.release())
 	if needsRecall(reason) {
-		effects = append(effects, actors.Recall{Worker: s.Worker, Token: s.Token, Reason: recall.Text(reason)})
+		effects = append(effects, actors.Recall{Worker: s.Worker, Token: s.Token, Reason: RecallText(reason)})
 	}
 	if delta := tallyFor(reason); delta != nil {
 		effects = append(effects, actors.CountWork{Worker: s.Worker, Delta: delta})

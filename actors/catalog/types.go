@@ -1,5 +1,7 @@
 // Package catalog lists the entity types, and answers questions about streams, facts and commands from their
 // declarations (see package declare).
+//
+// This package is not offered to other programs, and may change in any release.
 package catalog
 
 import (

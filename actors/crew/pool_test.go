@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestPoolRunsEveryJobAndLeaksNoGoroutine(t *testing.T) {
 	defer func() {
-		if err := leaktest.Find(); err != nil {
+		if err := soaktest.FindLeaks(); err != nil {
 			t.Error(err)
 		}
 	}()

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
+	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -20,13 +20,13 @@ const (
 // startChains starts chunks in segments on a cluster of three. The workers have one credit each. They alternate between
 // the last two members.
 func startChains(t *testing.T, workers, chunks int) (u *testCluster, ids []string) {
-	const fuel = chainSegments * segmenttest.Length
+	const fuel = chainSegments * story.SegmentLength
 	store := new(memBlobs)
 	u = newTestCluster(t, 3, func(c *Config) { c.Blobs = store })
 	for _, p := range u.members {
 		p.onDeliver = func(task actors.Task) {
 			input, _ := store.Get(t.Context(), [32]byte(task.Spec.Input.Sha256))
-			body, next, used := segmenttest.Advance(input, fuel)
+			body, next, used := story.AdvanceSegment(input, fuel)
 			output := next.After(body)
 			_, _ = store.Put(t.Context(), output)
 			time.AfterFunc(chainSegmentTime, func() { p.finishWithFuel(task, string(output), used) })
@@ -41,7 +41,7 @@ func startChains(t *testing.T, workers, chunks int) (u *testCluster, ids []strin
 		spec := cmd.GetSubmitJob().Spec
 		spec.Input, _ = store.Put(t.Context(), []byte(id))
 		spec.FuelLimit = 10 * fuel
-		spec.SegmentFuel = segmenttest.Length
+		spec.SegmentFuel = story.SegmentLength
 		if _, err := u.members[0].host.Do(t.Context(), actors.JobAddress(id), cmd); err != nil {
 			t.Fatal(err)
 		}

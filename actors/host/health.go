@@ -10,7 +10,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 )
 
 // health tracks outages of the log and pauses of this process.
@@ -172,9 +171,9 @@ func (hl *health) inOutage() bool { return hl.down.Load() }
 // positive, it first sleeps with exponential backoff.
 func (hl *health) awaitLog(try int) bool {
 	if try > 0 {
-		d := backoff.Delay(minProbe, maxRetry, try)
+		d := ctxtime.Backoff(minProbe, maxRetry, try)
 		select {
-		case <-time.After(backoff.Jitter(d)):
+		case <-time.After(ctxtime.Jitter(d)):
 		case <-hl.closing:
 			return false
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/catalog"
-	"github.com/shardy-network/orchestrator/actors/host/internal/follow"
 	"github.com/shardy-network/orchestrator/actors/host/internal/forward"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/host/internal/lending"
@@ -76,7 +75,7 @@ func (m *member) spawn() {
 // start begins the background work, which runs until the host is closed.
 func (m *member) start() {
 	h := m.host
-	follower := &follow.Follower{Log: h.cfg.Log, Node: h.cfg.Node, Logger: h.cfg.Logger, Notify: h.observers.notify}
+	follower := &follower{Log: h.cfg.Log, Node: h.cfg.Node, Logger: h.cfg.Logger, Notify: h.observers.notify}
 	if h.cfg.Fence == nil {
 		follower.Written = m.reloadAfterLateWrite
 	}

@@ -81,7 +81,7 @@ func (x *recoveryScans) noteAppend(to actors.Address) {
 	}
 }
 
-// typeJobSubmitted is the type of the first event of a job.
+// typeJobSubmitted is the type of a job's first event. Observers are notified of it only in the member that wrote it.
 const typeJobSubmitted = "JobSubmitted"
 
 // typeJobRestricted is the type of the event that completes the submission of a job with a pool.

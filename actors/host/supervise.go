@@ -7,7 +7,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // delayedRestart is the supervisor strategy for entities. It restarts a failed actor after an exponential
@@ -25,7 +25,7 @@ func (b delayedRestart) HandleFailure(
 		rs.Reset()
 	}
 	rs.Fail()
-	delay := backoff.Jitter(backoff.Delay(b.min, b.max, rs.FailureCount()-1))
+	delay := ctxtime.Jitter(ctxtime.Backoff(b.min, b.max, rs.FailureCount()-1))
 	sys.EventStream.Publish(&actor.SupervisorEvent{Child: child, Reason: reason, Directive: actor.RestartDirective})
 	if b.parent.isClosed() {
 		delay = 0

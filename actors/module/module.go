@@ -1,7 +1,7 @@
 // Package module records the outcome of validating a WebAssembly module: the hash of its rewritten
 // form, which is the form that workers run, or the reason why it was refused.
 //
-// The package neither inspects nor runs modules; package actors/admission/wasm and a trial run do
+// The package neither inspects nor runs modules; package actors/workload/wasm and a trial run do
 // that. The code that rewrites modules, the rewriter, has a version. The first verdict of each
 // version is final, and later commands for that version receive it as their reply, whatever they
 // contain. A newer rewriter may validate the original again. A form that was accepted earlier

@@ -1,7 +1,7 @@
 // Package rooms is the registry of all entity types. The host and the audit use it to open entities
 // by name.
 //
-// Each entity type is documented in its own package. A new one is added to the list in actors/x/catalog.
+// Each entity type is documented in its own package. A new one is added to the list in actors/catalog.
 package rooms
 
 import (

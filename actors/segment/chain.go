@@ -8,6 +8,8 @@
 // One wrong state spoils the chunk. The same workers therefore continue while they can (placement.go), and the referee
 // checks a chunk from its input. It blames only the first segment that differs, because the later workers have computed
 // correctly from a wrong state.
+//
+// This package is not offered to other programs, and may change in any release.
 package segment
 
 import (

@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
+	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -18,7 +18,7 @@ import (
 const (
 	fleetSize        = 100
 	segmentsPerChunk = 30
-	chunkFuel        = segmentsPerChunk * segmenttest.Length
+	chunkFuel        = segmentsPerChunk * story.SegmentLength
 	chunkUs          = 60_000_000 // on the median worker
 )
 

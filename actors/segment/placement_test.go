@@ -9,7 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
+	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -18,7 +18,7 @@ import (
 func newChain() segment.Chain {
 	spec := &eventv1.JobSpec{
 		Module: []byte("module"), Pipeline: "run", Kind: eventv1.JobKind_JOB_KIND_STANDARD, Tenant: "ada",
-		FuelLimit: chunkFuel, SegmentFuel: segmenttest.Length,
+		FuelLimit: chunkFuel, SegmentFuel: story.SegmentLength,
 	}
 	return segment.Chain{Spec: spec, Policy: policy.Default().Standard}
 }
@@ -26,7 +26,7 @@ func newChain() segment.Chain {
 func extend(c segment.Chain, s *eventv1.Segment) segment.Chain {
 	s.End = segment.State
 	s.Output = &eventv1.BlobRef{Size: 100}
-	s.Used = c.Last().GetUsed() + segmenttest.Length
+	s.Used = c.Last().GetUsed() + story.SegmentLength
 	return c.Apply(&eventv1.SegmentsRecorded{Segments: []*eventv1.Segment{s}})
 }
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -33,26 +33,26 @@ func outputLimit(spec *eventv1.JobSpec) uint64 {
 
 // Fits reports whether a job's input leaves space for a trailer.
 func Fits(spec *eventv1.JobSpec) bool {
-	return spec.Input.GetSize()+uint64(trailer.Size) <= uint64(maxBytes(spec))
+	return spec.Input.GetSize()+uint64(framing.TrailerSize) <= uint64(maxBytes(spec))
 }
 
 // Source returns the content from which the next segment's input is made: the last state, or the chunk.
 func (c Chain) Source() *eventv1.BlobRef { return cmp.Or(c.At(c.States()-1).GetOutput(), c.Spec.Input) }
 
 // trailer returns the trailer of the next segment's input.
-func (c Chain) trailer() trailer.Trailer {
-	t := trailer.Trailer{
-		Kind:      trailer.Chunk,
+func (c Chain) trailer() framing.Trailer {
+	t := framing.Trailer{
+		Kind:      framing.Chunk,
 		BodyBytes: uint32(c.Source().GetSize()),
-		Settings:  trailer.Settings{MinLength: c.Spec.SegmentFuel, FuelPerByte: fuelPerStateByte, MaxBytes: maxBytes(c.Spec)},
+		Settings:  framing.Settings{MinLength: c.Spec.SegmentFuel, FuelPerByte: fuelPerStateByte, MaxBytes: maxBytes(c.Spec)},
 	}
 	if last := c.At(c.States() - 1); last != nil {
-		t.Kind = trailer.State
-		t.BodyBytes -= uint32(trailer.Size)
+		t.Kind = framing.State
+		t.BodyBytes -= uint32(framing.TrailerSize)
 		t.Used = last.Used
 	}
 	if c.Last().GetEnd() == TooLarge {
-		t.MinLength = trailer.Endless
+		t.MinLength = framing.Endless
 	}
 	return t
 }
@@ -60,19 +60,19 @@ func (c Chain) trailer() trailer.Trailer {
 // Input returns the next segment's input, given the content of [Chain.Source].
 func (c Chain) Input(source []byte) []byte {
 	if c.States() > 0 {
-		source, _, _ = trailer.Cut(source) // Read has checked it.
+		source, _, _ = framing.CutTrailer(source) // Read has checked it.
 	}
 	return c.trailer().After(source)
 }
 
 // RemainingFuel returns the fuel limit with which the next segment can reach the limit of the chunk.
 func (c Chain) RemainingFuel() uint64 {
-	return c.Spec.FuelLimit - min(c.trailer().Used, c.Spec.FuelLimit) + trailer.MaxOverhead
+	return c.Spec.FuelLimit - min(c.trailer().Used, c.Spec.FuelLimit) + framing.MaxOverhead
 }
 
 func (c Chain) fuelLimit() uint64 {
 	remaining := c.RemainingFuel()
-	limit := min(c.trailer().Length(), remaining)*lateFactor + trailer.MaxOverhead
+	limit := min(c.trailer().Length(), remaining)*lateFactor + framing.MaxOverhead
 	for range c.Overruns {
 		limit = min(limit, remaining) * overrunFactor
 	}
@@ -128,21 +128,21 @@ func (c Chain) Read(r Run, misfit func(*eventv1.OutputSpec, []byte) eventv1.Outp
 		return s, nil
 	}
 	s.Output = RefOf(r.Output)
-	body, out, ok := trailer.Cut(r.Output)
+	body, out, ok := framing.CutTrailer(r.Output)
 	advance := out.Used - in.Used
-	ok = ok && out.Settings == in.Settings && out.Used >= in.Used && advance <= r.Fuel && r.Fuel-advance <= trailer.MaxOverhead
+	ok = ok && out.Settings == in.Settings && out.Used >= in.Used && advance <= r.Fuel && r.Fuel-advance <= framing.MaxOverhead
 	stopped := ok && advance >= in.Length()
 	switch {
-	case ok && out.Kind == trailer.Result && out.StateBytes == 0:
+	case ok && out.Kind == framing.Result && out.StateBytes == 0:
 		s.End = Result
 		s.Used = out.Used
 		s.Result = RefOf(body)
 		s.Misfit = misfit(c.Spec.Output, body)
 		return s, body
-	case stopped && out.Kind == trailer.State && out.StateBytes == 0 && len(r.Output) <= int(in.MaxBytes):
+	case stopped && out.Kind == framing.State && out.StateBytes == 0 && len(r.Output) <= int(in.MaxBytes):
 		s.End = State
 		s.Used = out.Used
-	case stopped && out.Kind == trailer.TooLarge:
+	case stopped && out.Kind == framing.TooLarge:
 		s.End = TooLarge
 		s.StateBytes = out.StateBytes
 	default:

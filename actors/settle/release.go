@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/x/payflag"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -94,7 +94,7 @@ func (s *Settler) releasePayment(p *ledgerv1.HeldPipeline, pay *ledgerv1.Deed, c
 	d := pay.Decision
 	if n := removeDistrusted(p, d); n > 0 {
 		s.state.Forfeited += uint64(n)
-		payflag.Forfeit.Set(d)
+		offer.Forfeit.Set(d)
 	}
 	if len(d.Agreeing) == 0 {
 		return
@@ -107,7 +107,7 @@ func (s *Settler) releasePayment(p *ledgerv1.HeldPipeline, pay *ledgerv1.Deed, c
 		// Without a quorum, the ledger pays only on the sender's own authority.
 		d.Basis = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
 		d.Referee = true
-		payflag.Sampled.Set(d)
+		offer.Sampled.Set(d)
 	}
 	slash := pay.Then
 	pay.Then = nil

@@ -4,6 +4,8 @@
 // Every step also checks the invariants that all entity types share: Decide does not modify its
 // state, facts survive encoding, and replaying the facts yields the same state as the live entity
 // has. The package is only for tests, and no production code imports it.
+//
+// This package is not offered to other programs, and may change in any release.
 package story
 
 import (

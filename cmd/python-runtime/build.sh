@@ -24,8 +24,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
 cache=$(realpath -m "$user_cache/shardy/python-build")
 product="python-runtime"
-# shellcheck source=cmd/internal/sysroot/debian.sh
-. "$here/../internal/sysroot/debian.sh"
+# shellcheck source=gateway/client/toolchain/internal/sysroot/debian.sh
+. "$here/../../gateway/client/toolchain/internal/sysroot/debian.sh"
 
 # parse_arguments ARGUMENT... sets runtime, with_numpy, packages and target.
 parse_arguments() {

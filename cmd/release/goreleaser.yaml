@@ -28,7 +28,7 @@ builds:
     main: ./cmd/shardy
     skip: '{{ eq .Env.RELEASE_SCOPE "only-workers" }}'
 
-# Package gateway/x/workeroffer reads these names.
+# Package gateway/download reads these names.
 archives:
   - &archive
     id: shardy-worker

@@ -14,8 +14,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/internal/workercmd"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/agent/service"
@@ -53,7 +51,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(serviceCommand(), versionCommand())
 	cmdline.WrapUsageErrors(root)
 	cmdline.ReadNumbers(root)
-	flaggroup.ShowInHelp(root)
+	cmdline.ShowGroupsInHelp(root)
 	return root
 }
 
@@ -72,7 +70,7 @@ func versionCommand() *cobra.Command {
 // report prints err and returns its exit code.
 func report(stderr io.Writer, err error) int {
 	for _, line := range cmdline.ErrorLines(err) {
-		fmt.Fprintln(stderr, "shardy-worker:", safetext.OneLine(redact.Text(line)))
+		fmt.Fprintln(stderr, "shardy-worker:", safetext.OneLine(safetext.RedactText(line)))
 	}
 	if e, ok := errors.AsType[*cmdline.ExitError](err); ok {
 		if e.Code == cmdline.ExitRefused && service.IsLaunchdAgent() { // A banned worker must not be restarted.

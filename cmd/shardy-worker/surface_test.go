@@ -4,7 +4,7 @@ import (
 	_ "embed"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/surfacetest"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdtest"
 )
 
 // surface lists every released command and flag, one per line.
@@ -15,5 +15,5 @@ var surface string
 // TestReleasedCommandsAndFlagsStillExist checks that no released command or flag has been moved or
 // removed.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	surfacetest.Check(t, newRoot(), surface)
+	cmdtest.CheckSurface(t, newRoot(), surface)
 }

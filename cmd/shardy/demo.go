@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/demo"
 )
@@ -76,8 +76,8 @@ func demoCommand() *cobra.Command {
 	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
 	flags.BoolVar(&cfg.Quick, "quick", false,
 		"use smaller workloads and no browser tab; takes up to a minute on two busy cores")
-	flaggroup.Add(cmd, flaggroup.Common, "quick", "data-dir")
-	flaggroup.Add(cmd, "Deployment", "log", "orchestrators", "processes")
-	flaggroup.Add(cmd, "Worker", "workers", "liars", "colluders", "droppers")
+	cmdline.GroupFlags(cmd, cmdline.CommonGroup, "quick", "data-dir")
+	cmdline.GroupFlags(cmd, "Deployment", "log", "orchestrators", "processes")
+	cmdline.GroupFlags(cmd, "Worker", "workers", "liars", "colluders", "droppers")
 	return cmd
 }

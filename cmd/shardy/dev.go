@@ -12,8 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
@@ -50,7 +49,7 @@ func devCommand() *cobra.Command {
 	cmd.Flags().StringVar(&cacheDir, "cache-dir", "",
 		"directory for the workers' modules, shared data and compiled code, or none to keep them with the deployment "+
 			"(default: shardy/dev in the user's cache directory)")
-	flaggroup.Add(cmd, flaggroup.Common, "workers", "liars", "colluders", "cache-dir")
+	cmdline.GroupFlags(cmd, cmdline.CommonGroup, "workers", "liars", "colluders", "cache-dir")
 	return cmd
 }
 
@@ -65,9 +64,9 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, cacheDir 
 	}
 	// The workers use the same cache directory as the orchestrator, so they reuse the code that it
 	// compiled during module validation. Like a worker's cache, it outlasts the deployment.
-	cfg.Sandbox.CacheDir = cmp.Or(cachedir.Resolve(cacheDir, "dev"), filepath.Join(dir, "modules"))
+	cfg.Sandbox.CacheDir = cmp.Or(cmdline.CacheDir(cacheDir, "dev"), filepath.Join(dir, "modules"))
 	runtimes := &pythonjob.Provider{Sandbox: cfg.Sandbox, Logger: cfg.Logger}
-	runtimes.Sandbox.CacheDir = cachedir.Resolve("", "compiled") // as in "shardy runtime add"
+	runtimes.Sandbox.CacheDir = cmdline.CacheDir("", "compiled") // as in "shardy runtime add"
 	cfg.Runtimes = runtimes
 	defer runtimes.Wait()
 	o, err := f.start(ctx, cfg)

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 )
 
@@ -45,7 +45,7 @@ func TestHelpGroupsFlagsOfLargeCommands(t *testing.T) {
 				t.Errorf("%s lists --%s %d times", c.CommandPath(), f.Name, n)
 			}
 		})
-		if count <= flaggroup.MaxUngrouped {
+		if count <= cmdline.MaxUngrouped {
 			continue
 		}
 		if first := heading.FindString(help); first != "Common Flags:" {
@@ -147,7 +147,7 @@ func writeCommand(page *strings.Builder, c *cobra.Command) {
 			fmt.Fprintf(page, "| [%s](#%s) | %s |\n", sub.Name(), anchor, escapeMarkdown(sub.Short))
 		}
 	}
-	for _, g := range flaggroup.Of(c) {
+	for _, g := range cmdline.GroupsOf(c) {
 		fmt.Fprintf(page, "\n| %s | |\n| --- | --- |\n", g.Heading())
 		g.Flags.VisitAll(func(f *pflag.Flag) {
 			syntax, meaning := describeFlag(f)

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
@@ -181,9 +181,9 @@ func logServeCommand() *cobra.Command {
 	c.Flags().StringVar(&addressFile, "address-file", "", "write the listen address to this file when the server is ready")
 	c.Flags().StringVar(&logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	c.Flags().StringVar(&logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
-	flaggroup.Add(c, flaggroup.Common, "data-dir", "listen", "users")
-	flaggroup.Add(c, "Network", "tls-cert", "tls-key", "client-ca", "advertise", "address-file")
-	flaggroup.Add(c, "Storage", "read-only", "disk-reserve", "archive-after")
-	flaggroup.Add(c, "Diagnostic", "plain", "log-format", "log-level")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "data-dir", "listen", "users")
+	cmdline.GroupFlags(c, "Network", "tls-cert", "tls-key", "client-ca", "advertise", "address-file")
+	cmdline.GroupFlags(c, "Storage", "read-only", "disk-reserve", "archive-after")
+	cmdline.GroupFlags(c, "Diagnostic", "plain", "log-format", "log-level")
 	return c
 }

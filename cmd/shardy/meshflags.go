@@ -14,9 +14,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 )
@@ -92,7 +92,7 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 		if u, err := url.Parse(at); strings.Contains(at, "@") &&
 			(err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 			return nil, cli.Usage(fmt.Errorf("--mesh-bootstrap %q: want a multiaddr, or http://host:port with reserved characters escaped",
-				redact.Passwords(strings.Join(f.bootstrap, ","))))
+				safetext.RedactPasswords(strings.Join(f.bootstrap, ","))))
 		}
 	}
 	c := &orchestrator.MeshConfig{

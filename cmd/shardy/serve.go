@@ -18,10 +18,9 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/gateway/apischema"
@@ -161,27 +160,27 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 }
 
 func groupServeFlags(cmd *cobra.Command) {
-	flaggroup.Add(cmd, flaggroup.Common, "data-dir", "listen", "policy", "tokens", "domain", "tls-cert", "tls-key",
+	cmdline.GroupFlags(cmd, cmdline.CommonGroup, "data-dir", "listen", "policy", "tokens", "domain", "tls-cert", "tls-key",
 		configFlag, printFlag)
-	flaggroup.Add(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
+	cmdline.GroupFlags(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
 		"backup-every", "backup-passphrase-file")
-	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror",
+	cmdline.GroupFlags(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror",
 		"acme-directory", "http-listen", "https-listen")
-	flaggroup.Add(cmd, "Public page", "public", "operator-name", "operator-description", "operator-site",
+	cmdline.GroupFlags(cmd, "Public page", "public", "operator-name", "operator-description", "operator-site",
 		"leaderboard", "release-dir")
-	flaggroup.Add(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
+	cmdline.GroupFlags(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
 		"handshakes-per-ip", "ping-interval", "drop-grace")
-	flaggroup.Add(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
-	flaggroup.Add(cmd, "API Limit", "request-rate", "request-burst", "max-requests", "max-request-bytes",
+	cmdline.GroupFlags(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
+	cmdline.GroupFlags(cmd, "API Limit", "request-rate", "request-burst", "max-requests", "max-request-bytes",
 		"max-streams", "max-streams-per-token", "visitor-rate")
-	flaggroup.Add(cmd, "Diagnostic", "log-format", "log-level", "traces-endpoint", "traces-ratio")
-	flaggroup.Add(cmd, "Cluster", "node", "cluster", "cluster-listen", "cluster-announce", "lean", "cluster-url")
-	flaggroup.Add(cmd, "Log Server", "log-listen", "log-users", "log-tls-cert", "log-tls-key", "log-client-ca",
+	cmdline.GroupFlags(cmd, "Diagnostic", "log-format", "log-level", "traces-endpoint", "traces-ratio")
+	cmdline.GroupFlags(cmd, "Cluster", "node", "cluster", "cluster-listen", "cluster-announce", "lean", "cluster-url")
+	cmdline.GroupFlags(cmd, "Log Server", "log-listen", "log-users", "log-tls-cert", "log-tls-key", "log-client-ca",
 		"log-advertise", "log-read-only", "log-address-file")
-	flaggroup.Add(cmd, "Mesh", "mesh", "mesh-genesis", "mesh-listen", "mesh-announce", "mesh-bootstrap",
+	cmdline.GroupFlags(cmd, "Mesh", "mesh", "mesh-genesis", "mesh-listen", "mesh-announce", "mesh-bootstrap",
 		"mesh-mdns", "mesh-private", "mesh-trust", "mesh-fresh-log", "mesh-heartbeat", "mesh-snapshot-blocks",
 		"mesh-keep-blocks", "mesh-segment-bytes", "mesh-observe", "mesh-endpoint")
-	flaggroup.Add(cmd, "Settlement", "price-per-megafuel", "price-least", "price-most", "escrow-ahead",
+	cmdline.GroupFlags(cmd, "Settlement", "price-per-megafuel", "price-least", "price-most", "escrow-ahead",
 		"anchor-every", "settle-share")
 }
 
@@ -342,8 +341,8 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 }
 
 func readTokens(name string) ([]operator.Token, error) {
-	tokens, err := tokenfile.Read(name)
-	if _, invalid := errors.AsType[*tokenfile.InvalidError](err); invalid {
+	tokens, err := reload.ReadTokens(name)
+	if _, invalid := errors.AsType[*reload.InvalidTokensError](err); invalid {
 		return nil, cli.Usage(err)
 	}
 	return tokens, err

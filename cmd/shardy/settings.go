@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/gateway/written/flagvalue"
 )
@@ -144,7 +144,7 @@ func displayValue(f *pflag.Flag) any {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		texts := []string{}
 		for _, text := range list.GetSlice() {
-			texts = append(texts, redact.Text(text))
+			texts = append(texts, safetext.RedactText(text))
 		}
 		return texts
 	}
@@ -156,7 +156,7 @@ func displayValue(f *pflag.Flag) any {
 		return text == "true"
 	}
 	if strings.HasSuffix(f.Name, "-url") || f.Name == "log" || f.Name == "traces-endpoint" {
-		return redact.URL(text)
+		return safetext.RedactURL(text)
 	}
 	return text
 }

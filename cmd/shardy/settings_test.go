@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
@@ -184,7 +184,7 @@ func TestURLSecretsAreRedacted(t *testing.T) {
 		"s3://b?a=%zzhunter2":    "s3://b?xxxxx",
 		"s3://b:hunter2:%zz":     "xxxxx",
 	} {
-		if got := redact.URL(address); got != want {
+		if got := safetext.RedactURL(address); got != want {
 			t.Errorf("%s: %s, want %s", address, got, want)
 		}
 	}

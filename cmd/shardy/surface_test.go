@@ -4,7 +4,7 @@ import (
 	_ "embed"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/surfacetest"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdtest"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 )
 
@@ -16,5 +16,5 @@ var surface string
 // TestReleasedCommandsAndFlagsStillExist checks that no released command or flag has been moved or
 // removed.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	surfacetest.Check(t, cli.NewRoot(processCommands()...), surface)
+	cmdtest.CheckSurface(t, cli.NewRoot(processCommands()...), surface)
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
-	"github.com/shardy-network/orchestrator/events/x/fence"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // Erase removes every copy of the given blobs, whatever their age: objects, temporary files, entries of packs, and
@@ -64,7 +64,7 @@ func (s *Store) dropCached(sums [][32]byte) {
 }
 
 func (s *Store) eraseStaged(ctx context.Context, sums [][32]byte) error {
-	if err := fence.Of(ctx).Check(ctx); err != nil { // A log server checks it again.
+	if err := logread.FenceOf(ctx).Check(ctx); err != nil { // A log server checks it again.
 		return err
 	}
 	switch log := s.stager.(type) {
@@ -162,7 +162,7 @@ func (s *looseStore) erase(ctx context.Context, erased sumSet) error {
 // eraseObject removes one object of a blob, unless the context's fence has been passed.
 func (s *looseStore) eraseObject(ctx context.Context, key string) error {
 	sum, err := blobOf(key) // No reader relies on an object with any other key.
-	if f := fence.Of(ctx); err == nil && !f.IsZero() {
+	if f := logread.FenceOf(ctx); err == nil && !f.IsZero() {
 		return s.removeIf(ctx, sum, key, f.Check)
 	}
 	if s.backend.dir != nil {

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events/durable"
-	"github.com/shardy-network/orchestrator/events/x/fence"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // erase removes blobs from all packs. It reads only the packs that the index names for those blobs, and the
@@ -29,7 +29,7 @@ func (s *packStore) erase(ctx context.Context, erased sumSet) error {
 		return err
 	}
 	// A blob that is put after the erasure goes into a new pack, so these packs can be changed at any later time.
-	if err := fence.Of(ctx).Check(ctx); err != nil {
+	if err := logread.FenceOf(ctx).Check(ctx); err != nil {
 		return err
 	}
 	return errors.Join(

@@ -15,8 +15,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
-	"github.com/shardy-network/orchestrator/events/x/fence"
 )
 
 // A pausingBucket is one process's view of a bucket. It calls pause before it sends the removal of a blob.
@@ -106,7 +106,7 @@ func newFence(t *testing.T) (fenced context.Context, pass func()) {
 		}
 	}
 	add(1)
-	return fence.With(t.Context(), fence.Fence{Log: log, Stream: "s"}), func() { add(2) }
+	return logread.WithFence(t.Context(), logread.Fence{Log: log, Stream: "s"}), func() { add(2) }
 }
 
 func TestReplacedEraserRemovesNothingThatIsPutLater(t *testing.T) {
@@ -123,7 +123,7 @@ func TestReplacedEraserRemovesNothingThatIsPutLater(t *testing.T) {
 			}
 		})
 		for range 2 { // It resumes in the middle of a call, and before one.
-			if err := replaced.Delete(fenced, ref.Sum); !errors.Is(err, fence.ErrPassed) {
+			if err := replaced.Delete(fenced, ref.Sum); !errors.Is(err, logread.ErrFencePassed) {
 				t.Errorf("%s: the replaced process gets %v", at, err)
 			}
 			_, err = s.Get(ctx, ref.Sum, 100)
@@ -146,7 +146,7 @@ func TestReplacedEraserLeavesNewPacks(t *testing.T) {
 	pass()
 	kept := events.NewBlob(content(1, 100))
 	must(t, s.PutAll(t.Context(), []events.Blob{kept, events.NewBlob(content(2, 100))}))
-	if err := s.Delete(fenced, kept.Sum()); !errors.Is(err, fence.ErrPassed) {
+	if err := s.Delete(fenced, kept.Sum()); !errors.Is(err, logread.ErrFencePassed) {
 		t.Errorf("the replaced process gets %v", err)
 	}
 	_, err = s.Get(t.Context(), kept.Sum(), 100)

@@ -4,6 +4,8 @@
 // already due runs on the thread that sets it or receives from it. Two such timers on two CPUs end
 // the process with a segmentation fault (golang/go#78156). Tests cannot avoid them, because gRPC and
 // libp2p create them too.
+//
+// This package is not offered to other programs, and may change in any release.
 package bubbletest
 
 import (

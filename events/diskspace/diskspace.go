@@ -6,6 +6,8 @@
 //
 // Other programs do not respect the reserve. When a disk gets short of space, half of the reserve is therefore
 // allocated as a ballast file, which counts as available and is removed when little else is left.
+//
+// This package is not offered to other programs, and may change in any release.
 package diskspace
 
 import (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/internal/linkwire"
-	"github.com/shardy-network/orchestrator/events/x/fence"
+	"github.com/shardy-network/orchestrator/events/logread"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -30,7 +30,7 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 	if !ok {
 		return events.ErrUnsupported
 	}
-	f := fence.Fence{Log: s.log}
+	f := logread.Fence{Log: s.log}
 	sums, err := receiveSums(func() (*esdbv1.EraseRequest, error) {
 		q, err := ss.Recv()
 		if err == nil {

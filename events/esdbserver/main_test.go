@@ -10,14 +10,14 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // testTimeout bounds every wait for something that must happen.
 const testTimeout = 2 * time.Minute
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { soaktest.MainWithLeakCheck(m) }
 
 // serve starts a server for log, and returns it with its address.
 func serve(t testing.TB, log events.Log, cfg Config) (*Server, string) {

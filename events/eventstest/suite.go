@@ -4,6 +4,8 @@
 // [Faults] injects failures into a log, and [AheadLog] simulates delayed syncs.
 //
 // Only tests may import this package.
+//
+// This package is not offered to other programs, and may change in any release.
 package eventstest
 
 import (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/internal/linkwire"
-	"github.com/shardy-network/orchestrator/events/x/fence"
+	"github.com/shardy-network/orchestrator/events/logread"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -54,8 +54,8 @@ func (l linkedLog) callErase(ctx context.Context, sums [][32]byte) error {
 	}
 	for some := range slices.Chunk(sums, hashesPerMessage) {
 		q := &esdbv1.EraseRequest{Hashes: make([]byte, 0, 32*len(some))}
-		q.FenceStream = fence.Of(ctx).Stream
-		q.FenceRevision = fence.Of(ctx).Rev
+		q.FenceStream = logread.FenceOf(ctx).Stream
+		q.FenceRevision = logread.FenceOf(ctx).Rev
 		for _, sum := range some {
 			q.Hashes = append(q.Hashes, sum[:]...)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
-	"github.com/shardy-network/orchestrator/events/x/fence"
 )
 
 // erasingLog is a log whose erasures have a given outcome.
@@ -78,7 +78,7 @@ func TestServerErasesOnlyWhileTheFenceHolds(t *testing.T) {
 		calls <- struct{}{}
 		return nil
 	}}, esdbserver.Config{}).open(kurrent.Options{})
-	fenced := fence.With(t.Context(), fence.Fence{Stream: "s", Rev: 1})
+	fenced := logread.WithFence(t.Context(), logread.Fence{Stream: "s", Rev: 1})
 	for rev := range byte(3) {
 		if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.ID{1, rev}, Type: "T"}); err != nil {
 			t.Fatal(err)

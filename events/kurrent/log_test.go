@@ -8,7 +8,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -18,7 +17,7 @@ func TestMain(m *testing.M) {
 	// The parallel tests mostly wait for timeouts, so by default run more of them than there are CPUs.
 	// Tests that start many servers stay sequential: they could take the port of a stopped server.
 	soaktest.SetParallel(16)
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // testTimeout bounds every wait for something that must happen. It is long enough for a busy

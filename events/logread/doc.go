@@ -7,4 +7,6 @@
 //
 // The position from which a read continues belongs to the caller, because it must change together with the state
 // that it describes. Package saved stores both as a checkpoint. It is separate so that a reader need not link Pebble.
+//
+// This package is not offered to other programs, and may change in any release.
 package logread

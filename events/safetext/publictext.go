@@ -3,6 +3,8 @@
 //
 // Such a text is one line of visible characters, so it can neither control a terminal, override the direction of the
 // text around it, nor cover other lines. It may contain markup, which a page must still escape.
+//
+// This package is not offered to other programs, and may change in any release.
 package safetext
 
 import (

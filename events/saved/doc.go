@@ -13,4 +13,6 @@
 //
 // A [Snapshot] suits state that its owner holds in memory, such as the open jobs. A [Table] suits state that
 // grows with the history, because it reads from the disk only the rows that are asked for.
+//
+// This package is not offered to other programs, and may change in any release.
 package saved

@@ -5,6 +5,8 @@
 //   - SOAK_TESTS=1 go test adds the long runs and uses the full sizes.
 //
 // It also decides what happens to a test whose tools are missing; see [Need].
+//
+// This package is not offered to other programs, and may change in any release.
 package soaktest
 
 import (

@@ -1,4 +1,6 @@
 // Package version compares the semantic versions of releases.
+//
+// This package is not offered to other programs, and may change in any release.
 package version
 
 import (

@@ -18,9 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/crew"
-	"github.com/shardy-network/orchestrator/actors/x/miscompile"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/events/version"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/socket"
@@ -258,7 +257,7 @@ const maxRetry = time.Hour
 // after an outage. If the worker was refused or its key is in use elsewhere, the limit is
 // MaxBackoff from the start. A delay that the orchestrator requested takes precedence.
 func (a *Agent) backoff(failures int, err error) time.Duration {
-	limit := backoff.Delay(a.cfg.MinBackoff, a.cfg.MaxBackoff, failures)
+	limit := ctxtime.Backoff(a.cfg.MinBackoff, a.cfg.MaxBackoff, failures)
 	var rejected *RejectedError
 	if code, _ := wire.CodeOf(err); code == workerv1.ErrorCode_ERROR_CODE_REPLACED || errors.As(err, &rejected) {
 		limit = a.cfg.MaxBackoff
@@ -294,7 +293,7 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 	setDefault(&p.Cores, uint32(a.cfg.Runners))
 	setDefault(&p.Arch, runtime.GOARCH)
 	setDefault(&p.Os, runtime.GOOS)
-	setDefault(&p.Engine, miscompile.Engine)
+	setDefault(&p.Engine, version.PortableEngine)
 	setDefault(&p.Agent, a.cfg.Version)
 	p.SharedData = true
 	if !a.gpuRunner.selfTest(ctx) {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
-	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -28,7 +28,7 @@ import (
 // TestMain lets the test binary act as a sandbox's child process, as main does in the real binary.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 type stubRunner struct{ loads atomic.Int64 }

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/mirror"
-	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 const (
@@ -172,7 +171,7 @@ func (d *download) request(ctx context.Context, source string) error {
 	resp, err := d.send(ctx, source)
 	if err == nil {
 		defer resp.Body.Close()
-		err = d.receive(resp.StatusCode, traffic.Body(resp.Body, &received))
+		err = d.receive(resp.StatusCode, mirror.CountedBody(resp.Body, &received))
 	}
 	if err == nil {
 		return nil

@@ -59,7 +59,7 @@ func (c *reversingGPU) Compute(ctx context.Context, _ *gpu.Kernel, input []byte)
 // newGPUFixture returns a runner with a GPU, and a task whose kernel suits the GPU.
 func newGPUFixture(t *testing.T, r *reversingRunner, c *reversingGPU) (*gpuRunner, Task) {
 	t.Helper()
-	text, err := os.ReadFile("../../actors/admission/kernel/testdata/matmul.wgsl")
+	text, err := os.ReadFile("../../actors/workload/wgsl/testdata/matmul.wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}

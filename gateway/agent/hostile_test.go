@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
@@ -61,7 +60,7 @@ func TestChallengesAreBoundedAboveAFullBatch(t *testing.T) {
 func TestOnlyATaskThatOthersDelayedIsHandedBackAtItsDeadline(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		set := sharing.NewSet(1)
-		joinWithEndlessCall := func(kind fairshare.Kind) *sharing.Member {
+		joinWithEndlessCall := func(kind sharing.CallKind) *sharing.Member {
 			m, err := set.Join(1, sandbox.Config{})
 			if err != nil {
 				t.Fatal(err)
@@ -74,7 +73,7 @@ func TestOnlyATaskThatOthersDelayedIsHandedBackAtItsDeadline(t *testing.T) {
 			return m
 		}
 		_, key, _ := ed25519.GenerateKey(nil)
-		a, err := New(Config{Server: "http://a", Key: key, Runner: NewSharedPool(joinWithEndlessCall(fairshare.Task))})
+		a, err := New(Config{Server: "http://a", Key: key, Runner: NewSharedPool(joinWithEndlessCall(sharing.TaskCall))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +83,7 @@ func TestOnlyATaskThatOthersDelayedIsHandedBackAtItsDeadline(t *testing.T) {
 		if leave, again := a.tasks.checkPace(nil); leave || again == nil {
 			t.Fatal("a task that has a core must be kept and watched")
 		}
-		joinWithEndlessCall(fairshare.Urgent)
+		joinWithEndlessCall(sharing.UrgentCall)
 		a.tasks.byToken[2] = &heldTask{assign: assign, arrived: time.Now(), limitFrom: time.Now()}
 		time.Sleep(200 * time.Millisecond)
 		if late, _ := a.tasks.lateTasks(time.Now()); len(late) != 1 || late[0] != a.tasks.byToken[1] {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -57,13 +57,13 @@ func (tt *taskTable) wantedCredits(s *session) int {
 // startLimit returns the number of tasks that run or can start soon, given the worker's other operators and its CPU
 // share. The caller holds mu.
 func (tt *taskTable) startLimit() int {
-	limit := fairshare.Unlimited
+	limit := sharing.Unlimited
 	if pool := tt.agent.pool; pool != nil {
 		limit = pool.member.Limit()
 	}
 	// An older orchestrator does not know that a queued task waits longer at a lower share.
 	run := tt.meter.run.value
-	if tt.pause.cpuShare != 0 && tt.agent.cfg.Prefetch == 0 && (run == 0 || run >= fairshare.Soon) {
+	if tt.pause.cpuShare != 0 && tt.agent.cfg.Prefetch == 0 && (run == 0 || run >= sharing.Soon) {
 		limit = min(limit, tt.runners)
 	}
 	return limit

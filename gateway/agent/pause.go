@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -20,14 +20,14 @@ const (
 // pauseState holds the restrictions on an agent's work. taskTable.mu guards all fields.
 type pauseState struct {
 	holds    map[string]string // reasons by name
-	pace     activity.Pace
+	pace     sharing.Pace
 	cpuShare uint32        // in percent; 0 stands for 100
 	changed  time.Time     // tasks that arrived before this time may have been delayed
 	pausedAt time.Time     // when resumed was created
 	resumed  chan struct{} // closed when the pause ends; nil unless the agent is paused
 }
 
-func (p *pauseState) paused() bool { return p.pace >= activity.Paused }
+func (p *pauseState) paused() bool { return p.pace >= sharing.Paused }
 
 func (p *pauseState) wantsTasks() bool { return !p.paused() && len(p.holds) == 0 }
 
@@ -62,10 +62,10 @@ func (a *Agent) SetCPUShare(percent int) {
 	a.tasks.changePause(func(p *pauseState) { p.cpuShare = uint32(min(max(percent, 0), 100) % 100) })
 }
 
-// SetPace tells the agent how fast its Runner computes. The caller suspends the Runner. With activity.Stopped, SetPace
+// SetPace tells the agent how fast its Runner computes. The caller suspends the Runner. With sharing.Stopped, SetPace
 // waits up to a second for the tasks to be handed back.
-func (a *Agent) SetPace(pace activity.Pace) {
-	if pace == activity.Stopped {
+func (a *Agent) SetPace(pace sharing.Pace) {
+	if pace == sharing.Stopped {
 		defer a.tasks.awaitDeparture()
 	}
 	a.tasks.changePause(func(p *pauseState) {
@@ -159,10 +159,10 @@ func (tt *taskTable) checkPace(s *session) (leave bool, again <-chan time.Time) 
 		tt.agent.cfg.Log.Info("handing back tasks that would be late", "tasks", len(late))
 	}
 	// Other operators and programs can begin to delay a task at any time.
-	if delayed || tt.draining || p.pace != activity.Full || tt.agent.pool != nil && len(tt.byToken) > 0 {
+	if delayed || tt.draining || p.pace != sharing.Full || tt.agent.pool != nil && len(tt.byToken) > 0 {
 		again = time.After(paceInterval)
 	}
-	facts := activity.Session{
+	facts := sharing.Session{
 		Pace:         p.pace,
 		PausedFor:    now.Sub(p.pausedAt),
 		Benchmarking: tt.agent.benchmarks.Load() > 0,
@@ -181,11 +181,11 @@ func (tt *taskTable) lateTasks(now time.Time) (late []*heldTask, slowed bool) {
 		if it.result != nil {
 			continue
 		}
-		progress := activity.Progress{
+		progress := sharing.Progress{
 			Limit:     time.Duration(it.assign.GetExecutionTimeoutMs()) * time.Millisecond,
 			Elapsed:   now.Sub(it.limitFrom),
 			Started:   it.running(),
-			Slowed:    tt.pause.pace != activity.Full || it.arrived.Before(tt.pause.changed),
+			Slowed:    tt.pause.pace != sharing.Full || it.arrived.Before(tt.pause.changed),
 			Displaced: it.arrived.Before(displaced),
 		}
 		slowed = slowed || progress.Slowed

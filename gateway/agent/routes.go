@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/gateway/mirror"
-	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 // routes decides how a worker connects to orchestrators, for both sessions and HTTP requests. The addresses that its
@@ -33,12 +32,12 @@ func newRoutes(cfg Config, total *atomic.Int64) *routes {
 	}
 	r := &routes{
 		cfg:    cfg,
-		direct: traffic.DefaultTransport(total),
+		direct: mirror.CountingTransport(total),
 		// A cluster may run without TLS. gatewayList.learn keeps a worker that uses TLS from giving it up.
 		guard: mirror.NewGuard(mirror.GuardConfig{AllowPlaintext: !cfg.PublicOnly, Traffic: total}),
 	}
 	if cfg.HTTP != nil && cfg.HTTP.Transport != nil {
-		r.direct = traffic.Estimate(cfg.HTTP.Transport, total)
+		r.direct = mirror.EstimateTraffic(cfg.HTTP.Transport, total)
 	}
 	for _, server := range append([]string{cfg.Server}, cfg.Servers...) {
 		if u, err := url.Parse(server); err == nil {

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -84,7 +83,7 @@ func NewSharedPool(member *sharing.Member) *SandboxPool {
 // Confinement starts one child process and reports how it is confined. The others are alike.
 func (p *SandboxPool) Confinement(ctx context.Context) (sandbox.Confinement, error) {
 	var c sandbox.Confinement
-	err := p.member.Do(ctx, fairshare.Urgent, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+	err := p.member.Do(ctx, sharing.UrgentCall, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
 		c, err = s.Confinement(ctx)
 		return err
 	})
@@ -94,7 +93,7 @@ func (p *SandboxPool) Confinement(ctx context.Context) (sandbox.Confinement, err
 // Load implements Runner. It compiles the module in one sandbox to detect errors. The other
 // sandboxes compile it when they first need it.
 func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) error {
-	err := p.member.Do(ctx, fairshare.Urgent, func(ctx context.Context, s *sandbox.Sandbox) error {
+	err := p.member.Do(ctx, sharing.UrgentCall, func(ctx context.Context, s *sandbox.Sandbox) error {
 		return s.Load(ctx, name, module)
 	})
 	if err != nil {
@@ -118,9 +117,9 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 
 // Run implements Runner.
 func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
-	kind := fairshare.Task
+	kind := sharing.TaskCall
 	if t.wait == nil {
-		kind = fairshare.Urgent
+		kind = sharing.UrgentCall
 		t.wait = new(coreWait)
 	}
 	t.wait.begin()

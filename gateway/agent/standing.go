@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -26,14 +26,14 @@ const (
 // health holds the problems that the worker's owner should know of. It is safe for concurrent use.
 type health struct {
 	mu          sync.Mutex // guards all fields
-	standing    activity.Standing
+	standing    sharing.Standing
 	reason      string
 	record      ownrecord.Record
 	lastError   string
 	lastErrorAt time.Time
 }
 
-func (h *health) setStanding(standing activity.Standing, reason string) {
+func (h *health) setStanding(standing sharing.Standing, reason string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.standing = standing
@@ -43,7 +43,7 @@ func (h *health) setStanding(standing activity.Standing, reason string) {
 // setError replaces the last error. A nil error clears it.
 func (h *health) setError(err error) {
 	if IsBan(err) {
-		h.setStanding(activity.Banned, err.Error())
+		h.setStanding(sharing.Banned, err.Error())
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -64,7 +64,7 @@ func (h *health) setRecord(r ownrecord.Record) (worse bool) {
 	return worse
 }
 
-func (h *health) describe(s *activity.Status) {
+func (h *health) describe(s *sharing.Status) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s.Standing = h.standing
@@ -89,13 +89,13 @@ func (a *Agent) noteDrain(m *workerv1.Drain) {
 	a.cfg.Log.Info("the orchestrator asked this worker to drain", "reason", m.GetReason())
 	switch {
 	case strings.HasPrefix(m.GetReason(), "quarantined "):
-		a.health.setStanding(activity.Quarantined, m.GetReason())
+		a.health.setStanding(sharing.Quarantined, m.GetReason())
 		select {
 		case a.recordDue <- struct{}{}:
 		default:
 		}
 	case len(m.GetDoors()) == 0: // Otherwise the worker only moves to another gateway.
-		a.health.setStanding(activity.Drained, m.GetReason())
+		a.health.setStanding(sharing.Drained, m.GetReason())
 	}
 }
 
@@ -107,7 +107,7 @@ func (a *Agent) followRecord(ctx context.Context) {
 			return
 		case <-a.recordDue:
 			n = -1 // More verdicts are about to follow.
-		case <-time.After(backoff.Jitter(backoff.Delay(minRecordInterval, maxRecordInterval, n))):
+		case <-time.After(ctxtime.Jitter(ctxtime.Backoff(minRecordInterval, maxRecordInterval, n))):
 		}
 		if s := a.tasks.currentSession(); s != nil && len(s.serverKey) == ed25519.PublicKeySize {
 			a.fetchRecord(ctx, s.serverKey)

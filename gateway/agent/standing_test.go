@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/ownrecord"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -39,7 +39,7 @@ func TestStatusShowsAQuarantineAndItsVerdicts(t *testing.T) {
 	}), Config{})
 	a.noteDrain(&workerv1.Drain{Reason: admission.DescribeQuarantine(nil)})
 	a.fetchRecord(t.Context(), operator)
-	if s := a.Status(); s.Standing != activity.Quarantined || s.Contradicted != 26 {
+	if s := a.Status(); s.Standing != sharing.Quarantined || s.Contradicted != 26 {
 		t.Errorf("status: %+v", s)
 	}
 }

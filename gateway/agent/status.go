@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
 // These are the protocol's limits in characters, which an orchestrator may ignore.
@@ -15,17 +15,17 @@ const (
 )
 
 // Status returns a snapshot of the agent's work.
-func (a *Agent) Status() activity.Status {
+func (a *Agent) Status() sharing.Status {
 	welcome := a.welcome.Load()
 	tt := a.tasks
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	status := activity.Status{
+	status := sharing.Status{
 		Server:         a.cfg.Server,
 		Name:           phrase.Clip(welcome.GetOperatorName(), maxShownName),
 		Description:    phrase.Clip(welcome.GetOperatorDescription(), maxShownDescription),
 		Holds:          slices.Sorted(maps.Values(tt.pause.holds)),
-		Running:        []activity.Task{},
+		Running:        []sharing.Task{},
 		Held:           len(tt.byToken),
 		Recorded:       tt.stats.Recorded,
 		Rejected:       tt.stats.Rejected,
@@ -46,9 +46,9 @@ func (a *Agent) Status() activity.Status {
 	for _, it := range tt.byToken {
 		if it.running() {
 			title := phrase.Clip(it.assign.GetTitle(), maxShownName)
-			status.Running = append(status.Running, activity.Task{Title: title, Started: it.runningSince()})
+			status.Running = append(status.Running, sharing.Task{Title: title, Started: it.runningSince()})
 		}
 	}
-	slices.SortFunc(status.Running, func(a, b activity.Task) int { return a.Started.Compare(b.Started) })
+	slices.SortFunc(status.Running, func(a, b sharing.Task) int { return a.Started.Compare(b.Started) })
 	return status
 }

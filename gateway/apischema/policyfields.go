@@ -5,6 +5,8 @@
 // A change replaces the whole policy. A client or a file of an earlier release lacks the fields that were added
 // since, and a decoded message does not distinguish them from zeros. A change therefore comes with the list of its
 // stated fields: paths such as admission.quarantine, separated by commas.
+//
+// This package is not offered to other programs, and may change in any release.
 package apischema
 
 import (

@@ -16,9 +16,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/ownrecord"
-	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 )
 
 // ErrUnknown means that the orchestrator has no record of a worker, or does not keep records.
@@ -51,7 +51,7 @@ type Config struct {
 	// HasLeaderboard reports whether the page should link to the leaderboard.
 	HasLeaderboard func() bool
 	// Release, if it is not nil, has the native workers that the page offers.
-	Release *workeroffer.Release
+	Release *download.WorkerRelease
 }
 
 // ErrConfig is wrapped by the errors that New returns.
@@ -148,7 +148,7 @@ func New(cfg Config) (*Page, error) {
 		p.mux.Handle("GET "+RecordPath, ownrecord.Handler(nil, p.findRecord))
 	}
 	if cfg.Release != nil {
-		p.mux.Handle("GET "+workeroffer.Path, cfg.Release)
+		p.mux.Handle("GET "+download.WorkerPath, cfg.Release)
 	}
 	p.mux.HandleFunc("GET "+Path+"/{file}", p.serveFile)
 	return p, nil
@@ -199,7 +199,7 @@ func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 		Operator, Description string
 		Site                  string
 		Leaderboard, Public   bool
-		Offers                []workeroffer.Offer
+		Offers                []download.WorkerOffer
 	}{urls: p.urls, Theme: "auto", Scheme: "light dark"}
 	view.Operator = p.cfg.OperatorName
 	view.Description = p.cfg.OperatorDescription

@@ -14,7 +14,7 @@ import (
 const debtScript = `
 import { Debt } from "./debt";
 import { fetchTerms } from "./terms";
-import { cases, terms } from "../../x/pay/testdata/debts.json";
+import { cases, terms } from "../../agent/pay/testdata/debts.json";
 
 for (const c of cases) {
   const price = { ...terms.price, ...c.terms?.price };
@@ -76,7 +76,7 @@ func TestBalanceIsSignedOnce(t *testing.T) { runInNode(t, payoutScript) }
 // unpaidTabScript runs the page's section on payment in simulated time, for an operator that never pays.
 const unpaidTabScript = `
 import { Payment } from "./payment";
-import { terms } from "../../x/pay/testdata/debts.json";
+import { terms } from "../../agent/pay/testdata/debts.json";
 
 let now = 0, requests = 0, onTimer;
 const nextTimer = () => new Promise((resolve) => onTimer = resolve);

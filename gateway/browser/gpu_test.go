@@ -198,7 +198,7 @@ func TestExampleKernelsOnGPU(t *testing.T) {
 	tab := openWithGPU(t)
 	var parts [][]byte
 	for _, name := range []string{"matmul", "hash", "primes", "deep", "tiles", "full", "operations"} {
-		text, err := os.ReadFile("../../actors/admission/kernel/testdata/" + name + ".wgsl")
+		text, err := os.ReadFile("../../actors/workload/wgsl/testdata/" + name + ".wgsl")
 		switch name {
 		case "deep":
 			text, err = []byte(deepestKernel()), nil
@@ -212,7 +212,7 @@ func TestExampleKernelsOnGPU(t *testing.T) {
 		_, twin, _ := k.Twin()
 		input := bytes.Repeat([]byte(name)[:4], k.Input()/4)
 		if name == "operations" { // values on which drivers tend to disagree
-			if input, err = os.ReadFile("../../actors/admission/kernel/testdata/operations.input"); err != nil {
+			if input, err = os.ReadFile("../../actors/workload/wgsl/testdata/operations.input"); err != nil {
 				t.Fatal(err)
 			}
 		}

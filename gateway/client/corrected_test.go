@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/operator"
-	"github.com/shardy-network/orchestrator/gateway/x/scripted"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestFileIsWrittenAgainAfterACorrection(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	p := scripted.Start(t, operator.Config{}, 1, 2)
+	p := operatortest.StartScripted(t, operator.Config{}, 1, 2)
 	p.Record(p.Settled(0, 0, "a long wrong output"))
 	c, err := New(Config{Addresses: []string{p.World.URL}})
 	if err != nil {
@@ -34,7 +34,7 @@ func TestFileIsWrittenAgainAfterACorrection(t *testing.T) {
 		return string(data)
 	}
 	done := make(chan error, 1)
-	go func() { done <- c.writeCorrected(ctx, scripted.ID, file, OutputOptions{Follow: true}) }()
+	go func() { done <- c.writeCorrected(ctx, operatortest.ScriptedID, file, OutputOptions{Follow: true}) }()
 	for !strings.Contains(content(), "wrong") && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/gateway/x/idempotence"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -244,7 +244,7 @@ func wasNotExecuted(err error) bool {
 // it once.
 func isIdempotent(req connect.AnyRequest) bool {
 	spec := req.Spec()
-	return spec.IdempotencyLevel != connect.IdempotencyUnknown || idempotence.Undeclared(spec.Procedure)
+	return spec.IdempotencyLevel != connect.IdempotencyUnknown || apischema.IdempotentProcedures(spec.Procedure)
 }
 
 // expectsQuickResponse reports whether [failoverTimeout] applies to a call. That requires that the

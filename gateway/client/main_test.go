@@ -18,7 +18,7 @@ import (
 )
 
 // programFile is a WASI program that copies its input in upper case, or in lower case if it has an argument.
-const programFile = "../../actors/admission/link/testdata/echo.wasm"
+const programFile = "../../actors/workload/wasm/link/testdata/echo.wasm"
 
 var (
 	background, stopBackground = context.WithCancel(context.Background())

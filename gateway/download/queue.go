@@ -4,6 +4,8 @@
 //
 // A waiting download receives a few bytes at intervals. Clients and proxies therefore need not know of
 // the queue, and do not time out. The caller limits the number of downloads.
+//
+// This package is not offered to other programs, and may change in any release.
 package download
 
 import (

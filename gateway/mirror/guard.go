@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 // ErrPrivate means that a request was not sent, because it might have reached the worker's own network.
@@ -90,8 +88,8 @@ func NewGuard(cfg GuardConfig) *Guard {
 		},
 	}
 	if cfg.Traffic != nil {
-		traffic.Count(g.open, cfg.Traffic)
-		traffic.Count(g.public, cfg.Traffic)
+		CountTraffic(g.open, cfg.Traffic)
+		CountTraffic(g.public, cfg.Traffic)
 	}
 	if u, err := url.Parse(cfg.Server); err == nil {
 		g.server = literalAddress(u.Hostname())

@@ -3,6 +3,8 @@
 //
 // A worker trusts neither a mirror nor the operator who names it. The caller verifies all content by
 // its hash.
+//
+// This package is not offered to other programs, and may change in any release.
 package mirror
 
 import (

@@ -17,7 +17,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
-	"github.com/shardy-network/orchestrator/gateway/operator/internal/gzipcache"
 )
 
 const (
@@ -42,7 +41,7 @@ type blobServer struct {
 	content      *contentStore
 	modules      *moduleRegistry
 
-	compressed *gzipcache.Cache
+	compressed *download.GzipCache
 	downloads  downloadCounts
 }
 
@@ -58,7 +57,7 @@ func newBlobServer(c *components) *blobServer {
 		auth:         c.auth,
 		content:      c.content,
 		modules:      c.modules,
-		compressed:   gzipcache.New(compressedBytes),
+		compressed:   download.NewGzipCache(compressedBytes),
 	}
 }
 
@@ -178,7 +177,7 @@ func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 	writeBlob(w, r, fmt.Sprintf(`"%x"`, sum), content, size)
 }
 
-// compressedBlob returns the result of gzipcache.Cache.Get. Requests share the compression, so it does not
+// compressedBlob returns the result of download.GzipCache.Get. Requests share the compression, so it does not
 // end with one of them.
 func (bs *blobServer) compressedBlob(sum [32]byte, size int64) (data []byte, release func()) {
 	ctx, cancel := context.WithTimeout(bs.closed, compressTimeout)

@@ -11,14 +11,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
-	"github.com/shardy-network/orchestrator/gateway/x/scripted"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func startScripted(t *testing.T, stages int, chunks uint32) (*scripted.Pipeline, *streamedPipeline) {
-	s := scripted.Start(t, configWithTokens(), stages, chunks)
-	return s, &streamedPipeline{t: t, world: s.World, alice: dial(s.World, "alice"), id: scripted.ID}
+func startScripted(t *testing.T, stages int, chunks uint32) (*operatortest.ScriptedPipeline, *streamedPipeline) {
+	s := operatortest.StartScripted(t, configWithTokens(), stages, chunks)
+	return s, &streamedPipeline{t: t, world: s.World, alice: dial(s.World, "alice"), id: operatortest.ScriptedID}
 }
 
 func (p *streamedPipeline) state() *operatorv1.Pipeline {

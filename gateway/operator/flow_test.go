@@ -407,7 +407,7 @@ func TestModulesAreAdmittedOnce(t *testing.T) {
 	if err != nil || m.Module.CanaryFuel != 42 || m.Module.MemoryBytes != 1<<16 {
 		t.Fatalf("admit: %v, %v", m, err)
 	}
-	program, err := os.ReadFile("../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../actors/workload/wasm/link/testdata/echo.wasm")
 	if err != nil {
 		t.Fatal(err)
 	}

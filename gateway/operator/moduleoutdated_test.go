@@ -15,7 +15,7 @@ import (
 func TestNewWorkMayNameAnOldModuleUnlessItsStackIsUnsafe(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	c := dial(w, "ops")
-	const programs = "../../actors/admission/link/testdata/legacy/"
+	const programs = "../../actors/workload/wasm/link/testdata/legacy/"
 	for _, old := range []struct {
 		file             string
 		rewriter         uint32

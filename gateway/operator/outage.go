@@ -7,13 +7,13 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/gateway/x/idempotence"
+	"github.com/shardy-network/orchestrator/gateway/apischema"
 )
 
 // isUnrepeatable reports whether a unary procedure appends to the log, and a client cannot repeat it safely unless it
 // knows that the first call had no effect.
 func isUnrepeatable(spec connect.Spec) bool {
-	idempotent := spec.IdempotencyLevel != connect.IdempotencyUnknown || idempotence.Undeclared(spec.Procedure)
+	idempotent := spec.IdempotencyLevel != connect.IdempotencyUnknown || apischema.IdempotentProcedures(spec.Procedure)
 	return !idempotent && !procedures[spec.Procedure].withoutLog
 }
 

@@ -65,7 +65,7 @@ func errorText(_ any, err error) string {
 
 func TestAnotherTenantsContentLooksMissing(t *testing.T) {
 	soaktest.SkipShort(t)
-	key, err := os.ReadFile("../../actors/proof/testdata/groth16/verification_key.json")
+	key, err := os.ReadFile("../../actors/verification/proof/testdata/groth16/verification_key.json")
 	if err != nil {
 		t.Fatal(err)
 	}

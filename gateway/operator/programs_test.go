@@ -22,7 +22,7 @@ type admitRequest = operatorv1.AdmitModuleRequest
 
 func echoProgram(t *testing.T, s link.Settings) []byte {
 	t.Helper()
-	program, err := os.ReadFile("../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../actors/workload/wasm/link/testdata/echo.wasm")
 	if err == nil {
 		program, err = link.Bind(program, s)
 	}

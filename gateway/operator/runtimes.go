@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/runtimes"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
-	"github.com/shardy-network/orchestrator/projections/x/longchunk"
+	"github.com/shardy-network/orchestrator/projections/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"

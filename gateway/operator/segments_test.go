@@ -13,7 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -50,12 +50,12 @@ func holdSegments(t *testing.T) segmentWorkers {
 }
 
 // answer ends both replicas of the current segment after its whole length. It returns the fuel used before it.
-func (s segmentWorkers) answer(kind trailer.Kind) (before uint64) {
+func (s segmentWorkers) answer(kind framing.Kind) (before uint64) {
 	w := s.world
 	for range 2 {
 		task := <-s.tasks
 		input, getErr := w.Blobs.Get(s.t.Context(), [32]byte(task.Spec.Input.Sha256), 1<<20)
-		_, end, _ := trailer.Cut(input)
+		_, end, _ := framing.CutTrailer(input)
 		before = end.Used
 		end.Kind = kind
 		end.Used += 12e11
@@ -114,7 +114,7 @@ func TestOnlyItsChunkControlsASegment(t *testing.T) {
 	s := holdSegments(t)
 	c := dial(s.world, "alice")
 	id := submit(t, c, longJob(t, c))[0]
-	s.answer(trailer.State)
+	s.answer(framing.State)
 	current := (<-s.tasks).Job
 	res, err := c.ExplainJob(t.Context(), &operatorv1.ExplainJobRequest{Id: id})
 	wantText(t, fmt.Sprint(res.GetLines(), err), "computed 2m0s of at most 24h0m0s, in 1 segment", current, "in the hands of worker")
@@ -154,12 +154,12 @@ func TestHigherLimitContinuesFromTheLastState(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.answer(trailer.State)
+			s.answer(framing.State)
 			chunk := awaitPipeline(t, c, res.Id, func(p *operatorv1.Pipeline) bool { return len(p.Progress) > 0 }).Progress[0]
 			if own := mustGetJob(t, c, chunk.Job).Progress; chunk.Fuel != 12e11 || !proto.Equal(chunk, own) {
 				t.Errorf("the pipeline shows %v, and the job %v", chunk, own)
 			}
-			s.answer(trailer.State)
+			s.answer(framing.State)
 			awaitPipelineEnd(t, c, res.Id)
 
 			if how == "edit" {
@@ -176,10 +176,10 @@ func TestHigherLimitContinuesFromTheLastState(t *testing.T) {
 				t.Fatal(err)
 			}
 			awaitPipeline(t, c, res.Id, func(p *operatorv1.Pipeline) bool { return len(p.Progress) > 0 })
-			if used := s.answer(trailer.TooLarge); used != 24e11 {
+			if used := s.answer(framing.TooLarge); used != 24e11 {
 				t.Errorf("the chunk has continued at %d fuel", used)
 			}
-			s.answer(trailer.Result)
+			s.answer(framing.Result)
 			wantText(t, awaitPipelineEnd(t, c, res.Id).SegmentWarning, "chunk 0", "too large", "more chunks")
 			wantText(t, outputText(t, c, res.Id), "body")
 		})
@@ -203,10 +203,10 @@ func TestProgressOmitsAChunkAsSoonAsItHasEnded(t *testing.T) {
 	s.world.Do(func(_ *operatortest.World, task actors.Task) { chunks[task.Spec.Chunk].tasks <- task })
 	c := dial(s.world, "alice")
 	id := submitTwoLongChunks(t, c)
-	chunks[0].answer(trailer.State)
-	chunks[1].answer(trailer.State)
+	chunks[0].answer(framing.State)
+	chunks[1].answer(framing.State)
 	awaitPipeline(t, c, id, func(p *operatorv1.Pipeline) bool { return len(p.Progress) == 2 })
-	chunks[0].answer(trailer.Result)
+	chunks[0].answer(framing.Result)
 	p := awaitPipeline(t, c, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 1 })
 	if len(p.Progress) != 1 || p.Progress[0].Chunk != 1 {
 		t.Errorf("the progress is %v, want only chunk 1", p.Progress)

@@ -106,7 +106,7 @@ func specChanges(blob, verificationKey *eventv1.BlobRef) []specChange {
 // startValidation returns an API whose host accepts everything, a valid spec, and the changes to try on that spec.
 func startValidation(t *testing.T) (*operatortest.World, *eventv1.JobSpec, []specChange) {
 	t.Helper()
-	key, err := os.ReadFile("../../actors/proof/testdata/groth16/verification_key.json")
+	key, err := os.ReadFile("../../actors/verification/proof/testdata/groth16/verification_key.json")
 	if err != nil {
 		t.Fatal(err)
 	}

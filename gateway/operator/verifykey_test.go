@@ -19,7 +19,7 @@ func TestUnusableVerificationKeysAreRefused(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	w.Do(operatortest.Hold)
 	module, alice := w.Module(t), dial(w, "alice")
-	good, err := os.ReadFile("../../actors/proof/testdata/groth16/verification_key.json")
+	good, err := os.ReadFile("../../actors/verification/proof/testdata/groth16/verification_key.json")
 	if err != nil {
 		t.Fatal(err)
 	}

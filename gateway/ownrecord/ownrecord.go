@@ -2,6 +2,8 @@
 //
 // The worker signs a new public key, for which the orchestrator encrypts its answer. Anyone else who repeats the
 // request, at any operator, learns nothing. Earlier releases sign the time instead, and get a plain answer.
+//
+// This package is not offered to other programs, and may change in any release.
 package ownrecord
 
 import (

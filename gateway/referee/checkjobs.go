@@ -14,7 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/segment/origin"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -211,7 +211,7 @@ func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	return &eventv1.SubmitJob{Policy: p, Spec: &eventv1.JobSpec{
 		Module: of.Module, Input: of.Input, Shared: of.Shared, FuelLimit: of.FuelLimit, Output: of.Output,
 		MinMemoryBytes: of.MinMemoryBytes, Kind: eventv1.JobKind_JOB_KIND_CHECK, Only: of.Only, Pool: of.Pool,
-		Title: of.Title, Labels: origin.Labels(of),
+		Title: of.Title, Labels: segment.OriginLabels(of),
 	}}, nil
 }
 

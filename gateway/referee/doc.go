@@ -7,4 +7,6 @@
 //
 // The referee only reports its findings. The job entity decides when a ruling is needed and how it
 // affects the verdict.
+//
+// This package is not offered to other programs, and may change in any release.
 package referee

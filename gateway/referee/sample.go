@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/stored"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -62,7 +62,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 // timeLimitOf returns the limit for a trusted worker. After a state that was too large, one segment is the whole rest of
 // its chunk.
 func timeLimitOf(q sample.Request) timeLimit {
-	if _, t, ok := trailer.Cut(q.Input); ok && t.MinLength == trailer.Endless && q.Spec.GetSegment() != nil {
+	if _, t, ok := framing.CutTrailer(q.Input); ok && t.MinLength == framing.Endless && q.Spec.GetSegment() != nil {
 		return byFuel
 	}
 	return byPolicy
@@ -75,7 +75,7 @@ const fasterAfter = 6 * longFuel
 // which compiles sooner. A chunk that turns out to be long continues on the engine of the fastest workers, because
 // its run waits for the check. Admission has tried only wazero, so a module that fails to load stays there.
 func (r *Referee) sandboxFor(q sample.Request, box *sandbox.Sandbox) *sandbox.Sandbox {
-	_, t, isSegment := trailer.Cut(q.Input)
+	_, t, isSegment := framing.CutTrailer(q.Input)
 	if !isSegment || t.Used < fasterAfter || r.loadFailed.Contains(string(q.Spec.Module)) {
 		return box
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -53,7 +53,7 @@ func TestLongChainContinuesInTheFasterSandbox(t *testing.T) {
 	faster := newSandbox(t)
 	r.faster = map[*sandbox.Sandbox]*sandbox.Sandbox{r.longBox: faster}
 	computes := func(used uint64) bool {
-		q := sample.Request{Spec: chunk(1000), Long: true, Input: trailer.Trailer{Used: used}.After(nil)}
+		q := sample.Request{Spec: chunk(1000), Long: true, Input: framing.Trailer{Used: used}.After(nil)}
 		return r.RunSample(t.Context(), t.Context(), q).Ruling.GetFuel() == 1000
 	}
 	module := [32]byte(chunk(1000).Module)

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { soaktest.MainWithLeakCheck(m) }
 
 // testTimeout is generous, for overloaded machines. Passing tests never wait for it.
 const testTimeout = 2 * time.Minute

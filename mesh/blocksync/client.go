@@ -14,7 +14,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -99,7 +98,7 @@ func (c *Client) recordError(ctx context.Context, id peer.ID, err error) {
 // backOffIfBusy sleeps if err is ErrBusy. The delay doubles with each attempt, up to 3.2 s.
 func backOffIfBusy(ctx context.Context, err error, times int) {
 	if errors.Is(err, ErrBusy) {
-		pause := backoff.Delay(100*time.Millisecond, 3200*time.Millisecond, times)
+		pause := ctxtime.Backoff(100*time.Millisecond, 3200*time.Millisecond, times)
 		_ = ctxtime.Sleep(ctx, pause) // The caller notices a cancelled ctx.
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -25,7 +24,7 @@ func TestMain(m *testing.M) {
 	if !soaktest.Enabled() {
 		soaktest.SetParallel(4)
 	}
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // newHost returns a host whose peer ID is derived from the n-th test key.

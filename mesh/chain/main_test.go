@@ -3,7 +3,6 @@ package chain
 import (
 	"testing"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 )
@@ -12,7 +11,7 @@ import (
 // files.
 func TestMain(m *testing.M) {
 	soaktest.SetRapidChecks(10, 15, 100)
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // open opens a chain and closes it when the test ends.

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -18,7 +17,7 @@ func TestMain(m *testing.M) {
 	if !soaktest.Enabled() {
 		soaktest.SetParallel(32)
 	}
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 func TestOneValidator(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
@@ -30,7 +29,7 @@ const heartbeat = time.Second
 // for heartbeats rather than use the CPU.
 func TestMain(m *testing.M) {
 	soaktest.SetParallel(8)
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // world is a test network of nodes for one chain. Validator i has the key chaintest.Key(i).

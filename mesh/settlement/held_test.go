@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/claim"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/settle"
-	"github.com/shardy-network/orchestrator/actors/x/payflag"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -172,7 +172,7 @@ func TestPaymentStatesSampleAndForfeit(t *testing.T) {
 		omitted claim.Fate
 	}{{"single", true, claim.LeftOut}, {"shared", true, claim.Forfeited}, {"pair", false, claim.LeftOut}} {
 		d := decisions[want.job]
-		if got := claim.Judge(pub(3), receipt, d); got != want.omitted || payflag.Sampled.In(d) != want.sampled {
+		if got := claim.Judge(pub(3), receipt, d); got != want.omitted || offer.Sampled.In(d) != want.sampled {
 			t.Errorf("an omitted worker is %s by %v, want %+v", got, d, want)
 		}
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -27,7 +26,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { soaktest.MainWithLeakCheck(m) }
 
 // orderer commits submitted transactions to a real chain, like the consensus engine of a single
 // validator.

@@ -13,7 +13,6 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
@@ -22,7 +21,7 @@ func TestMain(m *testing.M) {
 	if runChild() {
 		return
 	}
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 const loopback = "/ip4/127.0.0.1/tcp/0"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -118,8 +118,8 @@ func (x *evidenceVerifier) segmentOutput(
 		return x.content(ctx, s.Output)
 	}
 	result, known, err := x.content(ctx, s.Result)
-	_, t, _ := trailer.Cut(c.Input(nil))
-	t.Kind = trailer.Result
+	_, t, _ := framing.CutTrailer(c.Input(nil))
+	t.Kind = framing.Result
 	t.Used = s.Used
 	return t.After(result), known, err
 }

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
-	"github.com/shardy-network/orchestrator/actors/x/payflag"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -116,7 +116,7 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 		word = textCell("yes").withDetail("the sender computed the job itself")
 	}
 	basis := phrase.Of(d.GetBasis())
-	if payflag.Sampled.In(d) {
+	if offer.Sampled.In(d) {
 		basis = "sample"
 		word = textCell("not stated").withDetail("the sender accepts the result as part of a sampled pipeline")
 	}
@@ -128,10 +128,10 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 		{"Module", t.moduleCell(d.GetModule())},
 		{"Input", hexCell(d.GetInput(), "")},
 	}
-	if payflag.Forfeit.In(d) {
+	if offer.Forfeit.In(d) {
 		props = append(props, property{"Forfeit", textCell("yes").withDetail("the sender omits workers that it has caught or banned")})
 	}
-	if n := payflag.PolicyVersion(d); n > 0 {
+	if n := offer.PolicyVersion(d); n > 0 {
 		props = append(props, property{"Policy", textCell("version " + formatCount(n))})
 	}
 	if n := d.GetLogSize(); n > 0 {

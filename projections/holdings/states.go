@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/origin"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -103,9 +102,9 @@ func (s state) assignRole(id string, j *job, spec *eventv1.JobSpec) {
 		j.role = segmentRole
 		j.chain = spec.Segment.Job
 		j.owner = cmp.Or(j.pipeline, j.chain)
-	case origin.Of(spec) != "":
+	case segment.OriginOf(spec) != "":
 		j.role = copyRole
-		j.owner = origin.Of(spec)
+		j.owner = segment.OriginOf(spec)
 	}
 	switch {
 	case !j.isPart():

@@ -9,6 +9,8 @@
 // does not change them. They are kept apart from the read model, which prunes old jobs and workers and is upgraded
 // without reading the log again. Memory grows with the open jobs, the workers that have had a verified result, and the
 // wrong verdicts that only a pipeline has corrected. Everything else is read from the log when it is needed.
+//
+// This package is not offered to other programs, and may change in any release.
 package leaderboard
 
 import (

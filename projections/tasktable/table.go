@@ -2,6 +2,8 @@
 //
 // A table has the parameters, the status and the output of each task. Values and outputs are read when they are needed,
 // so the memory does not grow with their size. Both are untrusted. Errors name the flags of "shardy run".
+//
+// This package is not offered to other programs, and may change in any release.
 package tasktable
 
 import (

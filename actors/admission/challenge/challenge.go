@@ -6,7 +6,7 @@
 //
 // A worker that forwards its challenges to a faster machine passes with that machine's rate. To
 // check the answer to [Question.Input], a verifier must compute it once. The orchestrator therefore
-// sends the inputs of actors/x/puzzle, which are cheap to check, and recomputes only a few rows of a
+// sends the inputs of actors/admission/puzzle, which are cheap to check, and recomputes only a few rows of a
 // GPU challenge. Rates are measured for this module on one thread of the worker's engine, and are
 // about a third of the hardware's peak.
 package challenge

@@ -12,6 +12,8 @@
 // block. The worker therefore searches all blocks 512 times, in sequence. If it keeps only a share f of the blocks, it
 // recomputes about 128 (1-f)² times as many words as the memory holds. This is the cost of that strategy, not a proven
 // lower bound, and the digests are not cryptographic.
+//
+// This package is not offered to other programs, and may change in any release.
 package puzzle
 
 import (

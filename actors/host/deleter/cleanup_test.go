@@ -20,10 +20,10 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/segment/origin"
-	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/verification/ringer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/manifest"
@@ -96,8 +96,8 @@ func (f *fleet) compute(task actors.Task) {
 	if err != nil {
 		f.t.Errorf("the input of an open job: %v", err)
 	}
-	body, end, fuel := segmenttest.Advance(input, f.length*segmenttest.Length)
-	if end.Kind == trailer.Result {
+	body, end, fuel := story.AdvanceSegment(input, f.length*story.SegmentLength)
+	if end.Kind == framing.Result {
 		body = fmt.Appendf(nil, "result of %s", body)
 	}
 	f.mu.Lock()
@@ -151,7 +151,7 @@ func (f *fleet) job(id string) *job.State {
 
 func chainSpec(limit uint64) *eventv1.JobSpec {
 	return &eventv1.JobSpec{
-		Module: refOf("module").Sha256, FuelLimit: limit * segmenttest.Length, SegmentFuel: segmenttest.Length, Tenant: "ann",
+		Module: refOf("module").Sha256, FuelLimit: limit * story.SegmentLength, SegmentFuel: story.SegmentLength, Tenant: "ann",
 	}
 }
 
@@ -190,7 +190,7 @@ func (f *fleet) submitChains(chunks uint32, limit uint64) string {
 func (f *fleet) submitCheck(work string) string {
 	f.submitJob(idOf("check"), &eventv1.SubmitJob{Policy: policy.Default().Stress, Spec: &eventv1.JobSpec{
 		Module: refOf("module").Sha256, Input: f.putState([]byte("the referee's state")), FuelLimit: 1,
-		Kind: eventv1.JobKind_JOB_KIND_CHECK, Labels: origin.Labels(&eventv1.JobSpec{Segment: &eventv1.SegmentOf{Job: work}}),
+		Kind: eventv1.JobKind_JOB_KIND_CHECK, Labels: segment.OriginLabels(&eventv1.JobSpec{Segment: &eventv1.SegmentOf{Job: work}}),
 	}})
 	return idOf("check")
 }
@@ -245,7 +245,7 @@ func TestFailedRunKeepsItsLastStateUntilItHasSucceeded(t *testing.T) {
 		time.Sleep(settleTime)
 		f.wantStates(0)
 		after, err := f.Holdings().StoredBytes(t.Context(), "ann")
-		if want := before - uint64(len("0")+trailer.Size-len("result of 0")); after != want || err != nil {
+		if want := before - uint64(len("0")+framing.TrailerSize-len("result of 0")); after != want || err != nil {
 			t.Errorf("the tenant stores %d bytes, want %d: %v", after, want, err)
 		}
 		f.wantCleanAudit(f.content())

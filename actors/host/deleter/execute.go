@@ -15,7 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/logread"
-	"github.com/shardy-network/orchestrator/events/x/fence"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -167,7 +166,7 @@ func (d *Deleter) withFence(ctx context.Context, number uint64, s *deletion.Stat
 	if now := &g.current; g.number != number || now.Phase != s.Phase || now.Round != s.Round || now.Node != s.Node {
 		return nil, deletion.ErrStale
 	}
-	return fence.With(ctx, fence.Fence{Log: g.log, Stream: deletion.Address(number).Stream(), Rev: g.rev - 1}), nil
+	return logread.WithFence(ctx, logread.Fence{Log: g.log, Stream: deletion.Address(number).Stream(), Rev: g.rev - 1}), nil
 }
 
 // members returns the names of the members according to the log.

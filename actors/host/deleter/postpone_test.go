@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/segment/origin"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
@@ -199,7 +199,7 @@ func TestRetentionIsPostponedOnceAndContinues(t *testing.T) {
 func (m *member) submitOrphan(name string) {
 	spec := &eventv1.JobSpec{
 		Module: m.put("module").Sha256, Input: m.put(name), FuelLimit: 1, Kind: eventv1.JobKind_JOB_KIND_CHECK,
-		Labels: origin.Labels(&eventv1.JobSpec{Segment: &eventv1.SegmentOf{Job: idOf("deleted")}}),
+		Labels: segment.OriginLabels(&eventv1.JobSpec{Segment: &eventv1.SegmentOf{Job: idOf("deleted")}}),
 	}
 	m.must(m.do(actors.JobAddress(idOf(name)), &eventv1.Command{
 		Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy.Default().Stress}},

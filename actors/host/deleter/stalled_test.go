@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/events/x/fence"
+	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -94,9 +94,9 @@ func TestAppendThatArrivesAfterAReadHasMissedItKeepsItsContent(t *testing.T) {
 func TestErasureIsFencedByATakeover(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		w := newWorld(t)
-		paused := make(chan fence.Fence, 1)
+		paused := make(chan logread.Fence, 1)
 		w.beforeErasure(func(ctx context.Context, _ [][32]byte) error {
-			paused <- fence.Of(ctx)
+			paused <- logread.FenceOf(ctx)
 			<-ctx.Done()
 			return ctx.Err()
 		})
@@ -109,7 +109,7 @@ func TestErasureIsFencedByATakeover(t *testing.T) {
 		w.listMember(&eventv1.MemberLost{Who: &eventv1.MemberId{Node: "a", Run: 1}})
 		w.start("b", true)
 		w.must((<-paused).Check(t.Context()))
-		if err := first.Check(t.Context()); !errors.Is(err, fence.ErrPassed) {
+		if err := first.Check(t.Context()); !errors.Is(err, logread.ErrFencePassed) {
 			t.Errorf("the replaced member may still erase: %v", err)
 		}
 	})

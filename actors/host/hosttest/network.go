@@ -2,6 +2,8 @@
 //
 // A Network behaves like mesh/transport: messages between two processes arrive in order, a message may be lost, sending
 // never blocks, and watchers are notified when a link breaks but not when it only stalls.
+//
+// This package is not offered to other programs, and may change in any release.
 package hosttest
 
 import (

@@ -1,4 +1,6 @@
 // Package stored lets a referee that works on stored content, such as a trusted worker, compute segments for a sample.
+//
+// This package is not offered to other programs, and may change in any release.
 package stored
 
 import (

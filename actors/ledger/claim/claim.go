@@ -21,7 +21,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
-	"github.com/shardy-network/orchestrator/actors/x/payflag"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -94,7 +94,7 @@ func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate
 		return EarlierRound
 	case len(d.GetAgreeing()) >= ledger.MaxResults:
 		return Crowded
-	case payflag.Forfeit.In(d):
+	case offer.Forfeit.In(d):
 		return Forfeited
 	}
 	return LeftOut

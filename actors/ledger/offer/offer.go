@@ -1,5 +1,7 @@
 // Package offer signs the offers in which operators announce their endpoints and prices, and decides which of them a
 // worker can believe.
+//
+// This package is not offered to other programs, and may change in any release.
 package offer
 
 import (

@@ -4,6 +4,8 @@
 // that changes a chunk. The pipeline entity keeps all records in a [Table] for each stage. Views keep their own
 // storage, and only for chunks with an unusual history; [Change.Presumed] stands in for the others. [IDs] derives the
 // names of all jobs.
+//
+// This package is not offered to other programs, and may change in any release.
 package chunkstate
 
 import (

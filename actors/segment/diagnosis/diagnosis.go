@@ -1,4 +1,6 @@
 // Package diagnosis describes the failure of a chunk that runs in segments, as a worker describes that of a whole one.
+//
+// This package is not offered to other programs, and may change in any release.
 package diagnosis
 
 import (
@@ -6,8 +8,8 @@ import (
 	"encoding/binary"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -24,7 +26,7 @@ func Of(c segment.Chain, s *eventv1.Segment, output []byte, ofRun *eventv1.Diagn
 		return nil
 	}
 	const outOfFuel = eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL
-	body, _, _ := trailer.Cut(output)
+	body, _, _ := framing.CutTrailer(output)
 	if s.End == segment.State {
 		return quorum.NewDiagnosis(outOfFuel, "", link.ReadEnd(hostState(body)).Errors)
 	}

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -18,7 +18,7 @@ func FuzzDiagnosisOfAnyState(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, state []byte) {
 		c := segment.Chain{Spec: &eventv1.JobSpec{FuelLimit: 1}}
-		d := Of(c, &eventv1.Segment{End: segment.State, Used: 2}, trailer.Trailer{}.After(state), nil)
+		d := Of(c, &eventv1.Segment{End: segment.State, Used: 2}, framing.Trailer{}.After(state), nil)
 		if text := d.GetStderr(); len(text) > quorum.MaxStderr || !utf8.ValidString(text) {
 			t.Errorf("got %q", text)
 		}

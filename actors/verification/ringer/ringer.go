@@ -27,7 +27,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/origin"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -101,7 +100,7 @@ func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 	spec := &eventv1.JobSpec{
 		Module: s.Spec.Module, Input: s.Spec.Input, FuelLimit: s.Spec.FuelLimit, Output: s.Spec.Output,
 		MinTier: s.Spec.MinTier, MinMemoryBytes: s.Spec.MinMemoryBytes, Priority: s.Spec.Priority, Proof: s.Spec.Proof,
-		Shared: s.Spec.Shared, Pool: s.Spec.Pool, Title: s.Spec.Title, Labels: origin.Labels(s.Spec),
+		Shared: s.Spec.Shared, Pool: s.Spec.Pool, Title: s.Spec.Title, Labels: segment.OriginLabels(s.Spec),
 		Kind: eventv1.JobKind_JOB_KIND_LITE_TEST, KnownChecksum: s.Verdict.Checksum,
 	}
 	var barred []actors.Holder

@@ -38,4 +38,6 @@
 // The argument neglects three indirect signals. Checks delay the referee's other rulings, they add to
 // the public size of the log, and one that confirms a chunk can lead to the quarantine of a worker
 // that was outvoted there.
+//
+// This package is not offered to other programs, and may change in any release.
 package sample

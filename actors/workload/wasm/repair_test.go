@@ -81,7 +81,7 @@ func repairLoopDepths(m *wasmbin.Module, first bool) (loops []int) {
 // instruction that the code uses.
 func TestShippedModulesCanBeTraced(t *testing.T) {
 	all := shipped(t)
-	b, err := os.ReadFile("../challenge/challenge.wasm")
+	b, err := os.ReadFile("../../admission/challenge/challenge.wasm")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // maxAddresses is the maximum length of an address list.
@@ -19,7 +19,7 @@ func CleanAddresses(text string) ([]string, error) {
 		at, err := CleanAddress(strings.TrimSpace(part))
 		// If a password contains a comma, the split has cut it in two, and the error for one part
 		// would reveal half of it. Report the whole list with its passwords hidden instead.
-		if hidden := redact.Passwords(text); err != nil && hidden != text {
+		if hidden := safetext.RedactPasswords(text); err != nil && hidden != text {
 			return nil, Usagef("invalid address %q: want http://host:port, with reserved characters escaped", hidden)
 		}
 		if err != nil {
@@ -42,7 +42,7 @@ func CleanAddress(s string) (string, error) {
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", Usagef("invalid address %q: want http://host:port", redact.Passwords(s))
+		return "", Usagef("invalid address %q: want http://host:port", safetext.RedactPasswords(s))
 	}
 	return strings.TrimSuffix(s, "/"), nil
 }

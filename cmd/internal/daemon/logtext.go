@@ -5,14 +5,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // redactAttr hides the secrets of URLs in a log attribute.
 func redactAttr(_ []string, a slog.Attr) slog.Attr {
 	text := a.Value.String()
-	if hidden := redact.Text(text); hidden != text {
+	if hidden := safetext.RedactText(text); hidden != text {
 		return slog.String(a.Key, hidden)
 	}
 	return a
@@ -27,7 +26,7 @@ func plainAttr(groups []string, a slog.Attr) slog.Attr {
 		return a
 	}
 	text := a.Value.String()
-	plain := strings.ReplaceAll(redact.Text(text), `\x1b`, `\u001b`)
+	plain := strings.ReplaceAll(safetext.RedactText(text), `\x1b`, `\u001b`)
 	quoted := strconv.Quote(plain) // the handler quotes values in the same way
 	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") ||
 		safetext.OneLine(quoted) != quoted {

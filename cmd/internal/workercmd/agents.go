@@ -16,7 +16,6 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -32,7 +31,7 @@ type agentSet struct {
 
 	mu           sync.Mutex
 	agents       []*agent.Agent                     // guarded by mu
-	pace         activity.Pace                      // guarded by mu
+	pace         sharing.Pace                       // guarded by mu
 	cpuShare     int                                // guarded by mu
 	hold         string                             // guarded by mu
 	endedTraffic int64                              // the bytes of the agents that have ended; guarded by mu
@@ -156,7 +155,7 @@ func (s *agentSet) SetCores(cores int) {
 }
 
 // SetPace implements limits.Worker.
-func (s *agentSet) SetPace(pace activity.Pace) {
+func (s *agentSet) SetPace(pace sharing.Pace) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pace = pace
@@ -194,8 +193,8 @@ func (s *agentSet) SetHold(reason string) {
 func (s *agentSet) Suspend(suspended bool) { s.sandboxes.Suspend(suspended) }
 
 // Statuses implements limits.Worker.
-func (s *agentSet) Statuses() []activity.Status {
-	all := []activity.Status{}
+func (s *agentSet) Statuses() []sharing.Status {
+	all := []sharing.Status{}
 	for _, a := range s.list() {
 		all = append(all, a.Status())
 	}

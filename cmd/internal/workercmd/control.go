@@ -15,7 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
 )
 
 // controls are the commands for a running worker. Each is answered with a limits.Report.
@@ -85,14 +84,14 @@ func askOthers(cmd *cobra.Command, stateDir, settingsFile string) error {
 	if err != nil && !errors.Is(err, errOlderRelease) { // An older release does not report its working directory.
 		return err
 	}
-	members, err := control.RosterOf(resolve(first.Dir, settingsFile)).Members()
+	members, err := limits.RosterOf(resolve(first.Dir, settingsFile)).Members()
 	for _, m := range members {
 		if m.StateDir == stateDir || m.StateDir == "" && cmd.Name() == "resume" { // The latter was never paused.
 			continue
 		}
 		cause := errors.New("it has no state directory; stop it, or start it with a --state-dir")
 		if m.StateDir != "" {
-			cause = control.Ask(m.StateDir, cmd.Name(), new(limits.Report))
+			cause = limits.Ask(m.StateDir, cmd.Name(), new(limits.Report))
 		}
 		if cause != nil {
 			err = errors.Join(err, fmt.Errorf("%s reached this worker, but not process %d, which has the same settings: %w",
@@ -116,8 +115,8 @@ func controlCommand(name string) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var report limits.Report
 			dir := resolve("", cmp.Or(stateDir, besideKey(keyFile, stateSuffix)))
-			err := control.Ask(dir, name, &report)
-			if errors.Is(err, control.ErrNotRunning) {
+			err := limits.Ask(dir, name, &report)
+			if errors.Is(err, limits.ErrNotRunning) {
 				err = fmt.Errorf("%w; if it has another --key-file or --state-dir, pass that flag", err)
 			} else if err == nil && controls[name].shared {
 				err = askOthers(cmd, dir, report.SettingsFile)

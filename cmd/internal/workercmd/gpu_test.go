@@ -12,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/machine"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -37,7 +36,7 @@ func TestBrowserStopsWithoutTheEndOfTheContext(t *testing.T) {
 		governor, err := limits.New(limits.Config{
 			Source:  f.settingsSource(cmd),
 			Worker:  agents,
-			Machine: &machine.Machine{Children: agents.sandboxes.PIDs},
+			Machine: &limits.LocalMachine{Children: agents.sandboxes.PIDs},
 			Log:     log,
 		})
 		if err != nil {

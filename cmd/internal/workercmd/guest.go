@@ -16,10 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/machine"
 )
 
 const (
@@ -57,9 +54,9 @@ func (f *guestFlags) register(cmd *cobra.Command) {
 }
 
 func groupGuestFlags(cmd *cobra.Command) {
-	flaggroup.Add(cmd, "Limit", "cpu-share", "total-memory", "only-idle", "on-battery", "hours", "monthly-data",
+	cmdline.GroupFlags(cmd, "Limit", "cpu-share", "total-memory", "only-idle", "on-battery", "hours", "monthly-data",
 		"settings-file")
-	flaggroup.Add(cmd, "Status", "state-dir", "summary-interval", "no-display")
+	cmdline.GroupFlags(cmd, "Status", "state-dir", "summary-interval", "no-display")
 }
 
 // logOutput returns the writer for the log, which shares a terminal with the live display.
@@ -102,7 +99,7 @@ func (f *workerFlags) settingsSource(cmd *cobra.Command) limits.Source {
 // A stateDir is a locked state directory. It is zero if the worker runs without one.
 type stateDir struct {
 	path     string
-	endpoint *control.Endpoint
+	endpoint *limits.Endpoint
 }
 
 func (s stateDir) close() {
@@ -111,19 +108,19 @@ func (s stateDir) close() {
 	}
 }
 
-// openState locks the state directory. The error matches control.ErrInUse if another worker has it.
+// openState locks the state directory. The error matches limits.ErrInUse if another worker has it.
 func (f *workerFlags) openState(log *slog.Logger) (stateDir, error) {
 	if f.guest.stateDir == "none" {
 		return stateDir{}, nil
 	}
-	endpoint, err := control.Listen(f.statePath())
+	endpoint, err := limits.Listen(f.statePath())
 	switch {
 	case err == nil:
 		if !endpoint.Listens() {
-			log.Warn(control.ErrNoSockets.Error())
+			log.Warn(limits.ErrNoSockets.Error())
 		}
 		return stateDir{path: f.statePath(), endpoint: endpoint}, nil
-	case errors.Is(err, control.ErrInUse):
+	case errors.Is(err, limits.ErrInUse):
 		return stateDir{}, err
 	case f.guest.stateDir != "":
 		return stateDir{}, fmt.Errorf("--state-dir: %w", err)
@@ -135,8 +132,8 @@ func (f *workerFlags) openState(log *slog.Logger) (stateDir, error) {
 
 // enterRoster lets the commands for other workers with the same settings find this one, until remove is called.
 func (f *workerFlags) enterRoster(state stateDir, log *slog.Logger) (remove func()) {
-	self := control.Member{PID: os.Getpid(), StateDir: resolve("", state.path)}
-	remove, err := control.RosterOf(resolve("", f.settingsFile())).Add(self)
+	self := limits.Member{PID: os.Getpid(), StateDir: resolve("", state.path)}
+	remove, err := limits.RosterOf(resolve("", f.settingsFile())).Add(self)
 	if err != nil {
 		log.Warn("pausing another worker with the same settings will not pause this one", "error", err)
 		return func() {}
@@ -164,7 +161,7 @@ func (f *workerFlags) govern(
 		StateDir: state.path,
 		Version:  cmdline.ReadBuildInfo().Version,
 		Worker:   agents,
-		Machine:  &machine.Machine{Children: agents.sandboxes.PIDs},
+		Machine:  &limits.LocalMachine{Children: agents.sandboxes.PIDs},
 		Exit:     exit,
 		Log:      log,
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/safetext"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/agent/operators"
 )
 
@@ -37,7 +37,7 @@ func (f *workerFlags) openStateOrJoin(cmd *cobra.Command, log *slog.Logger) (sta
 	deadline := time.Now().Add(askTimeout)
 	for {
 		state, inUse := f.openState(log)
-		if !errors.Is(inUse, control.ErrInUse) {
+		if !errors.Is(inUse, limits.ErrInUse) {
 			return state, inUse
 		}
 		running, err := describe(f.statePath())
@@ -48,7 +48,7 @@ func (f *workerFlags) openStateOrJoin(cmd *cobra.Command, log *slog.Logger) (sta
 			return state, cmp.Or(f.joinRunning(cmd, running), errJoined)
 		case err == nil:
 			deadline = time.Now().Add(askTimeout)
-		case errors.Is(err, control.ErrNoSockets) || time.Now().After(deadline):
+		case errors.Is(err, limits.ErrNoSockets) || time.Now().After(deadline):
 			return state, fmt.Errorf("%w; stop it, or give this one its own --key-file: %w", inUse, err)
 		}
 		announce()
@@ -62,7 +62,7 @@ var errOlderRelease = errors.New("the running worker is of an older release, and
 	"start it with this program, or use service install")
 
 func describe(stateDir string) (running instance, err error) {
-	err = control.Ask(stateDir, describeRequest, &running)
+	err = limits.Ask(stateDir, describeRequest, &running)
 	if errors.Is(err, io.EOF) {
 		err = errOlderRelease
 	}

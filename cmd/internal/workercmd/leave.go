@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 )
 
 func leaveCommand(leaveService func(*cobra.Command, string) (bool, error)) *cobra.Command {
@@ -82,7 +82,7 @@ func (f *workerFlags) leaveFirst(
 // leave removes an operator from the settings file and from the worker, if that runs. It reports whether either had it.
 func (f *workerFlags) leave(cmd *cobra.Command, address string) (found bool, err error) {
 	running, err := describe(f.statePath())
-	if errors.Is(err, control.ErrNotRunning) || errors.Is(err, control.ErrNoSockets) {
+	if errors.Is(err, limits.ErrNotRunning) || errors.Is(err, limits.ErrNoSockets) {
 		c, err := f.invocation(cmd).parse()
 		if err != nil {
 			return false, err
@@ -105,13 +105,13 @@ func (f *workerFlags) leave(cmd *cobra.Command, address string) (found bool, err
 		return found, err
 	}
 	if given >= 0 {
-		if err := control.Ask(f.statePath(), leaveRequest+address, &running); err != nil {
+		if err := limits.Ask(f.statePath(), leaveRequest+address, &running); err != nil {
 			return false, err
 		}
 		cmd.PrintErrln("The worker's command line names this operator. Leave it out at the next start.")
 	}
 	_, err = await(cmd.Context(), f.statePath(), func(w instance) bool { return !w.has(o) })
-	if errors.Is(err, control.ErrNotRunning) { // The remaining operators had all refused the worker.
+	if errors.Is(err, limits.ErrNotRunning) { // The remaining operators had all refused the worker.
 		return true, nil
 	}
 	return true, err

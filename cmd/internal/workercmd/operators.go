@@ -18,14 +18,12 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/agent/operators"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/written"
-	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 const maxGenesisBytes = 16 * mebibyte
@@ -55,7 +53,7 @@ func (f *operatorFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.limit, "mesh-operators", operators.MaxDiscovered, "largest number of discovered operators to serve")
 	flags.BoolVar(&f.allowPrivate, "mesh-allow-private", false,
 		"also serve discovered operators without TLS or at private addresses; they can then reach into your network")
-	flaggroup.Add(cmd, "Operator", "operator", "mesh-genesis", "mesh-bootstrap", "mesh-operators", "mesh-allow-private")
+	cmdline.GroupFlags(cmd, "Operator", "operator", "mesh-genesis", "mesh-bootstrap", "mesh-operators", "mesh-allow-private")
 }
 
 // usesServer reports whether the command line names the operator of --server. An invitation or a GPU without any
@@ -215,8 +213,8 @@ func parseOperator(text string) (_ *operators.Operator, err error) {
 			return nil, errors.New("an option is repeated; give each operator its own --operator")
 		case name == "share":
 			o.Share, err = strconv.Atoi(value)
-			if err != nil || o.Share < 1 || o.Share > fairshare.MaxShare {
-				return nil, fmt.Errorf("share: want a whole number from 1 to %d", fairshare.MaxShare)
+			if err != nil || o.Share < 1 || o.Share > sharing.MaxShare {
+				return nil, fmt.Errorf("share: want a whole number from 1 to %d", sharing.MaxShare)
 			}
 		case name == "key":
 			o.Key, err = hex.DecodeString(value)
@@ -251,7 +249,7 @@ func cleanServers(flag string, servers []string) ([]string, error) {
 		if u, err := url.Parse(server); err == nil && u.User != nil {
 			return nil, cmdline.Usage(fmt.Errorf(
 				"%s %s: a worker cannot log in with a user name or password: remove them from the URL",
-				flag, redact.URL(server),
+				flag, safetext.RedactURL(server),
 			))
 		}
 		// The worker appends its paths to the address, where they would become part of the query or fragment.
@@ -304,7 +302,7 @@ func (f *operatorFlags) discovery(
 		File:          file,
 		Limit:         f.limit,
 		AllowPrivate:  f.allowPrivate,
-		SeedTransport: traffic.DefaultTransport(total),
+		SeedTransport: mirror.CountingTransport(total),
 		Transport:     mirror.NewGuard(mirror.GuardConfig{AllowPrivate: f.allowPrivate, Traffic: total}),
 		Traffic:       total,
 	}, nil

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/gateway/agent"
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -77,7 +77,7 @@ func FuzzParseOperator(f *testing.F) {
 	f.Add("https://a,b:1,share=3,invitation-file=x,key=" + strings.Repeat("0", 64))
 	f.Fuzz(func(t *testing.T, text string) {
 		o, err := parseOperator(text)
-		if err == nil && (len(o.Servers) == 0 || o.Share < 1 || o.Share > fairshare.MaxShare) {
+		if err == nil && (len(o.Servers) == 0 || o.Share < 1 || o.Share > sharing.MaxShare) {
 			t.Fatalf("accepted %+v", o)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -37,7 +37,7 @@ func (f *paymentFlags) register(cmd *cobra.Command) {
 		"time for which results may stay unpaid before the worker stops working for their operator")
 	flags.StringVar(&f.genesisFile, "genesis", "",
 		"genesis file with which to verify earnings and operators' funds (default: that of --mesh-genesis)")
-	flaggroup.Add(cmd, "Payment", "payout", "min-price", "volunteer", "pay-timeout", "genesis")
+	cmdline.GroupFlags(cmd, "Payment", "payout", "min-price", "volunteer", "pay-timeout", "genesis")
 }
 
 // wallet returns the wallet for the worker's key, without a payout account. Its errors are usage errors.

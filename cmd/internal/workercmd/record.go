@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/ownrecord"
 )
@@ -73,7 +73,7 @@ func fetchRecord(ctx context.Context, servers, keyFile string) (ownrecord.Record
 		if err == nil {
 			return record, nil
 		}
-		failures = append(failures, fmt.Errorf("%s: %w", redact.URL(address), err))
+		failures = append(failures, fmt.Errorf("%s: %w", safetext.RedactURL(address), err))
 	}
 	return ownrecord.Record{}, errors.Join(failures...)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/gateway/agent/operators"
 )
@@ -112,5 +111,5 @@ func (in Invocation) CacheDir() string {
 	if err != nil {
 		return ""
 	}
-	return cachedir.Resolve(c.cacheDir, cacheName)
+	return cmdline.CacheDir(c.cacheDir, cacheName)
 }

@@ -18,10 +18,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
@@ -32,7 +30,7 @@ import (
 
 const mebibyte = 1 << 20
 
-// cacheName names the default cache of workers; see cachedir.Resolve.
+// cacheName names the default cache of workers; see cmdline.CacheDir.
 const cacheName = "modules"
 
 type workerFlags struct {
@@ -93,15 +91,15 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 		"dishonest", "", "misbehave, to demonstrate verification: lie (sign wrong results), collude (sign the same wrong results as other colluders) or drop (disconnect during a task)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
-	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
+	cmdline.GroupFlags(cmd, cmdline.CommonGroup, "server", "sandboxes", "memory", "gpu")
 	groupGuestFlags(cmd)
 	f.operators.register(cmd)
 	f.payment.register(cmd)
-	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file", "display-name")
-	flaggroup.Add(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
+	cmdline.GroupFlags(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file", "display-name")
+	cmdline.GroupFlags(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
 		"drain-timeout")
-	flaggroup.Add(cmd, "Download and Storage", "private-mirrors", "cache-dir", "cache-size", "receipts-dir", "receipts")
-	flaggroup.Add(cmd, "Diagnostic", "dishonest", "log-format", "log-level")
+	cmdline.GroupFlags(cmd, "Download and Storage", "private-mirrors", "cache-dir", "cache-size", "receipts-dir", "receipts")
+	cmdline.GroupFlags(cmd, "Diagnostic", "dishonest", "log-format", "log-level")
 }
 
 // Command returns the command that runs a worker. The client's subcommands (list, describe
@@ -178,7 +176,7 @@ func (f *workerFlags) run(cmd *cobra.Command) error {
 
 // serve completes the configuration of the agents, and runs them.
 func (f *workerFlags) serve(cmd *cobra.Command, state stateDir, agents *agentSet, log *slog.Logger) (err error) {
-	cacheDir := cachedir.Resolve(f.cacheDir, cacheName)
+	cacheDir := cmdline.CacheDir(f.cacheDir, cacheName)
 	box := sandbox.Config{
 		Engine:             f.engine,
 		CacheDir:           cacheDir,

@@ -30,7 +30,7 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *result) {
 
 PyObject *date_readings(PyObject *module, PyObject *unused) { return PyLong_FromUnsignedLongLong(readings); }
 
-// See UNBATCH in actors/admission/link/host/clock.c. Every host answers that there is no such clock.
+// See UNBATCH in actors/workload/wasm/link/host/clock.c. Every host answers that there is no such clock.
 PyObject *unbatch(PyObject *module, PyObject *unused) {
   enum { UNBATCH = 0x53484459 };
   __wasi_timestamp_t resolution;

@@ -98,7 +98,7 @@ def _parse_variable(text: str) -> tuple[str, str]:
 
 
 def read_header(offset: int) -> tuple[Header, int]:
-    """Return the header at the start of the chunk, and the offset that follows it. actors/x/chunkheader defines it."""
+    """Return the header at the start of the chunk, and the offset that follows it. actors/workload/wasm/framing defines it."""
     header = Header({}, [], {})
     while True:
         text, offset = _read_string(offset)

@@ -9,16 +9,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/admincmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/auditcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/buildcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/examplecmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/ledgercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/verifycmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/wasmcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
@@ -68,7 +65,7 @@ func newRoot(
 	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), examplecmd.Command(a), workcmd.JobCommand(a),
 		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a), wasmcmd.WasmCommand(a),
 		wasmcmd.GPUCommand(a))
-	add(groupWork, buildcmd.Commands(a)...)
+	add(groupWork, wasmcmd.CompilerCommands(a)...)
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
 	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)),
@@ -76,7 +73,7 @@ func newRoot(
 	add(groupOperate, admincmd.PoolCommand(a), admincmd.SetupCommand(a))
 	add(groupOperate, logcmd.BackupCommand(a), logcmd.RestoreCommand(a))
 	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a),
-		logcmd.Command(a), auditcmd.Command(a), verifycmd.Command(a))
+		logcmd.Command(a), auditcmd.Command(a), auditcmd.VerifyCommand(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))
 	core.TrackInputFlags(root)
@@ -84,7 +81,7 @@ func newRoot(
 	cmdline.WrapUsageErrors(root)
 	cmdline.ReadNumbers(root)
 	addCompletions(a, root)
-	flaggroup.ShowInHelp(root)
+	cmdline.ShowGroupsInHelp(root)
 	cmdline.FitHelp(root, cmdline.TerminalWidth(out))
 	return root, a
 }

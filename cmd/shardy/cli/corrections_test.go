@@ -16,7 +16,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/x/scripted"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -30,7 +30,7 @@ type follower struct {
 }
 
 // follow starts a follower. It writes to the named output, unless that is empty.
-func follow(t *testing.T, p *scripted.Pipeline, output string, flags ...string) follower {
+func follow(t *testing.T, p *operatortest.ScriptedPipeline, output string, flags ...string) follower {
 	f := follower{script: &script{t: t, dir: t.TempDir()}, exit: make(chan int, 1)}
 	create := func(name string) io.Writer {
 		file, err := os.Create(f.path(name))
@@ -40,7 +40,7 @@ func follow(t *testing.T, p *scripted.Pipeline, output string, flags ...string) 
 		t.Cleanup(func() { file.Close() })
 		return file
 	}
-	args := append([]string{"pipeline", "output", scripted.ID, "--follow", "--timeout", "2m"}, flags...)
+	args := append([]string{"pipeline", "output", operatortest.ScriptedID, "--follow", "--timeout", "2m"}, flags...)
 	if output != "" {
 		args = append(args, "-o", f.path(output))
 	}
@@ -79,7 +79,7 @@ func (f follower) wantEnd(code int, pattern, content string, messages ...string)
 
 func TestCorrectionsRewriteAFileAndFailStdout(t *testing.T) {
 	t.Parallel()
-	p := scripted.Start(t, scriptConfig(), 1, 4)
+	p := operatortest.StartScripted(t, scriptConfig(), 1, 4)
 	p.Record(p.Settled(0, 0, "x", "b", "y", "z"))
 	file, stdout := follow(t, p, "out"), follow(t, p, "")
 	file.await(".shardy-*", "xbyz")
@@ -88,12 +88,12 @@ func TestCorrectionsRewriteAFileAndFailStdout(t *testing.T) {
 	p.Record(p.Corrected(0, 2, "", "d"))
 	p.Record(&eventv1.SampleClosed{Report: &eventv1.SampleReport{Chunks: 3, Sampled: 3}}, &eventv1.PipelineCompleted{})
 	file.wantEnd(0, "out", "abd", "checked 3 of 3 chunks")
-	stdout.wantEnd(core.ExitFailed, "data", "xbyz", "chunks 0, 2-3 (3 in all)", "pipeline output "+scripted.ID)
+	stdout.wantEnd(core.ExitFailed, "data", "xbyz", "chunks 0, 2-3 (3 in all)", "pipeline output "+operatortest.ScriptedID)
 }
 
 func TestWrongHeaderIsCorrectedInAFile(t *testing.T) {
 	t.Parallel()
-	p := scripted.Start(t, scriptConfig(), 1, 2)
+	p := operatortest.StartScripted(t, scriptConfig(), 1, 2)
 	p.Record(p.Settled(0, 0, "h\n1\n", "x\n2\n"))
 	f := follow(t, p, "out", "--header-once")
 	f.await("messages", "unless the output is corrected")
@@ -114,7 +114,7 @@ func archiveOf(content string) string {
 func TestMalformedArchiveFailsUnlessItIsCorrected(t *testing.T) {
 	t.Parallel()
 	for code, content := range []string{core.ExitOK: "a b", core.ExitFailed: "b"} {
-		p := scripted.Start(t, scriptConfig(), 1, 2)
+		p := operatortest.StartScripted(t, scriptConfig(), 1, 2)
 		p.Record(p.Settled(0, 0, "rubbish", archiveOf("b")))
 		f := follow(t, p, "out", "--output-files")
 		f.await("out/1/f", "b")
@@ -128,7 +128,7 @@ func TestMalformedArchiveFailsUnlessItIsCorrected(t *testing.T) {
 
 func TestDirectoryLosesTheOutputsOfADiscardedStage(t *testing.T) {
 	t.Parallel()
-	p := scripted.Start(t, scriptConfig(), 2, 2)
+	p := operatortest.StartScripted(t, scriptConfig(), 2, 2)
 	p.Record(p.Settled(0, 0, "a", "b"))
 	p.NextStage(1, 2)
 	p.Record(p.Settled(1, 0, archiveOf("old"), archiveOf("old")))
@@ -146,14 +146,14 @@ func TestInferStartsItsFileAgainAfterACorrection(t *testing.T) {
 	s := newParallelScript(t)
 	s.write("line.onnx", linearNetwork.Bytes())
 	s.write("in.csv", []byte("1,2\n"))
-	p := scripted.Start(t, scriptConfig(), 1, 1)
+	p := operatortest.StartScripted(t, scriptConfig(), 1, 1)
 	const one, two = "\x00\x00\x80\x3f", "\x00\x00\x00\x40" // as float32
 	p.Record(p.Settled(0, 0, one+one))
 	// The command receives the output of p, which is corrected once it has been sent.
 	var corrected atomic.Bool
 	download := connect.NewServerStreamHandlerSimple(op.PipelineServiceDownloadOutputProcedure,
 		func(ctx context.Context, _ *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
-			stream, err := core.DialAt("root", p.World.URL).DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: scripted.ID, Follow: true})
+			stream, err := core.DialAt("root", p.World.URL).DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: operatortest.ScriptedID, Follow: true})
 			if err != nil {
 				return err
 			}

@@ -16,7 +16,7 @@ func TestGPUThroughLibrary(t *testing.T) {
 	soaktest.NeedExtra(t, soaktest.Variable("WEBGPU_LIBRARY"))
 	library := os.Getenv("WEBGPU_LIBRARY")
 	var out, stderr bytes.Buffer
-	const primes = "../../../actors/admission/kernel/testdata/primes.wgsl"
+	const primes = "../../../actors/workload/wgsl/testdata/primes.wgsl"
 	code := run(t.Context(), []string{"gpu", "run", primes, "--gpu", library, "--check"}, bytes.NewReader(make([]byte, 4)), &out, &stderr, os.Getenv)
 	if want := []byte{6542 & 255, 6542 >> 8, 0, 0}; code != core.ExitOK || !bytes.Equal(out.Bytes(), want) || !strings.Contains(stderr.String(), "the CPU computes the same") {
 		t.Errorf("exit code %d, %v\n%s", code, out.Bytes(), &stderr)

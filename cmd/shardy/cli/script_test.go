@@ -135,7 +135,7 @@ func newParallelScript(t *testing.T) *script {
 	}
 	programs := map[string]string{"program.wasm": "echo", "listen.wasm": "listen"}
 	for name, file := range programs {
-		b, err := os.ReadFile("../../../actors/admission/link/testdata/" + file + ".wasm")
+		b, err := os.ReadFile("../../../actors/workload/wasm/link/testdata/" + file + ".wasm")
 		if err != nil {
 			t.Fatal(err)
 		}

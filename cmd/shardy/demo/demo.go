@@ -25,7 +25,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/launch"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/safetext"
@@ -330,7 +329,7 @@ func (d *session) startProcess(
 func (d *session) startListener(ctx context.Context, name string, args ...string) (*process.Process, string, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	p, at, err := launch.Server(ctx, d.group, name, slices.Concat(args, []string{"--listen", "127.0.0.1:0"})...)
+	p, at, err := process.StartServer(ctx, d.group, name, slices.Concat(args, []string{"--listen", "127.0.0.1:0"})...)
 	if err != nil {
 		return nil, "", fmt.Errorf("%s: %w", name, err)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
-	"github.com/shardy-network/orchestrator/cmd/internal/server/member"
+	"github.com/shardy-network/orchestrator/cmd/internal/server"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -238,7 +238,7 @@ func (p *clusterNode) onMembershipChange(s cluster.State, me cluster.Run) {
 			p.cfg.Logger.Warn("cannot reach a cluster member", "node", m.Node, "error", err)
 		}
 	}
-	change := member.Change{Before: before, Now: s, Me: me, Peers: p.member.Peers()}
+	change := server.MembershipChange{Before: before, Now: s, Me: me, Peers: p.member.Peers()}
 	now := time.Now()
 	p.mu.Lock()
 	for i := range host.DefaultShards {
@@ -258,7 +258,7 @@ func (p *clusterNode) onMembershipChange(s cluster.State, me cluster.Run) {
 }
 
 // peerGatewayURLs lists the URLs at which the other members accept workers.
-func (p *clusterNode) peerGatewayURLs() []string { return member.GatewayURLs(p.member.List()) }
+func (p *clusterNode) peerGatewayURLs() []string { return server.GatewayURLs(p.member.List()) }
 
 // openWorkAt lists the open jobs and pipelines as of the given log position or a later one.
 func (v *views) openWorkAt(ctx context.Context, at events.Position) (host.Open, error) {

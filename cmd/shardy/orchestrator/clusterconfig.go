@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // ClusterConfig configures a cluster, which is a group of processes that share one log.
@@ -70,7 +70,7 @@ func (c ClusterConfig) validate(whole Config) error {
 	if c.URL != "" {
 		u, err := url.Parse(c.URL)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-			return fmt.Errorf("%w: API URL %q: want http://host:port", ErrConfig, redact.Passwords(c.URL))
+			return fmt.Errorf("%w: API URL %q: want http://host:port", ErrConfig, safetext.RedactPasswords(c.URL))
 		}
 		if _, ok := u.User.Password(); ok {
 			return fmt.Errorf("%w: API URL %q is stored in the log and sent to every worker: remove its password",

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/gateway/browser"
-	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
+	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 )
 
@@ -31,11 +31,11 @@ func (o *Orchestrator) addJoinPage(routes routeTable) error {
 }
 
 // openRelease returns the workers that the page offers, or nil if it offers none.
-func (c Config) openRelease() (*workeroffer.Release, error) {
+func (c Config) openRelease() (*download.WorkerRelease, error) {
 	if c.ReleaseDir == "" || c.NoBrowsers {
 		return nil, nil
 	}
-	release, err := workeroffer.Open(c.ReleaseDir, c.SecureCookies)
+	release, err := download.OpenWorkerRelease(c.ReleaseDir, c.SecureCookies)
 	if err != nil {
 		return nil, fmt.Errorf("--release-dir: %w", err)
 	}

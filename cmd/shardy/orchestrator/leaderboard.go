@@ -11,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/browser"
 	"github.com/shardy-network/orchestrator/gateway/ownrecord"
-	"github.com/shardy-network/orchestrator/gateway/x/fleetpage"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/leaderboard"
@@ -60,12 +59,12 @@ func (o *Orchestrator) addContributions(routes routeTable) {
 		routes["GET "+path] = handler
 		routes["GET "+path+"/"] = handler
 	}
-	add(fleetpage.Path, "leaderboard", o.hasLeaderboard)
-	add(fleetpage.ProjectPath, "page", o.isPublic)
+	add(leaderboard.Path, "leaderboard", o.hasLeaderboard)
+	add(leaderboard.ProjectPath, "page", o.isPublic)
 }
 
-func (o *Orchestrator) newFleetPage() *fleetpage.Page {
-	cfg := fleetpage.Config{
+func (o *Orchestrator) newFleetPage() *leaderboard.Page {
+	cfg := leaderboard.Config{
 		Operator:       o.cfg.Door.OperatorName,
 		Description:    o.cfg.Door.OperatorDescription,
 		Site:           o.cfg.OperatorSite,
@@ -80,7 +79,7 @@ func (o *Orchestrator) newFleetPage() *fleetpage.Page {
 	if o.cfg.Public {
 		cfg.Runs = o.views.publicRuns
 	}
-	return fleetpage.New(cfg)
+	return leaderboard.New(cfg)
 }
 
 func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {
@@ -106,22 +105,22 @@ func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {
 
 // fleetFigures waits until the counts reflect the whole log. Earlier ones could show a withdrawn name or a wrong
 // result.
-func (v *views) fleetFigures(ctx context.Context) (fleetpage.Figures, error) {
+func (v *views) fleetFigures(ctx context.Context) (leaderboard.Figures, error) {
 	head, err := v.storage.log.Head(ctx)
 	if err != nil {
-		return fleetpage.Figures{}, err
+		return leaderboard.Figures{}, err
 	}
 	if err := v.runner.WaitFor(ctx, v.contributions.Name(), head); err != nil {
-		return fleetpage.Figures{}, err
+		return leaderboard.Figures{}, err
 	}
 	if v.model.Partial() {
-		return fleetpage.Figures{}, readmodel.ErrRebuilding
+		return leaderboard.Figures{}, readmodel.ErrRebuilding
 	}
 	totals, err := v.model.Totals(ctx)
 	if err != nil {
-		return fleetpage.Figures{}, err
+		return leaderboard.Figures{}, err
 	}
-	figures := fleetpage.Figures{Board: v.contributions.Board()}
+	figures := leaderboard.Figures{Board: v.contributions.Board()}
 	for _, workers := range totals.Workers {
 		if workers.State == readmodel.WorkerConnected && workers.Tier > 0 {
 			figures.Connected += workers.N
@@ -134,7 +133,7 @@ func (v *views) fleetFigures(ctx context.Context) (fleetpage.Figures, error) {
 const examinedRuns = 200
 
 // publicRuns fails during a rebuild, when the read model may list runs that ended long ago as running.
-func (v *views) publicRuns(ctx context.Context) ([]fleetpage.Run, error) {
+func (v *views) publicRuns(ctx context.Context) ([]leaderboard.Run, error) {
 	if v.model.Partial() {
 		return nil, readmodel.ErrRebuilding
 	}
@@ -142,7 +141,7 @@ func (v *views) publicRuns(ctx context.Context) ([]fleetpage.Run, error) {
 		Page:   readmodel.Page{Limit: examinedRuns},
 		States: []operatorv1.PipelineState{operatorv1.PipelineState_PIPELINE_STATE_RUNNING},
 	})
-	return fleetpage.PublicRuns(rows), err
+	return leaderboard.PublicRuns(rows), err
 }
 
 // recordOf returns the part of a worker's track record that the worker itself may see.

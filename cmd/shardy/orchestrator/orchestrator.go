@@ -16,19 +16,19 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/cmd/internal/server"
 	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
-	"github.com/shardy-network/orchestrator/cmd/internal/server/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/referee"
-	"github.com/shardy-network/orchestrator/gateway/x/fleetpage"
-	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -58,10 +58,10 @@ type Orchestrator struct {
 	host       *host.Host
 	pools      *pools.Directory
 	gateway    *gateway.Gateway
-	release    *workeroffer.Release // nil if no workers are offered
+	release    *download.WorkerRelease // nil if no workers are offered
 	api        *operator.API
 	dashboard  *dashboard.Dashboard
-	fleet      *fleetpage.Page // the public pages; nil if there is no dashboard
+	fleet      *leaderboard.Page // the public pages; nil if there is no dashboard
 	challenges *challenges
 
 	hosting  atomic.Bool // whether host has been set
@@ -462,7 +462,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		return errors.Join(err, o.closers.closeAll())
 	}
 	if o.cluster != nil {
-		working.Go(func() { member.Steer(work, o.member, o.gateway, o.cfg.Logger) })
+		working.Go(func() { server.Steer(work, o.member, o.gateway, o.cfg.Logger) })
 	}
 	o.reloader.watcher.LoadAll() // The files may have changed during a long startup.
 	working.Go(func() { o.reloader.watcher.Run(work, o.cfg.Reload) })

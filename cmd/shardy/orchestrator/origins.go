@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // CheckOrigin returns an error unless text is a web origin as browsers send it: a scheme, a host
@@ -14,7 +14,7 @@ import (
 func CheckOrigin(text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || text != u.Scheme+"://"+u.Host {
-		return fmt.Errorf("%w: origin %q: want https://HOST or https://HOST:PORT", ErrConfig, redact.Passwords(text))
+		return fmt.Errorf("%w: origin %q: want https://HOST or https://HOST:PORT", ErrConfig, safetext.RedactPasswords(text))
 	}
 	return nil
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -61,7 +60,7 @@ func (l *reloader) watch(sources []reload.Source) {
 func (o *Orchestrator) watchFiles(context.Context) error {
 	var sources []reload.Source
 	if o.cfg.TokenFile != "" {
-		sources = append(sources, tokenfile.Source(o.cfg.TokenFile, o.cfg.Tokens, o.api.SetTokens))
+		sources = append(sources, reload.TokenSource(o.cfg.TokenFile, o.cfg.Tokens, o.api.SetTokens))
 	}
 	if o.cfg.TLSCert != "" {
 		source, err := o.reloader.readCertificate()

@@ -1,5 +1,7 @@
 // Package s3test runs a real S3 server, SeaweedFS, for tests. The server listens only on loopback and
 // requires signed requests. A test that opens its buckets must be built with the tag s3.
+//
+// This package is not offered to other programs, and may change in any release.
 package s3test
 
 import (

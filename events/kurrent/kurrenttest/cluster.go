@@ -11,6 +11,8 @@
 //	c.Freeze(c.Leader())
 //
 // Only tests may import this package.
+//
+// This package is not offered to other programs, and may change in any release.
 package kurrenttest
 
 import (

@@ -11,7 +11,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -27,7 +26,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	sandbox.ServeChild()
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // libraryPath returns the WebGPU library to test with, or skips the test.
@@ -91,7 +90,7 @@ func TestGPUMatchesCPU(t *testing.T) {
 // on which drivers tend to disagree.
 func operations(t *testing.T) (*wgsl.Kernel, []byte) {
 	t.Helper()
-	const at = "../../../actors/admission/kernel/testdata/operations"
+	const at = "../../../actors/workload/wgsl/testdata/operations"
 	text, err := os.ReadFile(at + ".wgsl")
 	if err != nil {
 		t.Fatal(err)

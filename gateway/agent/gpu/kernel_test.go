@@ -14,7 +14,7 @@ import (
 
 func testKernel(t *testing.T, name string) *wgsl.Kernel {
 	t.Helper()
-	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/" + name + ".wgsl")
+	text, err := os.ReadFile("../../../actors/workload/wgsl/testdata/" + name + ".wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
 const (
@@ -88,7 +88,7 @@ type conditions struct {
 
 // A plan says how the worker computes.
 type plan struct {
-	pace     activity.Pace
+	pace     sharing.Pace
 	cores    int
 	cpuShare int
 	reasons  []string // for a pause
@@ -98,9 +98,9 @@ type plan struct {
 func decide(s Settings, c conditions) plan {
 	p := plan{cpuShare: s.CPUShare, cores: s.cores(c.operators)}
 	if s.CPUShare < 100 {
-		p.pace = activity.Reduced
+		p.pace = sharing.Reduced
 	}
-	pauseIf := func(condition bool, pace activity.Pace, reason string) {
+	pauseIf := func(condition bool, pace sharing.Pace, reason string) {
 		if condition {
 			p.pace = max(p.pace, pace)
 			p.reasons = append(p.reasons, reason)
@@ -108,17 +108,17 @@ func decide(s Settings, c conditions) plan {
 	}
 	allowed, _ := parseHours(s.Hours)
 	limited := s.MonthlyData > 0
-	pauseIf(c.stopped, activity.Stopped, "stopped from the terminal")
-	pauseIf(c.paused, activity.Paused, "waiting for the resume command")
-	pauseIf(c.battery && !s.OnBattery, activity.Paused, "on battery power (see --on-battery)")
-	pauseIf(c.load.busy && s.OnlyIdle, activity.Paused, "other programs are using the CPU")
-	pauseIf(!allowed.contains(c.now), activity.Offline, "outside the hours "+s.Hours)
-	pauseIf(limited && uint64(c.data) >= s.MonthlyData*mebibyte, activity.Offline, "the monthly data limit is reached")
+	pauseIf(c.stopped, sharing.Stopped, "stopped from the terminal")
+	pauseIf(c.paused, sharing.Paused, "waiting for the resume command")
+	pauseIf(c.battery && !s.OnBattery, sharing.Paused, "on battery power (see --on-battery)")
+	pauseIf(c.load.busy && s.OnlyIdle, sharing.Paused, "other programs are using the CPU")
+	pauseIf(!allowed.contains(c.now), sharing.Offline, "outside the hours "+s.Hours)
+	pauseIf(limited && uint64(c.data) >= s.MonthlyData*mebibyte, sharing.Offline, "the monthly data limit is reached")
 	if c.loadErr != nil {
-		pauseIf(s.OnlyIdle, activity.Paused, "cannot measure the CPU load: "+c.loadErr.Error())
+		pauseIf(s.OnlyIdle, sharing.Paused, "cannot measure the CPU load: "+c.loadErr.Error())
 	}
 	if c.dataErr != nil {
-		pauseIf(limited, activity.Offline, "cannot keep the monthly data count: "+c.dataErr.Error())
+		pauseIf(limited, sharing.Offline, "cannot keep the monthly data count: "+c.dataErr.Error())
 	}
 	return p
 }

@@ -1,4 +1,6 @@
 // Package limits keeps a worker within the limits that the owner of its machine sets, and reports what it does.
+//
+// This package is not offered to other programs, and may change in any release.
 package limits
 
 import (
@@ -15,7 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/durable"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
 const (
@@ -33,11 +35,11 @@ type Worker interface {
 	Configure(Settings) error    // applies the operators and the AgentSettings
 	Unserved() map[string]string // the reasons for leaving out named operators, by their addresses
 	SetCores(int)
-	SetPace(activity.Pace)
+	SetPace(sharing.Pace)
 	SetCPUShare(percent int)
 	SetHold(reason string) // asks for no tasks unless reason is empty
 	Suspend(bool)
-	Statuses() []activity.Status
+	Statuses() []sharing.Status
 	Traffic() int64 // the bytes that were sent and received so far
 }
 
@@ -200,7 +202,7 @@ func (g *Governor) change(edit func()) {
 	}
 }
 
-func (g *Governor) suspendLocked() { g.cfg.Worker.Suspend(g.resting || g.plan.pace >= activity.Paused) }
+func (g *Governor) suspendLocked() { g.cfg.Worker.Suspend(g.resting || g.plan.pace >= sharing.Paused) }
 
 // reload applies the settings file once two readings agree, because an editor may briefly empty or remove it.
 func (g *Governor) reload() {

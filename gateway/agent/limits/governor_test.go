@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
 // rig is the worker and the machine of a governor that runs in virtual time.
@@ -27,7 +27,7 @@ type rig struct {
 }
 
 func (r *rig) SetCores(n int)               { r.cores.Store(int64(n)) }
-func (r *rig) SetPace(activity.Pace)        {}
+func (r *rig) SetPace(sharing.Pace)         {}
 func (r *rig) Configure(Settings) error     { return nil }
 func (r *rig) Unserved() map[string]string  { return nil }
 func (r *rig) Zone() *time.Location         { return time.FixedZone("", int(r.offset.Load())) }
@@ -38,8 +38,8 @@ func (r *rig) Traffic() int64               { return r.traffic.Load() }
 func (r *rig) OnBattery() bool              { return r.battery.Load() }
 func (r *rig) Load() (float64, bool, error) { return float64(r.load.Load()), true, nil }
 
-func (r *rig) Statuses() []activity.Status {
-	return []activity.Status{{Connected: true, Held: int(r.held.Load()), Benchmarking: r.benchmarking.Load()}}
+func (r *rig) Statuses() []sharing.Status {
+	return []sharing.Status{{Connected: true, Held: int(r.held.Load()), Benchmarking: r.benchmarking.Load()}}
 }
 
 func start(t *testing.T, dir, settings string) *rig {
@@ -164,10 +164,10 @@ func TestDataLimitSurvivesRestartsUntilTheNextMonth(t *testing.T) {
 
 func TestForeignTextCannotControlTheTerminal(t *testing.T) {
 	const text = "a\x1b[2J\n\u202e"
-	o := activity.Status{Name: text, Description: text, Holds: []string{text}, Running: []activity.Task{{Title: text}}}
+	o := sharing.Status{Name: text, Description: text, Holds: []string{text}, Running: []sharing.Task{{Title: text}}}
 	o.StandingReason = text
 	o.LastError = text
-	for _, line := range (Report{Operators: []activity.Status{o}}).Lines(time.Time{}) {
+	for _, line := range (Report{Operators: []sharing.Status{o}}).Lines(time.Time{}) {
 		if strings.ContainsAny(line, "\x1b\n\u202e") {
 			t.Errorf("line %q", line)
 		}
@@ -198,12 +198,12 @@ func TestHoursFollowTheTimeZone(t *testing.T) {
 }
 
 func TestReportShowsProblemsOnlyIfThereAreAny(t *testing.T) {
-	text := func(o activity.Status) string {
-		return strings.Join(Report{Version: "1.9.0", Operators: []activity.Status{o}}.Lines(time.Time{}), "\n")
+	text := func(o sharing.Status) string {
+		return strings.Join(Report{Version: "1.9.0", Operators: []sharing.Status{o}}.Lines(time.Time{}), "\n")
 	}
-	healthy := text(activity.Status{Agreed: 5, OfferedRelease: "1.8.0"})
-	faulty := text(activity.Status{
-		Standing: activity.Quarantined, Contradicted: 26, HandedBack: 3, LastError: "no route", OfferedRelease: "1.10.0",
+	healthy := text(sharing.Status{Agreed: 5, OfferedRelease: "1.8.0"})
+	faulty := text(sharing.Status{
+		Standing: sharing.Quarantined, Contradicted: 26, HandedBack: 3, LastError: "no route", OfferedRelease: "1.10.0",
 	})
 	for _, want := range []string{"quarantined", "26 contradicted", "wrongly", "3 handed back", "no route", "Update"} {
 		if !strings.Contains(faulty, want) || strings.Contains(healthy, want) {

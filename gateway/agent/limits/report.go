@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/events/version"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
 // maxShownTasks limits the lines for one operator's running tasks.
@@ -30,7 +30,7 @@ type Report struct {
 	Settings      Settings          `json:"settings"`
 	SettingsFile  string            `json:"settings_file"`
 	SettingsError string            `json:"settings_error,omitempty"`
-	Operators     []activity.Status `json:"operators"`
+	Operators     []sharing.Status  `json:"operators"`
 	Unserved      map[string]string `json:"unserved,omitempty"` // see Worker.Unserved
 	Version       string            `json:"version"`
 }
@@ -61,9 +61,9 @@ func (r Report) state() string {
 		return "paused"
 	case r.Finishing:
 		return "finishing"
-	case slices.ContainsFunc(r.Operators, func(o activity.Status) bool { return o.Held > 0 }):
+	case slices.ContainsFunc(r.Operators, func(o sharing.Status) bool { return o.Held > 0 }):
 		return "working"
-	case slices.ContainsFunc(r.Operators, func(o activity.Status) bool { return o.Tier > 0 }):
+	case slices.ContainsFunc(r.Operators, func(o sharing.Status) bool { return o.Tier > 0 }):
 		return "idle"
 	}
 	return "connecting"
@@ -117,7 +117,7 @@ func (r Report) Lines(now time.Time) []string {
 
 // update describes the newer release that an operator offers, or returns "". A build without a version may be newer than
 // any release.
-func (r Report) update(o activity.Status) string {
+func (r Report) update(o sharing.Status) string {
 	if !version.Older(r.Version, o.OfferedRelease) || version.Parse(r.Version) == "" {
 		return ""
 	}
@@ -136,7 +136,7 @@ func (r Report) logUpdates(log *slog.Logger) (found bool) {
 }
 
 // addHealth adds the operator's opinion of the worker, and the last error.
-func (l *lines) addHealth(o activity.Status, now time.Time) {
+func (l *lines) addHealth(o sharing.Status, now time.Time) {
 	l.add("  Standing", strings.TrimSuffix(string(o.Standing)+": "+o.StandingReason, ": "))
 	if o.Agreed > 0 || o.Contradicted > 0 {
 		l.add("  Verdicts", fmt.Sprintf("%d agreed, %d contradicted", o.Agreed, o.Contradicted))
@@ -149,7 +149,7 @@ func (l *lines) addHealth(o activity.Status, now time.Time) {
 	}
 }
 
-func (l *lines) addOperator(o activity.Status, now time.Time) {
+func (l *lines) addOperator(o sharing.Status, now time.Time) {
 	connection := "not connected"
 	if o.Tier > 0 {
 		connection = fmt.Sprint("tier ", o.Tier)

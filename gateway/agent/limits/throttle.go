@@ -8,7 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
 const (
@@ -34,7 +34,7 @@ func (g *Governor) throttle(ctx context.Context) {
 	for ctx.Err() == nil {
 		g.mu.Lock()
 		share := time.Duration(g.settings.CPUShare)
-		reduced := g.plan.pace == activity.Reduced
+		reduced := g.plan.pace == sharing.Reduced
 		g.mu.Unlock()
 		if !reduced {
 			sleep(sampleInterval / 2)
@@ -53,7 +53,7 @@ func (g *Governor) throttle(ctx context.Context) {
 }
 
 func (g *Governor) benchmarking() bool {
-	return slices.ContainsFunc(g.cfg.Worker.Statuses(), func(s activity.Status) bool { return s.Benchmarking })
+	return slices.ContainsFunc(g.cfg.Worker.Statuses(), func(s sharing.Status) bool { return s.Benchmarking })
 }
 
 func (g *Governor) setResting(resting bool) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -47,7 +46,7 @@ func (f *follower) run(ctx context.Context) {
 		found := rank(offers, f.Discovery.MinPrice, f.demoted)
 		found = slices.DeleteFunc(found, func(o *Operator) bool { return f.group.keys.isNamed(o.Key) })
 		f.group.change(func() { f.group.found = found })
-		pause := backoff.Jitter(backoff.Delay(time.Second, pollInterval, round))
+		pause := ctxtime.Jitter(ctxtime.Backoff(time.Second, pollInterval, round))
 		_ = ctxtime.Sleep(ctx, pause) // The loop's condition checks ctx.
 	}
 }

@@ -1,5 +1,7 @@
 // Package operators runs one agent for each operator that a worker serves: those that its owner has named, and those
 // that it finds on a ledger.
+//
+// This package is not offered to other programs, and may change in any release.
 package operators
 
 import (

@@ -6,6 +6,8 @@
 //
 // With a genesis, every value that comes from the ledger is verified against the validators'
 // signatures. Without one, these values are those of the operator's copy of the ledger.
+//
+// This package is not offered to other programs, and may change in any release.
 package pay
 
 import (

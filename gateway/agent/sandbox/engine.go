@@ -97,7 +97,7 @@ const (
 	trapSignature   = trap("indirect call type mismatch")
 )
 
-// fuelGlobal is the name of the fuel counter that actors/admission/wasm adds to a module.
+// fuelGlobal is the name of the fuel counter that actors/workload/wasm adds to a module.
 const fuelGlobal = "__shardy_fuel"
 
 // engine compiles and runs modules inside the child.

@@ -33,7 +33,7 @@ func runTwin(t *testing.T, s *Sandbox, k *wgsl.Kernel, input []byte) []byte {
 
 func testKernel(t *testing.T, name string) *wgsl.Kernel {
 	t.Helper()
-	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/" + name + ".wgsl")
+	text, err := os.ReadFile("../../../actors/workload/wgsl/testdata/" + name + ".wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestKernelSamples(t *testing.T) {
 func TestKernelBarriers(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/shared.txt")
+	text, err := os.ReadFile("../../../actors/workload/wgsl/testdata/shared.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

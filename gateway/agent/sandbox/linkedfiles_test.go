@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -200,9 +200,9 @@ func TestChunkEnv(t *testing.T) {
 func TestFilesInTheChunk(t *testing.T) {
 	run := scratch(t, link.Settings{ChunkEnv: true, OutputFiles: true, Files: []link.File{{Name: "d/a", Data: []byte("old")}}})
 	header := func(paths ...string) string {
-		var h chunkheader.Header
+		var h framing.Header
 		for _, path := range paths {
-			h.Files = append(h.Files, chunkheader.File{Path: path, Data: []byte("<" + path + ">")})
+			h.Files = append(h.Files, framing.File{Path: path, Data: []byte("<" + path + ">")})
 		}
 		return string(h.Append(nil))
 	}
@@ -219,7 +219,7 @@ func TestFilesInTheChunk(t *testing.T) {
 	valid := "=aarg\x00A=b\x00" + header("x")
 	for i := range len(valid) {
 		for _, chunk := range []string{valid[:i], valid[:i] + "\xff" + valid[i+1:]} {
-			_, _, err := chunkheader.Cut([]byte(chunk + "\n"))
+			_, _, err := framing.CutHeader([]byte(chunk + "\n"))
 			if r := run(chunk); strings.HasPrefix(r.Detail, "with --chunk-env") != (err != nil) {
 				t.Errorf("%q: got %q and %v", chunk, r.Detail, err)
 			}

@@ -66,7 +66,7 @@ type Task struct {
 	Shared *Shared
 
 	// FuelLimit is the fuel that the run may use. The module must have been metered by
-	// actors/admission/wasm.
+	// actors/workload/wasm.
 	FuelLimit uint64
 	// Unmetered runs a module that has no fuel counter. FuelUsed stays zero, and Timeout is the
 	// only limit. It is meant for reference runs of an original module. With a metered module, the

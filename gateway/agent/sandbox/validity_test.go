@@ -14,7 +14,6 @@ import (
 	"github.com/tetratelabs/wazero"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/feature"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -54,7 +53,7 @@ func specModules(t testing.TB, suite string, do func(name string, module []byte,
 
 // isBeyondAdmission reports whether a module was refused for something that is valid, but that no job may have.
 func isBeyondAdmission(err error) bool {
-	return slices.ContainsFunc([]string{"neither a function nor a memory", feature.GC, feature.TailCalls},
+	return slices.ContainsFunc([]string{"neither a function nor a memory", wasmbin.FeatureGC, wasmbin.FeatureTailCalls},
 		func(text string) bool { return strings.Contains(fmt.Sprint(err), text) })
 }
 

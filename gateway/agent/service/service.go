@@ -1,5 +1,7 @@
 // Package service runs the worker at a user's login, without privileges: as a user unit of systemd, an agent of
 // launchd, or a scheduled task of Windows. A Windows service would need an administrator.
+//
+// This package is not offered to other programs, and may change in any release.
 package service
 
 import (

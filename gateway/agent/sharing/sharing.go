@@ -2,6 +2,8 @@
 //
 // A sandbox's process serves only one operator. It keeps modules, shared data and remains of inputs, so a sandbox
 // that moves to another operator gets a new process.
+//
+// This package is not offered to other programs, and may change in any release.
 package sharing
 
 import (
@@ -11,28 +13,26 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
 // A Set is a worker's sandboxes. It is safe for concurrent use.
 type Set struct {
 	mu          sync.Mutex // guards the fields below, and those of all members and calls
-	scheduler   fairshare.Scheduler
+	scheduler   Scheduler
 	members     []*Member
 	weight      serviceWeight
 	planned     time.Time
 	timer       *time.Timer // nil unless a plan is scheduled
 	suspendedAt time.Time
-	longPause   *time.Timer // plans when a suspension has lasted activity.ShortPause; nil unless suspended
+	longPause   *time.Timer // plans when a suspension has lasted ShortPause; nil unless suspended
 }
 
 // A Member is one operator's part of a Set.
 type Member struct {
 	set      *Set
 	config   sandbox.Config
-	operator *fairshare.Operator
+	operator *Operator
 	calls    []*call
 	idle     []*sandbox.Sandbox
 	closed   bool
@@ -46,7 +46,7 @@ type Member struct {
 }
 
 type call struct {
-	fairshare.Call
+	Call
 	abort context.CancelCauseFunc
 	box   *sandbox.Sandbox      // nil while the call waits
 	ready chan *sandbox.Sandbox // has capacity 1; receives box
@@ -62,7 +62,7 @@ func NewSet(cores int) *Set {
 // SetCores changes the number of calls that run at once, which is at least 1. Further calls are suspended.
 func (s *Set) SetCores(cores int) { s.change(func() { s.scheduler.Cores = max(cores, 1) }) }
 
-// SetSpare sets fairshare.Scheduler.Spare.
+// SetSpare sets Scheduler.Spare.
 func (s *Set) SetSpare(sandboxes int) { s.change(func() { s.scheduler.Spare = sandboxes }) }
 
 // Suspend stops or continues all calls. During a long suspension, idle sandboxes are closed to free their memory.
@@ -72,7 +72,7 @@ func (s *Set) Suspend(suspended bool) {
 		case s.scheduler.Suspended == suspended:
 		case suspended:
 			s.suspendedAt = time.Now()
-			s.longPause = time.AfterFunc(activity.ShortPause, func() { s.change(func() {}) })
+			s.longPause = time.AfterFunc(ShortPause, func() { s.change(func() {}) })
 		default:
 			s.longPause.Stop()
 			s.longPause = nil
@@ -98,7 +98,7 @@ func (s *Set) PIDs() (pids []int) {
 	return pids
 }
 
-// Join adds an operator with a share from 1 to fairshare.MaxShare. Operators MUST NOT have the same cache directory,
+// Join adds an operator with a share from 1 to MaxShare. Operators MUST NOT have the same cache directory,
 // because the time of a compilation would reveal that another has used the module.
 func (s *Set) Join(share int, config sandbox.Config) (*Member, error) {
 	if err := config.Validate(); err != nil {
@@ -165,7 +165,7 @@ func (s *Set) change(edit func()) {
 	}
 	s.weight.setUrgent(slices.ContainsFunc(s.members, (*Member).runsUrgentCall))
 	if expires && s.timer == nil {
-		s.timer = time.AfterFunc(fairshare.Tick, func() { s.change(func() { s.timer = nil }) })
+		s.timer = time.AfterFunc(Tick, func() { s.change(func() { s.timer = nil }) })
 	}
 }
 
@@ -182,7 +182,7 @@ func (m *Member) shrink() {
 			keep--
 		}
 	}
-	if s := m.set; s.scheduler.Suspended && s.planned.Sub(s.suspendedAt) >= activity.ShortPause {
+	if s := m.set; s.scheduler.Suspended && s.planned.Sub(s.suspendedAt) >= ShortPause {
 		keep = 0
 	}
 	m.trimIdle(keep)
@@ -251,10 +251,10 @@ func (m *Member) discard(b *sandbox.Sandbox) {
 }
 
 // Do calls f with a sandbox when it is the operator's turn.
-func (m *Member) Do(ctx context.Context, kind fairshare.Kind, f func(context.Context, *sandbox.Sandbox) error) error {
+func (m *Member) Do(ctx context.Context, kind CallKind, f func(context.Context, *sandbox.Sandbox) error) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	c := &call{Call: fairshare.Call{Kind: kind}, abort: abort, ready: make(chan *sandbox.Sandbox, 1)}
+	c := &call{Call: Call{Kind: kind}, abort: abort, ready: make(chan *sandbox.Sandbox, 1)}
 	m.set.change(func() { m.add(c) })
 	defer m.set.change(func() { m.remove(c) })
 	select {

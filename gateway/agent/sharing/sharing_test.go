@@ -9,15 +9,13 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
-	"github.com/shardy-network/orchestrator/events/leaktest"
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
-	leaktest.Main(m)
+	soaktest.MainWithLeakCheck(m)
 }
 
 // spinner is a module that returns at once if its input is empty, and otherwise never.
@@ -39,11 +37,11 @@ func join(t *testing.T, s *Set, share int) *Member {
 
 func TestEndlessTaskOnTheOnlyCoreDoesNotBlockAnotherOperatorsBenchmark(t *testing.T) {
 	s := NewSet(1)
-	hostile := join(t, s, fairshare.MaxShare)
+	hostile := join(t, s, MaxShare)
 	honest := join(t, s, 1)
 	name := sha256.Sum256(spinner)
 	loaded := make(chan error, 2)
-	run := func(m *Member, kind fairshare.Kind, input string) error {
+	run := func(m *Member, kind CallKind, input string) error {
 		return m.Do(t.Context(), kind, func(ctx context.Context, box *sandbox.Sandbox) error {
 			if box.Loaded(name) {
 				t.Error("the sandbox has another operator's module")
@@ -54,11 +52,11 @@ func TestEndlessTaskOnTheOnlyCoreDoesNotBlockAnotherOperatorsBenchmark(t *testin
 		})
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- run(hostile, fairshare.Task, "spin") }()
+	go func() { ended <- run(hostile, TaskCall, "spin") }()
 	if err := <-loaded; err != nil {
 		t.Fatal(err)
 	}
-	if err := run(honest, fairshare.Urgent, ""); err != nil {
+	if err := run(honest, UrgentCall, ""); err != nil {
 		t.Fatal(err)
 	}
 	hostile.Close()
@@ -80,7 +78,7 @@ func checkLongCalls(t *testing.T, spare int) {
 		start := func(m *Member) chan *sandbox.Sandbox {
 			starts := make(chan *sandbox.Sandbox, 100)
 			for range 4 {
-				go m.Do(t.Context(), fairshare.Task, func(ctx context.Context, box *sandbox.Sandbox) error {
+				go m.Do(t.Context(), TaskCall, func(ctx context.Context, box *sandbox.Sandbox) error {
 					starts <- box
 					<-ctx.Done()
 					return ctx.Err()
@@ -100,7 +98,7 @@ func checkLongCalls(t *testing.T, spare int) {
 			}
 		}
 		expect(4, 0)
-		time.Sleep(fairshare.MaxTurn + fairshare.Tick)
+		time.Sleep(MaxTurn + Tick)
 		expect(4, 1+spare)
 		owner.Close()
 		expect(4, 1+spare)
@@ -115,17 +113,17 @@ func TestOnlyALongPauseClosesSandboxes(t *testing.T) {
 			s.Suspend(true)
 			time.Sleep(pause)
 			s.Suspend(false)
-			_ = m.Do(t.Context(), fairshare.Task, func(_ context.Context, box *sandbox.Sandbox) error {
+			_ = m.Do(t.Context(), TaskCall, func(_ context.Context, box *sandbox.Sandbox) error {
 				used = box
 				return nil
 			})
 			return used
 		}
 		first := boxAfter(0)
-		if boxAfter(activity.ShortPause/2) != first {
+		if boxAfter(ShortPause/2) != first {
 			t.Error("a short pause has closed the sandbox")
 		}
-		if boxAfter(2*activity.ShortPause) == first {
+		if boxAfter(2*ShortPause) == first {
 			t.Error("a long pause has kept the sandbox")
 		}
 	})

@@ -7,20 +7,19 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/shardy-network/orchestrator/gateway/agent/fairshare"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 func TestServiceHasNormalWeightOnlyDuringUrgentCalls(t *testing.T) {
 	for _, c := range []struct {
 		unit           string
-		kind           fairshare.Kind
+		kind           CallKind
 		before, during string
 	}{
-		{unit: serviceUnit, kind: fairshare.Urgent, before: "1\n", during: "100\n"},
-		{unit: serviceUnit, kind: fairshare.Task, before: "1\n", during: "1\n"},
-		{unit: serviceUnit, kind: fairshare.Urgent, before: "100\n", during: "100\n"},
-		{unit: "terminal.scope", kind: fairshare.Urgent, before: "1\n", during: "1\n"},
+		{unit: serviceUnit, kind: UrgentCall, before: "1\n", during: "100\n"},
+		{unit: serviceUnit, kind: TaskCall, before: "1\n", during: "1\n"},
+		{unit: serviceUnit, kind: UrgentCall, before: "100\n", during: "100\n"},
+		{unit: "terminal.scope", kind: UrgentCall, before: "1\n", during: "1\n"},
 	} {
 		root := t.TempDir()
 		file := "sys/fs/cgroup/app.slice/" + c.unit + "/cpu.weight"

@@ -3,6 +3,8 @@
 // If Chromium is not installed, a test is skipped, or fails when running in CI. Each browser has
 // its own profile, which its tabs share. The helpers wait for conditions on the page, never for a
 // fixed time.
+//
+// This package is not offered to other programs, and may change in any release.
 package browsertest
 
 import (

@@ -32,7 +32,7 @@ func TestSoftwareGPU(t *testing.T) {
 	if err != nil || !s.Agrees || s.Mops == 0 || s.Side < challenge.MinSide {
 		t.Errorf("%+v, %v", s, err)
 	}
-	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/hash.wgsl")
+	text, err := os.ReadFile("../../../actors/workload/wgsl/testdata/hash.wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}

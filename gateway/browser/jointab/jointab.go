@@ -2,6 +2,8 @@
 //
 // It does not use chromedp, whose bindings for the whole DevTools protocol would make shardy-worker larger and
 // slower to build. Package headless offers the same to programs that want chromedp's options.
+//
+// This package is not offered to other programs, and may change in any release.
 package jointab
 
 import (

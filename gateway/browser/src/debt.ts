@@ -1,5 +1,5 @@
-// Decides whether the operator deserves more work. gateway/x/pay/decide.go has the same rules, and explains them.
-// Both are tested with gateway/x/pay/testdata/debts.json.
+// Decides whether the operator deserves more work. gateway/agent/pay/decide.go has the same rules, and explains them.
+// Both are tested with gateway/agent/pay/testdata/debts.json.
 import { formatUnits, type Price, type Terms } from "./terms";
 
 const megafuel = 1e6;

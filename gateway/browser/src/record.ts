@@ -1,4 +1,4 @@
-// The request for the worker's own record. gateway/x/ownrecord describes its encryption.
+// The request for the worker's own record. gateway/ownrecord describes its encryption.
 import type { Identity } from "./identity";
 import { hex, sealedRecordTag } from "./signed";
 import { join } from "./wire";

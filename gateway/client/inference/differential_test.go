@@ -35,6 +35,6 @@ func TestAgainstOnnxruntime(t *testing.T) {
 		t.Errorf("%d of %d tests gave the right result; want at least 800 tests, and at most 10 refusals", right[firstComputed], len(files))
 	}
 	if t.Failed() {
-		t.Logf("to repeat this run: go test ./cmd/shardy/internal/localplan -run %s -seed %d", t.Name(), *seed)
+		t.Logf("to repeat this run: go test ./gateway/client/inference -run %s -seed %d", t.Name(), *seed)
 	}
 }

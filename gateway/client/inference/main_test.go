@@ -9,11 +9,6 @@ import (
 
 // TestMain lets the test binary act as the sandbox's child process.
 func TestMain(m *testing.M) {
-	if len(os.Args) == 2 && os.Args[1] == sandbox.Argument {
-		if err := sandbox.Child(os.Stdin, os.Stdout); err != nil {
-			os.Exit(1)
-		}
-		return
-	}
+	sandbox.ServeChild()
 	os.Exit(m.Run())
 }

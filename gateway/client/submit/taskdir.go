@@ -4,6 +4,8 @@
 // a digest. All other files are the user's. They follow a task that has the same results in the new run, even to another
 // number, and are otherwise moved to [KeptDir]. A lost or damaged record, as after a crash, can thus only cause a file to
 // be kept.
+//
+// This package is not offered to other programs, and may change in any release.
 package submit
 
 import (

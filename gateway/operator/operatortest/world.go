@@ -2,6 +2,8 @@
 // that respond immediately.
 //
 // It is only for tests: nothing is durable, and every list query reads the whole log.
+//
+// This package is not offered to other programs, and may change in any release.
 package operatortest
 
 import (

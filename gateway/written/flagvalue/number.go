@@ -1,4 +1,6 @@
 // Package flagvalue sets flags from numbers as people write them, and from the JSON values of a configuration file.
+//
+// This package is not offered to other programs, and may change in any release.
 package flagvalue
 
 import (

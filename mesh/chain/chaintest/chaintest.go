@@ -2,6 +2,8 @@
 // validators whose keys it holds.
 //
 // It is deterministic: the same calls produce the same bytes. It stores nothing on disk.
+//
+// This package is not offered to other programs, and may change in any release.
 package chaintest
 
 import (

@@ -7,4 +7,6 @@
 // its floods pause regularly to leave CPU time to others.
 //
 // The package is not part of the product, and only tests may import it.
+//
+// This package is not offered to other programs, and may change in any release.
 package rogue

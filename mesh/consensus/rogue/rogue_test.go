@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -24,7 +23,7 @@ const (
 	testTimeout = 3 * time.Minute
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { soaktest.MainWithLeakCheck(m) }
 
 // testNetwork consists of three honest validators and a rogue that is the first leader.
 type testNetwork struct {

@@ -2,6 +2,8 @@
 // them.
 //
 // It is deterministic: it uses no sockets, clocks or random numbers.
+//
+// This package is not offered to other programs, and may change in any release.
 package audittest
 
 import (

@@ -8,7 +8,7 @@
 //     block is derived from its predecessor and from an earlier block chosen by the data, as in
 //     Argon2d (RFC 9106).
 //
-// Modes 3 and 4 are the compute and memory puzzles that actors/x/puzzle describes, with the same
+// Modes 3 and 4 are the compute and memory puzzles that actors/admission/puzzle describes, with the same
 // sizes. Their input continues with u64 targets[], and their output is u32 positions[]. No branch
 // depends on the data, so their fuel follows from the size.
 #include "shardy.h"

@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -23,7 +23,7 @@ var timed = &eventv1.SampleSpec{CoversOmissions: true}
 var lies = map[string]func(*answer){
 	"wrong state":    func(a *answer) { a.body += "x" },
 	"poisoned state": func(a *answer) { a.body += poison },
-	"false end":      func(a *answer) { a.Kind, a.body = trailer.Result, "early" },
+	"false end":      func(a *answer) { a.Kind, a.body = framing.Result, "early" },
 	"false failure":  func(a *answer) { a.status = trap },
 	"no progress":    func(a *answer) { a.Used -= a.fuel },
 	"other settings": func(a *answer) { a.MinLength = 1 },
@@ -224,7 +224,7 @@ func TestRestRunsAsOneJobIfTheStateIsTooLarge(t *testing.T) {
 	run(t, func(_ *testing.T, w *world) {
 		w.program = func(a *answer) {
 			if a.Used == 2*length {
-				a.Kind = trailer.TooLarge
+				a.Kind = framing.TooLarge
 				a.body = ""
 			}
 		}

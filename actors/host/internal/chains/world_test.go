@@ -23,9 +23,9 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -35,7 +35,7 @@ import (
 )
 
 const (
-	length      = segmenttest.Length
+	length      = story.SegmentLength
 	segmentTime = 2 * time.Second
 	// The program returns its state, and traps at its end if that contains poison.
 	poison = "poison"
@@ -47,7 +47,7 @@ const (
 
 // An answer is the result of a segment.
 type answer struct {
-	trailer.Trailer
+	framing.Trailer
 	body   string
 	status eventv1.ResultStatus
 	fuel   uint64
@@ -205,13 +205,13 @@ func (w *world) put(data []byte) *eventv1.BlobRef {
 }
 
 func (w *world) compute(spec *eventv1.JobSpec, input []byte) answer {
-	body, t, fuel := segmenttest.Advance(input, w.segments*length)
+	body, t, fuel := story.AdvanceSegment(input, w.segments*length)
 	a := answer{Trailer: t, body: string(body), status: ok, fuel: fuel}
 	w.program(&a)
 	switch {
 	case a.fuel > spec.FuelLimit:
 		return answer{status: outOfFuel, fuel: spec.FuelLimit}
-	case t.Kind == trailer.Result && strings.Contains(a.body, poison):
+	case t.Kind == framing.Result && strings.Contains(a.body, poison):
 		a.status = trap
 	}
 	return a

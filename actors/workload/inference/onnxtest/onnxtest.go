@@ -1,5 +1,7 @@
 // Package onnxtest builds small ONNX files for tests, so that each test can spell out the network
 // that it uses. It does no validation, so it can also build invalid networks.
+//
+// This package is not offered to other programs, and may change in any release.
 package onnxtest
 
 import (

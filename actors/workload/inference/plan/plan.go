@@ -20,7 +20,7 @@
 // if the network leaves that much free. It is not used for an input with an infinity, a NaN or a magnitude of 2^20
 // or more.
 //
-// The tests of cmd/shardy/internal/localplan run the ONNX conformance cases if Debian's libonnx-testdata is
+// The tests of gateway/client/inference run the ONNX conformance cases if Debian's libonnx-testdata is
 // installed. They compare single operators with onnxruntime if ONNX_PYTHON names a Python that has it and the
 // package onnx.
 package plan

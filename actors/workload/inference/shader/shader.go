@@ -18,7 +18,7 @@ import (
 
 // Kernel is a network compiled for a fixed number of samples per chunk.
 type Kernel struct {
-	Text    []byte // source in the WGSL subset that package admission/kernel accepts
+	Text    []byte // source in the WGSL subset that package wgsl accepts
 	Weights []byte // contents of the first buffer, the same for all chunks
 	Samples int    // samples per chunk; the caller must pad the last chunk
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/feature"
 )
 
 // maxUnsupported bounds the number of distinct imports that fail at run time, each of which adds a
@@ -33,7 +32,7 @@ func (l *linker) refuseImports() {
 		switch {
 		case isDepthQuery(im):
 		case im.Module == "wasi" && im.Name == "thread-spawn":
-			wasmbin.Fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), feature.Threads)
+			wasmbin.Fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), wasmbin.FeatureThreads)
 		case im.Module == "gojs" || im.Module == "go":
 			wasmbin.Fail(ErrImport, "the program is built for a browser (it imports %s %s): build it with GOOS=wasip1", im.Module, im.Name)
 		case im.Module == "wasi_unstable":

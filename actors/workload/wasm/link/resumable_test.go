@@ -7,7 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
-// gateway/agent/sandbox/x/resumetest has the tests that run resumable modules.
+// gateway/agent/sandbox/resumetest has the tests that run resumable modules.
 func FuzzResumableModuleIsValid(f *testing.F) {
 	for _, name := range []string{"echo", "listen", "remove"} {
 		f.Add(program(f, name))

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
@@ -66,7 +66,7 @@ func (s Settings) extended() bool { return len(s.OKStatuses) > 0 || s.flags() !=
 // ChunkEnv returns the bytes with which a chunk must begin if Settings.ChunkEnv is set: each
 // variable followed by a zero byte, and then one more zero byte. A variable must have the form
 // NAME=VALUE and contain no zero byte.
-func ChunkEnv(vars []string) []byte { return chunkheader.Header{Env: vars}.Append(nil) }
+func ChunkEnv(vars []string) []byte { return framing.Header{Env: vars}.Append(nil) }
 
 // Limits on settings.
 const (

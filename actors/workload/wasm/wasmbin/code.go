@@ -3,7 +3,6 @@ package wasmbin
 import (
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/feature"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
 
@@ -168,11 +167,11 @@ func (c *Code) readOther(i *Instruction) {
 	case op.Try, op.Catch, op.Throw, op.Rethrow, op.ThrowRef, op.Delegate, op.CatchAll, op.TryTable:
 		c.readExceptional(i)
 	case op.Atomic:
-		c.fail(ErrThreads, "the code has an atomic instruction: %s", feature.Threads)
+		c.fail(ErrThreads, "the code has an atomic instruction: %s", FeatureThreads)
 	default:
 		s := &plainShapes[i.Op]
 		if !s.known {
-			c.fail(ErrUnsupported, "%s", feature.Opcode(i.Op))
+			c.fail(ErrUnsupported, "%s", FeatureOfOpcode(i.Op))
 		}
 		if s.bytes != 0 {
 			i.Value = c.access(s.bytes)
@@ -226,7 +225,7 @@ func (c *Code) nullType() byte {
 		return ExnRef
 	}
 	if t != FuncRef && t != ExternRef {
-		c.fail(ErrUnsupported, "%s", feature.Type(t))
+		c.fail(ErrUnsupported, "%s", FeatureOfType(t))
 	}
 	return t
 }
@@ -291,17 +290,17 @@ func (c *Code) readMisc(i *Instruction) {
 		i.Type = c.table()
 	}
 	if i.Sub > op.TableFill {
-		c.fail(ErrUnsupported, "%s", feature.Misc(i.Sub))
+		c.fail(ErrUnsupported, "%s", FeatureOfMisc(i.Sub))
 	}
 }
 
 func (c *Code) readVector(i *Instruction) {
 	i.Sub = c.U32()
 	switch {
-	case feature.IsRelaxed(i.Sub):
-		c.fail(ErrRelaxedSIMD, "%s", feature.RelaxedSIMD)
+	case IsRelaxed(i.Sub):
+		c.fail(ErrRelaxedSIMD, "%s", FeatureRelaxedSIMD)
 	case i.Sub > op.VecLast || !vectorShapes[i.Sub].known:
-		c.fail(ErrUnsupported, "%s", feature.Vector(i.Sub))
+		c.fail(ErrUnsupported, "%s", FeatureOfVector(i.Sub))
 	case i.Sub == op.VecConst:
 		c.Bytes(16)
 	case i.Sub == op.VecShuffle:

@@ -3,7 +3,6 @@ package wasmbin
 import (
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/feature"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
 
@@ -120,7 +119,7 @@ func (d *decoder) section(id byte) {
 
 func (m *Module) needExceptions(r *Reader) {
 	if !m.Dialect.Exceptions {
-		r.fail(ErrUnsupported, "%s", feature.Exceptions)
+		r.fail(ErrUnsupported, "%s", FeatureExceptions)
 	}
 	m.UsesExceptions = true
 }
@@ -130,7 +129,7 @@ func (m *Module) valueType(r *Reader) byte {
 	if t == ExnRef {
 		m.needExceptions(r)
 	} else if !IsNumeric(t) && t != FuncRef && t != ExternRef {
-		r.fail(ErrUnsupported, "%s", feature.Type(t))
+		r.fail(ErrUnsupported, "%s", FeatureOfType(t))
 	}
 	return t
 }
@@ -138,14 +137,14 @@ func (m *Module) valueType(r *Reader) byte {
 func (d *decoder) tableType() byte {
 	t := d.Byte()
 	if t != FuncRef && t != ExternRef {
-		d.fail(ErrUnsupported, "%s", feature.Type(t))
+		d.fail(ErrUnsupported, "%s", FeatureOfType(t))
 	}
 	return t
 }
 
 func (d *decoder) signature() Signature {
 	if form := d.Byte(); form != functionType {
-		d.fail(ErrUnsupported, "%s", feature.Type(form))
+		d.fail(ErrUnsupported, "%s", FeatureOfType(form))
 	}
 	list := func() string {
 		return string(readVector(&d.Reader, maxLocals, "values", func() byte { return d.valueType(&d.Reader) }))
@@ -190,10 +189,10 @@ func (d *decoder) size() (s Size) {
 	const bounded, shared = 1, 2
 	flags := d.Byte()
 	if flags&^bounded == shared {
-		d.fail(ErrThreads, "the memory is shared: %s", feature.Threads)
+		d.fail(ErrThreads, "the memory is shared: %s", FeatureThreads)
 	}
 	if flags > bounded {
-		d.fail(ErrUnsupported, "%s", feature.Limits(flags))
+		d.fail(ErrUnsupported, "%s", FeatureOfLimits(flags))
 	}
 	s.Min = d.U32()
 	s.Bounded = flags == bounded
@@ -210,7 +209,7 @@ func (d *decoder) table() Table { return Table{Type: d.tableType(), Size: d.size
 
 func (d *decoder) addMemory() {
 	if d.Memory != nil {
-		d.fail(ErrMemory, "the module declares %s", feature.MultiMemory)
+		d.fail(ErrMemory, "the module declares %s", FeatureMultiMemory)
 	}
 	d.Memory = new(d.size())
 	if max(d.Memory.Min, d.Memory.Max) > maxPages {
@@ -257,7 +256,7 @@ func (d *decoder) constant(want byte) Instruction {
 		d.fail(ErrUnsupported, "constant expression uses opcode %#x", i.Op)
 	}
 	if d.Byte() != op.End {
-		d.fail(ErrUnsupported, "%s", feature.Constants)
+		d.fail(ErrUnsupported, "%s", FeatureConstants)
 	}
 	if c.Effect(&i).Results != Types(want) {
 		d.fail(ErrMalformed, "a constant expression is not of type %s", typeNames[want])

@@ -7,4 +7,6 @@
 //
 // Input is untrusted. Time and memory are linear in its size. A function that meets bad input panics with an [*Error],
 // because nearly every step of every pass can fail. Callers MUST recover it with [Catch] or [Try].
+//
+// This package is not offered to other programs, and may change in any release.
 package wasmbin

@@ -5,8 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"iter"
-
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/feature"
 )
 
 // These are the first bytes of a module, and of a component.
@@ -51,7 +49,7 @@ type Section struct {
 func Sections(module []byte) iter.Seq[Section] {
 	return func(yield func(Section) bool) {
 		if bytes.HasPrefix(module, []byte(ComponentHeader)) {
-			Fail(ErrUnsupported, "%s", feature.Component)
+			Fail(ErrUnsupported, "%s", FeatureComponent)
 		}
 		if !bytes.HasPrefix(module, []byte(Header)) {
 			FailAt(0, ErrMalformed, "no WebAssembly version 1 header")

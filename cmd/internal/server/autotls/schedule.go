@@ -7,7 +7,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 const (
@@ -82,13 +82,13 @@ func (s *schedule) noteFailure(err error, now time.Time) (delay time.Duration) {
 	case errors.Is(err, errIssued):
 		delay = issuanceInterval
 	case errors.Is(err, errCounted):
-		delay = backoff.Delay(challengeInterval, day, s.counted)
+		delay = ctxtime.Backoff(challengeInterval, day, s.counted)
 		s.counted++
 	case answered && problem.Type != acme.ProblemTypeServerInternal:
-		delay = backoff.Delay(time.Second, day, s.refusals)
+		delay = ctxtime.Backoff(time.Second, day, s.refusals)
 		s.refusals++
 	default:
-		delay = backoff.Delay(time.Second, time.Hour, s.outages)
+		delay = ctxtime.Backoff(time.Second, time.Hour, s.outages)
 		s.outages++
 	}
 	if pause, ok := errors.AsType[*pauseError](err); ok {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/server/reload/reloadtest"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdtest"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -29,7 +29,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{T: t, dir: t.TempDir(), serving: "first"}
-	cert, key := reloadtest.SelfSigned(t, f.serving, time.Now().Add(time.Hour))
+	cert, key := cmdtest.SelfSigned(t, f.serving, time.Now().Add(time.Hour))
 	pair, err := tls.X509KeyPair(cert, key)
 	f.must(err)
 	source := Certificate("certificate", f.write("cert", cert), f.write("key", key), pair, func(next tls.Certificate) error {
@@ -69,7 +69,7 @@ func TestInvalidFilesKeepTheCertificate(t *testing.T) {
 	f := newFixture(t)
 	f.expect("first", false, 0)
 	expires := time.Now().Add(2 * time.Hour).Truncate(time.Second)
-	cert, key := reloadtest.SelfSigned(t, "second", expires)
+	cert, key := cmdtest.SelfSigned(t, "second", expires)
 	f.write("cert", cert)
 	f.expect("first", true, 1) // It lacks its key.
 	f.write("key", key)
@@ -79,7 +79,7 @@ func TestInvalidFilesKeepTheCertificate(t *testing.T) {
 	f.expect("first", true, 3)
 	f.write("cert", cert)
 	f.expect("second", false, 3)
-	cert, key = reloadtest.SelfSigned(t, "expired", time.Now().Add(-time.Hour))
+	cert, key = cmdtest.SelfSigned(t, "expired", time.Now().Add(-time.Hour))
 	f.write("cert", cert)
 	f.write("key", key)
 	f.expect("second", true, 4)
@@ -90,7 +90,7 @@ func TestInvalidFilesKeepTheCertificate(t *testing.T) {
 
 func TestLinksSwappedInTurnCauseNoError(t *testing.T) {
 	f := newFixture(t)
-	cert, key := reloadtest.SelfSigned(t, "second", time.Now().Add(time.Hour))
+	cert, key := cmdtest.SelfSigned(t, "second", time.Now().Add(time.Hour))
 	for name, data := range map[string][]byte{"cert": cert, "key": key} {
 		link := filepath.Join(f.dir, "link")
 		if err := os.Symlink(f.write(name+"2", data), link); err != nil {
@@ -139,7 +139,7 @@ func TestDiff(t *testing.T) {
 }
 
 func FuzzParseCertificates(f *testing.F) {
-	cert, key := reloadtest.SelfSigned(f, "seed", time.Now())
+	cert, key := cmdtest.SelfSigned(f, "seed", time.Now())
 	f.Add(slices.Concat(key, cert, cert))
 	f.Add(slices.Concat(cert, cert[:90]))
 	f.Fuzz(func(t *testing.T, data []byte) {

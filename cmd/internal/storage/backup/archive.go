@@ -14,9 +14,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // Name returns a location in the form in which it is recorded and shown: an absolute path, or a URL without
@@ -30,7 +30,7 @@ func Name(at string) string {
 	}
 	u, err := url.Parse(at)
 	if err != nil {
-		return redact.URL(at)
+		return safetext.RedactURL(at)
 	}
 	name := url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path}
 	if prefix := u.Query().Get("prefix"); prefix != "" {

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
 // ScheduleConfig describes the backups that an orchestrator makes itself. Only Passphrase and Every are optional.
@@ -118,7 +118,7 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 	case ctx.Err() != nil:
 		return
 	case err != nil:
-		s.lastError.Store(new(strings.ToValidUTF8(redact.Text(err.Error()), "?")))
+		s.lastError.Store(new(strings.ToValidUTF8(safetext.RedactText(err.Error()), "?")))
 		s.cfg.Logger.Error("backup failed", "destination", s.Name(), "error", err)
 		return
 	case res.Missing > 0:

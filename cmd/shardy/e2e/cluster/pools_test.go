@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"

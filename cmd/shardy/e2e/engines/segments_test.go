@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/resumetest"
@@ -84,7 +84,7 @@ func TestDamagedStatesHaveEqualOutcomes(t *testing.T) {
 		t.Logf("-first %d", seed)
 		random := rand.New(rand.NewPCG(seed, 0))
 		job := resumetest.Generate(t, seed)
-		state, in, _ := trailer.Cut(job.Segment(t, resumetest.Start(20_000), job.Chunk, engines...).Output)
+		state, in, _ := framing.CutTrailer(job.Segment(t, resumetest.Start(20_000), job.Chunk, engines...).Output)
 		for range 40 {
 			damaged := slices.Clone(state)
 			for range 6 {
@@ -107,8 +107,8 @@ func TestForgedDepthCannotOverflowStack(t *testing.T) {
 	engines := newFleet(t).engines(t)
 	job := resumetest.NewJob(t, assemble(t, endlessRecursion("f64", 20, "local")), link.Settings{Memory: memory})
 	fuel := engines[0](job.Ordinary, nil, generatedFuel).FuelUsed
-	state, in, _ := trailer.Cut(job.Segment(t, resumetest.Start(fuel*9/10), nil, engines...).Output)
-	in.MinLength = trailer.Endless
+	state, in, _ := framing.CutTrailer(job.Segment(t, resumetest.Start(fuel*9/10), nil, engines...).Output)
+	in.MinLength = framing.Endless
 	depth := state[4096*binary.LittleEndian.Uint32(state[len(state)-8:])+depthOffset:]
 	honest := job.Segment(t, in, state, engines...)
 	for _, forged := range []uint32{0, 1000, 1 << 31, 1<<32 - 1000} {

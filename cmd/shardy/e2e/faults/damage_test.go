@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
@@ -19,7 +19,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-const echoProgram = "../../../../actors/admission/link/testdata/echo.wasm"
+const echoProgram = "../../../../actors/workload/wasm/link/testdata/echo.wasm"
 
 // TestLostContentFailsWorkUntilItIsSentAgain harms each kind of content in turn. It uses new workers each time, because
 // a worker keeps what it has downloaded.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	rules "github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/gateway/agent"

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/resumetest"
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
@@ -76,8 +76,8 @@ func BenchmarkResumable(b *testing.B) {
 				}
 				compileOrdinary := measure(job.Ordinary, nil, 1)
 				compileResumable := measure(job.Resumable, nil, 1)
-				state, in, _ := trailer.Cut(job.Segment(b, resumetest.Start(firstSegment), job.Chunk, run).Output)
-				in.MinLength = trailer.Endless
+				state, in, _ := framing.CutTrailer(job.Segment(b, resumetest.Start(firstSegment), job.Chunk, run).Output)
+				in.MinLength = framing.Endless
 				ordinary, resumable := math.Inf(1), math.Inf(1)
 				for b.Loop() {
 					ordinary = min(ordinary, measure(job.Ordinary, job.Chunk, resumetest.Fuel))

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -25,7 +25,7 @@ func TestProgramWithLargeData(t *testing.T) {
 	s.StartWorkers(1)
 	s.AwaitAdmitted(s.StartWorker("liar", s.Addr, "--dishonest", "lie"))
 	s.AwaitIdle(2)
-	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	s.Must(err)
 	title := bytes.Repeat([]byte("A long title. "), 150_000) // The program prints the first 4 KiB before each chunk.
 	output := filepath.Join(t.TempDir(), "output")
@@ -62,7 +62,7 @@ func TestDispatchPrefersWorkersWithCachedData(t *testing.T) {
 	p.RingerPerMillion = 0 // Ringers would keep some workers busy.
 	s := site.Open(t, p)
 	s.StartWorkers(5)
-	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	s.Must(err)
 	wasm, title := s.WriteFile("echo.wasm", program), s.WriteFile("title.txt", bytes.Repeat([]byte("A long title. "), 100_000))
 	var jobs []string

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -30,7 +30,7 @@ func TestWorkerWithGPU(t *testing.T) {
 		return w.Claim.GetGpu() != nil && w.Proven.GetGpuMops() > 0
 	})
 
-	text, err := os.ReadFile("../../../../actors/admission/kernel/testdata/primes.wgsl")
+	text, err := os.ReadFile("../../../../actors/workload/wgsl/testdata/primes.wgsl")
 	s.Must(err)
 	file := filepath.Join(t.TempDir(), "out")
 	s.MustRun("run", s.WriteFile("primes.wgsl", text), "--input", s.WriteFile("first", make([]byte, 4)), "--output", file)

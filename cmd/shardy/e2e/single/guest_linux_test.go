@@ -14,9 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
-	"github.com/shardy-network/orchestrator/gateway/agent/limits/control"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -45,7 +44,7 @@ func openGuestSite(t *testing.T, cores int) guestSite {
 func (s guestSite) file(suffix string) string { return filepath.Join(s.LogDir, s.worker.Name+suffix) }
 
 func (s guestSite) report() (r limits.Report) {
-	s.Must(control.Ask(s.file(".state"), "status", &r))
+	s.Must(limits.Ask(s.file(".state"), "status", &r))
 	return r
 }
 

@@ -3,7 +3,7 @@ package single
 import (
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 )
 
 func TestMain(m *testing.M) { site.Main(m) }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 )
 
 // TestMetricsShowWaitingWorkAndBrokenStore checks the metrics on which the alerts for an old job and for the blob store rest.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 )
 
 // stallingReader returns the bytes of its Reader. It then closes drained and blocks until release
@@ -37,7 +37,7 @@ func (s *stallingReader) Read(p []byte) (int, error) {
 func TestPipedInput(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(2)
-	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	s.Must(err)
 	var text bytes.Buffer
 	for i := 0; text.Len() < 18<<20; i++ {

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
@@ -99,7 +99,7 @@ func TestOutsiderReceivesNothingOfAPool(t *testing.T) {
 	s.Start()
 	s.AwaitIdle(4)
 
-	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	s.Must(err)
 	run := func(input string, args ...string) {
 		s.MustRun(append([]string{

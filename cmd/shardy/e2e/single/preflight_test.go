@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -17,7 +17,7 @@ import (
 func TestRunReportsProblemsEarly(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1, "--max-chunk", "8")
-	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	s.Must(err)
 	wasm, input := s.WriteFile("echo.wasm", program), s.WriteFile("input", []byte("one\n"))
 

@@ -12,15 +12,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/server/reload/reloadtest"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdtest"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // writeCertificate replaces the files cert.pem and key.pem.
 func writeCertificate(s *site.Site, commonName string, expires time.Time) (certFile, keyFile string) {
-	cert, key := reloadtest.SelfSigned(s, commonName, expires)
+	cert, key := cmdtest.SelfSigned(s, commonName, expires)
 	return s.WriteFile("cert.pem", cert), s.WriteFile("key.pem", key)
 }
 
@@ -120,7 +120,7 @@ func TestLogServerReloads(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())
 	cert, key := writeCertificate(s, "first", time.Now().Add(time.Hour))
-	ca, _ := reloadtest.SelfSigned(t, "old CA", time.Now().Add(time.Hour))
+	ca, _ := cmdtest.SelfSigned(t, "old CA", time.Now().Add(time.Hour))
 	p, _ := s.StartServer("log", "log", "serve", "--data-dir", s.Dir, "--listen", s.Addr, "--tls-cert", cert, "--tls-key", key,
 		"--client-ca", s.WriteFile("ca.pem", ca), "--users", s.WriteFile("users.json", []byte(`[{"name": "ann", "role": "reader"}]`)))
 	awaitLogged := func(text string) {
@@ -129,7 +129,7 @@ func TestLogServerReloads(t *testing.T) {
 	p.Signal(syscall.SIGHUP)
 	awaitLogged("a reload was requested")
 	writeCertificate(s, "second", time.Now().Add(time.Hour))
-	ca, _ = reloadtest.SelfSigned(t, "new CA", time.Now().Add(time.Hour))
+	ca, _ = cmdtest.SelfSigned(t, "new CA", time.Now().Add(time.Hour))
 	s.WriteFile("ca.pem", ca)
 	s.WriteFile("users.json", []byte(`[{"name": "bob", "role": "reader"}]`))
 	awaitCertificate(s, s.Addr, "second")

@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -81,7 +81,7 @@ func TestTabComputesKernels(t *testing.T) {
 	})
 
 	const chunks, side = 4, 256
-	text, err := os.ReadFile("../../../../actors/admission/kernel/testdata/matmul.wgsl")
+	text, err := os.ReadFile("../../../../actors/workload/wgsl/testdata/matmul.wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}

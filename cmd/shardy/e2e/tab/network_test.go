@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )

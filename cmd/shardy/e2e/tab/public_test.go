@@ -14,11 +14,11 @@ import (
 	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
-	"github.com/shardy-network/orchestrator/gateway/x/activity"
 )
 
 // anonymousPage returns the page that a client without a token reaches from a path.
@@ -56,7 +56,7 @@ func TestProjectPage(t *testing.T) {
 
 	submit := func(flags ...string) string {
 		return s.RunForID(append([]string{
-			"run", "../../../../actors/admission/link/testdata/echo.wasm", "--input", s.WriteFile("input", []byte("a")),
+			"run", "../../../../actors/workload/wasm/link/testdata/echo.wasm", "--input", s.WriteFile("input", []byte("a")),
 			"--detach", "--tenant", "secret",
 		}, flags...)...)
 	}
@@ -104,7 +104,7 @@ func TestWorkerLearnsTheOfferedRelease(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := startWithRelease(t)
 	keyFile := filepath.Join(s.LogDir, s.StartWorkers(1)[0].Name+".key")
-	var status struct{ Operators []activity.Status }
+	var status struct{ Operators []sharing.Status }
 	site.Command(t, nil, "worker", "status", "--key-file", keyFile, "--json").JSON(t, &status)
 	if len(status.Operators) != 1 || status.Operators[0].OfferedRelease != "v999.1.0" {
 		t.Errorf("the worker's status is %+v", status)

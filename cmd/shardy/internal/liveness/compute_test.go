@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/segment/segmenttest"
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
+	"github.com/shardy-network/orchestrator/actors/story"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -48,9 +48,9 @@ const chainFuel = 3 * segmentFuel
 
 // computeSegment runs a segment, which takes as long as a whole chunk would.
 func computeSegment(ctx context.Context, in []byte) (agent.Result, error) {
-	state, next, used := segmenttest.Advance(in, chainFuel)
+	state, next, used := story.AdvanceSegment(in, chainFuel)
 	result, err := compute(ctx, state)
-	if next.Kind == trailer.State {
+	if next.Kind == framing.State {
 		result = agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: state}
 	}
 	result.Fuel = used
@@ -62,16 +62,16 @@ func computeSegment(ctx context.Context, in []byte) (agent.Result, error) {
 
 // rightOutput returns the output of a chunk or a segment that does not trap.
 func rightOutput(in []byte) []byte {
-	if _, _, ok := trailer.Cut(in); !ok {
+	if _, _, ok := framing.CutTrailer(in); !ok {
 		return reversed(in)
 	}
-	palindrome, next, _ := segmenttest.Advance(in, chainFuel)
+	palindrome, next, _ := story.AdvanceSegment(in, chainFuel)
 	return next.After(palindrome)
 }
 
 // compute runs the program.
 func compute(ctx context.Context, in []byte) (agent.Result, error) {
-	if _, _, ok := trailer.Cut(in); ok {
+	if _, _, ok := framing.CutTrailer(in); ok {
 		return computeSegment(ctx, in)
 	}
 	var runs time.Duration

@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/rooms"
-	"github.com/shardy-network/orchestrator/cmd/internal/server/member"
+	"github.com/shardy-network/orchestrator/cmd/internal/server"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/eventstest"
@@ -144,7 +144,7 @@ func (p *process) run(ctx context.Context) error {
 			return err
 		}
 		defer p.member.Close()
-		background.Go(func() { member.Steer(work, p.member, p.gateway, p.logger) })
+		background.Go(func() { server.Steer(work, p.member, p.gateway, p.logger) })
 	}
 	server := &http.Server{Handler: p.routes()}
 	background.Go(func() { _ = server.Serve(p.listener) })
@@ -209,7 +209,7 @@ func (p *process) build(head events.Position) (err error) {
 	p.offers = &offerRecorder{Host: p.host}
 	deps.Orchestrator, deps.Paused = p.offers, p.host.Paused
 	if p.member != nil {
-		deps.Elsewhere, deps.Doors = p.host.Elsewhere, func() []string { return member.GatewayURLs(p.member.List()) }
+		deps.Elsewhere, deps.Doors = p.host.Elsewhere, func() []string { return server.GatewayURLs(p.member.List()) }
 	}
 	p.gateway, err = gateway.New(gatewayCfg, deps)
 	return err
@@ -223,7 +223,7 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 		Changed: func(now cluster.State, me cluster.Run) {
 			p.sim.listMu.Lock()
 			defer p.sim.listMu.Unlock()
-			p.host.Place(member.Change{Before: p.list, Now: now, Me: me, Peers: p.member.Peers()}.View(host.DefaultShards))
+			p.host.Place(server.MembershipChange{Before: p.list, Now: now, Me: me, Peers: p.member.Peers()}.View(host.DefaultShards))
 			p.list = now
 		},
 	}})

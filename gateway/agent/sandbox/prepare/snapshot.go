@@ -1,4 +1,6 @@
 // Package prepare runs a program's initialiser in a local sandbox, and has the linker save the state that it leaves.
+//
+// This package is not offered to other programs, and may change in any release.
 package prepare
 
 import (

@@ -1,4 +1,6 @@
 // Package resumetest compares the resumable form of a program with its ordinary module.
+//
+// This package is not offered to other programs, and may change in any release.
 package resumetest
 
 import (
@@ -10,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -87,12 +89,12 @@ func NewJob(t testing.TB, program []byte, s link.Settings) Job {
 }
 
 // Start returns the trailer for a first segment.
-func Start(length uint64) trailer.Trailer {
-	return trailer.Trailer{Kind: trailer.Chunk, Settings: trailer.Settings{MinLength: length, MaxBytes: maxBytes}}
+func Start(length uint64) framing.Trailer {
+	return framing.Trailer{Kind: framing.Chunk, Settings: framing.Settings{MinLength: length, MaxBytes: maxBytes}}
 }
 
 // Segment runs a segment on all engines, each with another fuel limit. Their results must be equal.
-func (j Job) Segment(t testing.TB, in trailer.Trailer, body []byte, engines ...Engine) sandbox.Result {
+func (j Job) Segment(t testing.TB, in framing.Trailer, body []byte, engines ...Engine) sandbox.Result {
 	t.Helper()
 	input := slices.Concat(j.Shared, in.After(body))
 	want := engines[0](j.Resumable, input, Fuel)
@@ -143,7 +145,7 @@ func (j Job) Compare(t testing.TB, segments uint64, engines ...Engine) Chain {
 			end := in.Used + in.MinLength
 			body, in = readOutput(t, in, got)
 			c.Delay = max(c.Delay, max(in.Used, end)-end)
-			if in.Kind == trailer.State {
+			if in.Kind == framing.State {
 				c.StateBytes = max(c.StateBytes, len(body))
 				continue
 			}
@@ -159,13 +161,13 @@ func (j Job) Compare(t testing.TB, segments uint64, engines ...Engine) Chain {
 }
 
 // readOutput applies the orchestrator's rules to an output, which must be a state or a result.
-func readOutput(t testing.TB, in trailer.Trailer, r sandbox.Result) ([]byte, trailer.Trailer) {
+func readOutput(t testing.TB, in framing.Trailer, r sandbox.Result) ([]byte, framing.Trailer) {
 	t.Helper()
-	body, out, ok := trailer.Cut(r.Output)
+	body, out, ok := framing.CutTrailer(r.Output)
 	advance := out.Used - in.Used
 	ok = ok && out.Settings == in.Settings && out.StateBytes == 0
-	ok = ok && advance < r.FuelUsed && r.FuelUsed-advance <= trailer.MaxOverhead
-	if !ok || out.Kind != trailer.Result && (out.Kind != trailer.State || advance < in.Length()) {
+	ok = ok && advance < r.FuelUsed && r.FuelUsed-advance <= framing.MaxOverhead
+	if !ok || out.Kind != framing.Result && (out.Kind != framing.State || advance < in.Length()) {
 		t.Fatalf("the trailer %+v follows %+v after %d units", out, in, r.FuelUsed)
 	}
 	return body, out

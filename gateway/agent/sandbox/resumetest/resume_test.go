@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/segment/trailer"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
@@ -101,8 +101,8 @@ func TestStateOmitsDeletedFiles(t *testing.T) {
 		j.Chunk = []byte(chunk)
 		whole := j.Compare(t, 20, run)
 		inLastLoop := whole.FuelUsed - 1e7
-		state, out, _ := trailer.Cut(j.Segment(t, Start(inLastLoop), j.Chunk, run).Output)
-		if whole.Status != sandbox.OK || out.Kind != trailer.State || len(state) > 200<<10 {
+		state, out, _ := framing.CutTrailer(j.Segment(t, Start(inLastLoop), j.Chunk, run).Output)
+		if whole.Status != sandbox.OK || out.Kind != framing.State || len(state) > 200<<10 {
 			t.Errorf("%s: %v; the last trailer is %+v", chunk, whole, out)
 		}
 	}
@@ -120,19 +120,19 @@ func TestVariantsShareCodeAndKeepTheirMemory(t *testing.T) {
 func TestTrailerSettings(t *testing.T) {
 	run := Fastest(t)
 	j := Generate(t, 0)
-	step := func(in trailer.Trailer, body []byte) ([]byte, trailer.Trailer) {
-		body, out, _ := trailer.Cut(j.Segment(t, in, body, run).Output)
+	step := func(in framing.Trailer, body []byte) ([]byte, framing.Trailer) {
+		body, out, _ := framing.CutTrailer(j.Segment(t, in, body, run).Output)
 		return body, out
 	}
 	in := Start(10_000)
 	state, first := step(in, j.Chunk)
-	size := len(state) + trailer.Size
+	size := len(state) + framing.TrailerSize
 	in.MaxBytes = uint32(size)
-	if _, out := step(in, j.Chunk); out.Kind != trailer.State {
+	if _, out := step(in, j.Chunk); out.Kind != framing.State {
 		t.Errorf("at the limit of the size: %+v", out)
 	}
 	in.MaxBytes--
-	want := trailer.Trailer{Kind: trailer.TooLarge, Used: first.Used, StateBytes: uint64(size), Settings: in.Settings}
+	want := framing.Trailer{Kind: framing.TooLarge, Used: first.Used, StateBytes: uint64(size), Settings: in.Settings}
 	if _, out := step(in, j.Chunk); out != want {
 		t.Errorf("got %+v, want %+v", out, want)
 	}
@@ -140,11 +140,11 @@ func TestTrailerSettings(t *testing.T) {
 	first.FuelPerByte = 1
 	later, second := step(first, state)
 	direct, _ := step(Start(first.Used+first.Length()), j.Chunk)
-	if second.Kind != trailer.State || !bytes.Equal(later, direct) {
+	if second.Kind != framing.State || !bytes.Equal(later, direct) {
 		t.Errorf("the state at %+v depends on the earlier stop", second)
 	}
-	first.MinLength = trailer.Endless
-	if _, out := step(first, state); out.Kind != trailer.Result {
+	first.MinLength = framing.Endless
+	if _, out := step(first, state); out.Kind != framing.Result {
 		t.Errorf("an endless segment ends with %+v", out)
 	}
 
@@ -180,7 +180,7 @@ func TestStateMustFitIntoNewInstance(t *testing.T) {
 	m.Data = []wasmbin.Segment{{Address: size - 1, Bytes: []byte{1}}}
 	code := asm{}.I32(0).I32(2).I32(size).Op(op.Misc, op.MemoryFill, 0, op.Loop, op.Void, op.Br, 0, op.End)
 	r := NewJob(t, programOf(m, code), link.Settings{Memory: 2 * size}).Segment(t, Start(1e6), nil, Fastest(t))
-	if _, out, _ := trailer.Cut(r.Output); out.Kind != trailer.TooLarge {
+	if _, out, _ := framing.CutTrailer(r.Output); out.Kind != framing.TooLarge {
 		t.Errorf("got %+v", out)
 	}
 }
@@ -225,7 +225,7 @@ func TestInvalidStatesAreNamed(t *testing.T) {
 	const footer = 16
 	run := Fastest(t)
 	j := Generate(t, 0)
-	state, in, _ := trailer.Cut(j.Segment(t, Start(10_000), j.Chunk, run).Output)
+	state, in, _ := framing.CutTrailer(j.Segment(t, Start(10_000), j.Chunk, run).Output)
 	end := len(state) - footer
 	bitmap := 4096 * int(binary.LittleEndian.Uint32(state[end+8:]))
 	frame := end - int(binary.LittleEndian.Uint32(state[end+12:]))
@@ -246,7 +246,7 @@ func FuzzDamagedState(f *testing.F) {
 	soaktest.SkipRace(f)
 	run := Fastest(f)
 	j := Generate(f, 0)
-	state, in, _ := trailer.Cut(j.Segment(f, Start(20_000), j.Chunk, run).Output)
+	state, in, _ := framing.CutTrailer(j.Segment(f, Start(20_000), j.Chunk, run).Output)
 	for n := range uint16(100) {
 		f.Add(n*n/4, []byte{byte(n)})
 	}

@@ -3,6 +3,8 @@
 // ONNX does not say what the outputs of a detector mean. [NewDecoder] therefore recognises a format only if the
 // shapes, names and operators of the network leave no doubt, and otherwise asks for one. [Decoder.Decode] also refuses
 // values that the format cannot have, such as a class with a fraction. All functions are pure.
+//
+// This package is not offered to other programs, and may change in any release.
 package boxes
 
 import (

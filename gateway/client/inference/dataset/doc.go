@@ -8,4 +8,6 @@
 // A [Splitter] decodes the results, which are not trusted, and a [ResultWriter] formats them as CSV, JSON or NumPy arrays.
 //
 // Invalid input and invalid options are reported as an [InputError].
+//
+// This package is not offered to other programs, and may change in any release.
 package dataset

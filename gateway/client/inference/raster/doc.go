@@ -10,4 +10,6 @@
 //
 // An error of this package that is about a file is a predicate, such as "is corrupt", which the caller appends to the
 // file's name.
+//
+// This package is not offered to other programs, and may change in any release.
 package raster

@@ -3,6 +3,8 @@
 // that fits its length.
 //
 // Texts are padded on the right, to a length that depends on no other text.
+//
+// This package is not offered to other programs, and may change in any release.
 package textmodel
 
 import (

@@ -116,7 +116,7 @@ def chunks_of(given: Input, chunk_env: bool) -> Iterator[Chunk]:
 
 
 def with_header(chunk: Chunk) -> list[bytes]:
-    """Return the parts of a chunk with its settings, as the Go package actors/x/chunkheader defines them."""
+    """Return the parts of a chunk with its settings, as the Go package actors/workload/wasm/framing defines them."""
     if isinstance(chunk.args, str) or any("\0" in arg for arg in chunk.args):
         raise ValueError(f"args is {chunk.args!r}: want a list of strings without zero bytes")
     entries = [_entry(text) for text in (*variables(chunk.env), *(f"=a{arg}" for arg in chunk.args))]

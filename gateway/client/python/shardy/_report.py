@@ -76,7 +76,7 @@ def most_wrong(report: Report, number: int) -> int:
 
     A sample that misses B wrong chunks with probability r misses t B of them with at most r^t. Every draw has
     r <= PIPELINE_RISK, so multiplying its bound by t multiplies its risk by at most PIPELINE_RISK^(t-1). The rest of the
-    proof is that of actors/x/sample. It does not need the pipelines to be independent.
+    proof is that of actors/verification/sample. It does not need the pipelines to be independent.
     """
     if not report.sampled:
         return report.chunks

@@ -1,6 +1,6 @@
 """Recognises credentials by their names, their formats, and the values of the environment.
 
-cmd/shardy/internal/pythonjob has the same rules for files, and both are tested with tests/credentials.txt.
+gateway/client/submit/pythonjob has the same rules for files, and both are tested with tests/credentials.txt.
 """
 
 import enum

@@ -1,4 +1,4 @@
-"""Turns parameters into chunks, and results into rows. The Go package cmd/shardy/internal/sweep has the same rules."""
+"""Turns parameters into chunks, and results into rows. The Go package gateway/client/submit/sweep has the same rules."""
 
 import io
 import itertools

@@ -15,14 +15,14 @@ ROOT = Path(__file__).parents[4]
 
 class FormatTest(unittest.TestCase):
     def test_headers(self) -> None:
-        for v in json.loads((ROOT / "actors/x/chunkheader/testdata/vectors.json").read_bytes()):
+        for v in json.loads((ROOT / "actors/workload/wasm/framing/testdata/vectors.json").read_bytes()):
             files = {f["path"]: f["text"].encode() for f in v["files"]}
             chunk = shardy.Chunk(v["input"].encode(), env=dict(e.split("=", 1) for e in v["env"]), args=v["args"], files=files)
             self.assertEqual(next(_inputs.chunks_of([chunk], True)).data, v["chunk"].encode())
 
     def test_templates(self) -> None:
         values = {"rate": "0.10", "T (K)": "{rate}"}
-        for v in json.loads((ROOT / "cmd/shardy/internal/sweep/testdata/templates.json").read_bytes()):
+        for v in json.loads((ROOT / "gateway/client/submit/sweep/testdata/templates.json").read_bytes()):
             if v["text"] is None:
                 self.assertRaisesRegex(ValueError, "unknown placeholder", _sweep.fill, v["template"], values)
             else:

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 )
 
 func TestCredentialsAreRecognisedAsInThePythonClient(t *testing.T) {
-	examples, err := os.ReadFile("../../../../gateway/client/python/tests/credentials.txt")
+	examples, err := os.ReadFile("../../python/tests/credentials.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,9 +58,9 @@ func TestOnlyAThoroughSearchReadsAllInput(t *testing.T) {
 		s := Search{Thorough: thorough}
 		s.Bulk("", make([]byte, QuickBytes), "the beginning")
 		s.Bulk("", []byte("password = tiger\n"), "the end")
-		err := s.Task(chunkheader.Header{
+		err := s.Task(framing.Header{
 			Env:   []string{"SHARDY_PARAM_API key=two words"},
-			Files: []chunkheader.File{{Path: "a.ini", Data: []byte("password = tiger\n")}},
+			Files: []framing.File{{Path: "a.ini", Data: []byte("password = tiger\n")}},
 		}.Append(nil))
 		if err != nil || len(s.Findings) != want {
 			t.Errorf("thorough %t: got %q, %v", thorough, s.Findings, err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 )
@@ -93,7 +93,7 @@ func (s *Search) isNew(name string, data []byte) bool {
 
 // Task examines the chunk of a sweep's task.
 func (s *Search) Task(chunk []byte) error {
-	h, input, err := chunkheader.Cut(chunk)
+	h, input, err := framing.CutHeader(chunk)
 	s.Command(h.Args, h.Env)
 	for _, f := range h.Files {
 		s.File(f.Path, f.Data, "the file "+f.Path)

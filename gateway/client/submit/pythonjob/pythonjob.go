@@ -4,6 +4,8 @@
 // that one module serves all scripts. Each has a kind byte, a name and data, the last two preceded by their sizes as
 // 32-bit little-endian numbers. A record of kind F is a file on the import path. The last record, of kind J, says
 // what to do. The package only encodes: it never reads what a job returns.
+//
+// This package is not offered to other programs, and may change in any release.
 package pythonjob
 
 import (

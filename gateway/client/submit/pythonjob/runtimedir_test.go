@@ -20,7 +20,7 @@ const echoManifest = `{"name": "echo", "version": "1", "protocol": 1, "program":
 // build writes a runtime as a build script does, with a new manifest file.
 func build(t *testing.T, dir, manifest string) {
 	t.Helper()
-	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	err = errors.Join(err, os.MkdirAll(dir, 0o700))
 	for name, data := range map[string][]byte{"echo.wasm": program, "lib": []byte("library"), "new": []byte(manifest)} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), data, 0o600))

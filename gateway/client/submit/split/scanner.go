@@ -11,6 +11,8 @@
 // Package dataset also infers delimiters and headers, by other rules. It reads the cells, so it must choose one
 // delimiter, and it skips titles. This package only needs the ends of records, so it keeps every delimiter that fits,
 // and it refuses a title because the user's program may need that line.
+//
+// This package is not offered to other programs, and may change in any release.
 package split
 
 import (

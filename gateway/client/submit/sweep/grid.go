@@ -5,6 +5,8 @@
 // Rows and outputs wait in temporary files, so the memory grows by only a few words for each task.
 //
 // Errors name the flags of "shardy run".
+//
+// This package is not offered to other programs, and may change in any release.
 package sweep
 
 import (

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
 )
@@ -155,14 +155,14 @@ func (p *Plan) parseTemplates() (firstErr error) {
 
 // A task is a chunk whose files have not been read.
 type task struct {
-	chunkheader.Header        // Its files have no data.
-	files              []File // parallel to Header.Files
-	stdin              File
+	framing.Header        // Its files have no data.
+	files          []File // parallel to Header.Files
+	stdin          File
 }
 
 func (t *task) add(f File) {
 	t.files = append(t.files, f)
-	t.Files = append(t.Files, chunkheader.File{Path: f.Path})
+	t.Files = append(t.Files, framing.File{Path: f.Path})
 }
 
 func filled(path string, t Template, values []string) File {

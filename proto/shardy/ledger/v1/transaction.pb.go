@@ -638,7 +638,7 @@ func (x *JobEscrow) GetAmount() uint64 {
 }
 
 // Result is one replica's result as its worker signed it (see Statement in the Go package
-// actors/proof), without the fields that all replicas of the job share.
+// actors/verification/proof), without the fields that all replicas of the job share.
 type Result struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
@@ -737,7 +737,7 @@ type Decision struct {
 	Job          string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Module       []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`     // SHA-256 of the module.
 	Input        []byte                 `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`       // SHA-256 of the input.
-	Checksum     []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result (see Checksum in the Go package actors/proof).
+	Checksum     []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result (see Checksum in the Go package actors/verification/proof).
 	Basis        v1.VerdictBasis        `protobuf:"varint,5,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
 	Agreeing     []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`         // Results that match the verdict.
 	Contradicted []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"` // Results that differ from the verdict.

@@ -2329,7 +2329,7 @@ type RecordedResult struct {
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
-	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // The checksum by which results are compared (see Checksum in the Go package actors/proof).
+	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // The checksum by which results are compared (see Checksum in the Go package actors/verification/proof).
 	Attested      bool                   `protobuf:"varint,5,opt,name=attested,proto3" json:"attested,omitempty"` // The result had a valid attestation. The ledger pays only for attested results.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

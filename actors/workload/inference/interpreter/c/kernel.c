@@ -1,4 +1,4 @@
-// This program executes the plan of a neural network (see actors/network/plan) for every sample on
+// This program executes the plan of a neural network (see actors/workload/inference/plan) for every sample on
 // standard input, and writes the results to standard output. A sample is the concatenation of all
 // inputs, and a result that of all outputs, as plan.Port describes. A plan without inputs runs once.
 #include "tensor.h"

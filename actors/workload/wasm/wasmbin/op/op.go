@@ -1,4 +1,6 @@
 // Package op names the opcodes of WebAssembly that admission reads or writes.
+//
+// This package is not offered to other programs, and may change in any release.
 package op
 
 // These are the first bytes of instructions.

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -113,7 +113,7 @@ func contextList(a *core.App) *cobra.Command {
 				s := cfg.Contexts[name]
 				rows = append(rows, savedContext{
 					Name:     name,
-					Address:  redact.Passwords(s.Address),
+					Address:  safetext.RedactPasswords(s.Address),
 					Token:    s.Token != "",
 					Selected: name == cfg.Selected,
 				})
@@ -157,7 +157,7 @@ func contextShow(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.Address.Value, r.Token.Value = redact.Passwords(r.Address.Value), core.MaskToken(r.Token.Value)
+			r.Address.Value, r.Token.Value = safetext.RedactPasswords(r.Address.Value), core.MaskToken(r.Token.Value)
 			if a.JSON {
 				return a.PrintJSON(r)
 			}

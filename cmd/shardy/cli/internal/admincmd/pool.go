@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -206,7 +206,7 @@ func poolInvite(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			link := redact.Passwords(api.Address()) + "/join#invitation=" + res.Secret
+			link := safetext.RedactPasswords(api.Address()) + "/join#invitation=" + res.Secret
 			if a.JSON {
 				doc := core.MessageToMap(res.ProtoReflect())
 				doc["link"] = link

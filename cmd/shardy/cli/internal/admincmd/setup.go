@@ -12,8 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/server"
 	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -114,7 +114,7 @@ func createFirstToken(ctx context.Context, a *core.App, saved *core.Config, file
 	if err != nil {
 		return err
 	}
-	err = tokenfile.Edit(ctx, file, func(all []operator.Token) ([]operator.Token, error) {
+	err = reload.EditTokens(ctx, file, func(all []operator.Token) ([]operator.Token, error) {
 		if len(all) > 0 {
 			return nil, fmt.Errorf("another command has just created %s; repeat this one", file)
 		}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/server/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -21,7 +21,7 @@ func (f fileTokens) CreateToken(ctx context.Context, req *operatorv1.CreateToken
 	if err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%w", err)
 	}
-	err = tokenfile.Edit(ctx, string(f), func(all []operator.Token) ([]operator.Token, error) {
+	err = reload.EditTokens(ctx, string(f), func(all []operator.Token) ([]operator.Token, error) {
 		i := slices.IndexFunc(all, named(req.Name))
 		switch {
 		case i < 0:
@@ -35,12 +35,12 @@ func (f fileTokens) CreateToken(ctx context.Context, req *operatorv1.CreateToken
 }
 
 func (f fileTokens) ListTokens(context.Context, *operatorv1.ListTokensRequest) (*operatorv1.ListTokensResponse, error) {
-	all, err := tokenfile.Read(string(f))
+	all, err := reload.ReadTokens(string(f))
 	if err != nil {
 		return nil, invalidAsUsage(err)
 	}
 	if err := operator.ValidateTokens(all); err != nil {
-		return nil, core.Usage(&tokenfile.InvalidError{File: string(f), Err: err})
+		return nil, core.Usage(&reload.InvalidTokensError{File: string(f), Err: err})
 	}
 	slices.SortFunc(all, func(x, y operator.Token) int { return strings.Compare(x.Name, y.Name) })
 	res := new(operatorv1.ListTokensResponse)
@@ -55,7 +55,7 @@ func (f fileTokens) RevokeToken(ctx context.Context, req *operatorv1.RevokeToken
 		return nil, core.Usagef("--reason cannot be used with --file, which has no place to record it")
 	}
 	validAdmin := func(t operator.Token) bool { return t.Role == operator.Admin && !t.Expired(time.Now()) }
-	err := tokenfile.Edit(ctx, string(f), func(all []operator.Token) ([]operator.Token, error) {
+	err := reload.EditTokens(ctx, string(f), func(all []operator.Token) ([]operator.Token, error) {
 		rest := slices.DeleteFunc(slices.Clone(all), named(req.Name))
 		switch {
 		case len(rest) == len(all):
@@ -73,7 +73,7 @@ func named(name string) func(operator.Token) bool {
 }
 
 func invalidAsUsage(err error) error {
-	if _, ok := errors.AsType[*tokenfile.InvalidError](err); ok {
+	if _, ok := errors.AsType[*reload.InvalidTokensError](err); ok {
 		return core.Usage(err)
 	}
 	return err

@@ -10,9 +10,9 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 	"github.com/shardy-network/orchestrator/mesh/verify"
@@ -132,7 +132,7 @@ func (a *App) ReportError(err error) int {
 	if status, ok := errors.AsType[Status](err); ok {
 		return int(status)
 	}
-	message := redact.Text(err.Error())
+	message := safetext.RedactText(err.Error())
 	f := jsonError{Error: message, Exit: ExitCode(err)}
 	_, inTime := errors.AsType[inTimeError](err)
 	switch {
@@ -142,7 +142,7 @@ func (a *App) ReportError(err error) int {
 		f.Error = "interrupted"
 	}
 	if e, ok := errors.AsType[repeatError](err); ok && f.Error != message {
-		f.Error += "; " + redact.Text(e.outcome+"; "+e.remedy)
+		f.Error += "; " + safetext.RedactText(e.outcome+"; "+e.remedy)
 	}
 	if e, ok := errors.AsType[*connect.Error](err); ok {
 		f.Code, f.Reason = e.Code().String(), Reason(e)

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
@@ -56,7 +55,7 @@ func (a *App) LogLine(text string) {
 // writeLine is LogLine for a caller that holds a.logMu.
 func (a *App) writeLine(text string) {
 	a.waits.loggedAt = time.Now()
-	fmt.Fprintln(a.Err, OneLine(redact.Text(text)))
+	fmt.Fprintln(a.Err, OneLine(safetext.RedactText(text)))
 }
 
 // eraseProgress erases a progress line from the terminal. Its next update draws it again.

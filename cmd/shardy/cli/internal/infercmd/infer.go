@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
@@ -150,15 +150,15 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	fl.BoolVar(&f.gpu, "card", false,
 		"compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
-	flaggroup.Add(c, flaggroup.Common, "input", "output", "format", "top", "classes")
-	flaggroup.Add(c, "Model", "model-config", "size", "set", "outputs", "stages", "memory", "chunk-samples", "card")
-	flaggroup.Add(c, "Image", "hidden", "text", "pixels", "colors", "fit", "background", "mean", "std", "output-pixels")
-	flaggroup.Add(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
-	flaggroup.Add(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
-	flaggroup.Add(c, "Table", "columns", "id-column", "header", "decimal")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "output", "format", "top", "classes")
+	cmdline.GroupFlags(c, "Model", "model-config", "size", "set", "outputs", "stages", "memory", "chunk-samples", "card")
+	cmdline.GroupFlags(c, "Image", "hidden", "text", "pixels", "colors", "fit", "background", "mean", "std", "output-pixels")
+	cmdline.GroupFlags(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
+	cmdline.GroupFlags(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
+	cmdline.GroupFlags(c, "Table", "columns", "id-column", "header", "decimal")
 	f.AddPipelineFlags(c, "worker-pool")
 	f.AddProvenanceFlag(c)
-	flaggroup.Add(c, "Submission", "max-failures", "name")
+	cmdline.GroupFlags(c, "Submission", "max-failures", "name")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)"

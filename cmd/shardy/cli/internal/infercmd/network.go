@@ -11,7 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client/inference"
 )
@@ -105,7 +105,7 @@ func newNetwork(file string, data []byte, files *inference.MappedFiles, o Networ
 		bytes:           len(data),
 		requestedStages: o.Stages,
 		jobMemory:       cmp.Or(o.JobMiB<<20, defaultJobMemory),
-		local:           inference.Runner{Files: files, CacheDir: cachedir.Resolve("", "compiled")},
+		local:           inference.Runner{Files: files, CacheDir: cmdline.CacheDir("", "compiled")},
 	}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)

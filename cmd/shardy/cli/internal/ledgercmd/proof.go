@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -82,8 +82,8 @@ func ledgerProof(a *core.App) *cobra.Command {
 	core.OutputFlag(c, &f.to, "output", "o", "-", "output file, or - for stdout")
 	fl.StringVar(&f.check, "check", "", "verify this proof file offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)
-	flaggroup.Add(c, flaggroup.Common, "output", "check", "genesis")
-	flaggroup.Add(c, "Subject", "validators", "supply", "params", "anchor", "settled", "escrow", "penalty")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "output", "check", "genesis")
+	cmdline.GroupFlags(c, "Subject", "validators", "supply", "params", "anchor", "settled", "escrow", "penalty")
 	return c
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/mesh/verify"
@@ -67,8 +67,8 @@ func workerReceipts(a *core.App) *cobra.Command {
 	core.OutputFlag(c, &f.to, "export", "", "", "write a proof that the worker was cheated to this file")
 	fl.StringVar(&f.verify, "verify", "", "verify a file written by --export, offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)
-	flaggroup.Add(c, flaggroup.Common, "key-file", "receipts-dir", "job", "orchestrator", "limit")
-	flaggroup.Add(c, "Verification", "check", "export", "verify", "genesis")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "key-file", "receipts-dir", "job", "orchestrator", "limit")
+	cmdline.GroupFlags(c, "Verification", "check", "export", "verify", "genesis")
 	return c
 }
 

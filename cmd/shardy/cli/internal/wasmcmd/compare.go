@@ -8,8 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/nativerun"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
 var usualCauses = []string{
@@ -24,7 +24,7 @@ var usualCauses = []string{
 // compare runs the native build on the task, and reports how its result differs from res, if it does.
 func (r *runFlags) compare(
 	ctx context.Context, a *core.App, task *localTask, res sandbox.Result,
-) (*nativerun.Difference, error) {
+) (*toolchain.Difference, error) {
 	_, settings, err := link.Unbind(task.original)
 	if err != nil {
 		return nil, err
@@ -32,12 +32,12 @@ func (r *runFlags) compare(
 	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(r.timeout, noTimeout), sandbox.ErrTimeout)
 	defer cancel()
 	done := a.Waiting("the native build to end")
-	native, err := nativerun.Run(ctx, r.native, link.WorkingDirectory(task.original), settings, task.Task)
+	native, err := toolchain.RunNative(ctx, r.native, link.WorkingDirectory(task.original), settings, task.Task)
 	done()
 	if err != nil {
 		return nil, fmt.Errorf("--compare %s: %w", r.native, explainTimeout(err))
 	}
-	job, err := nativerun.FromJob(settings, res)
+	job, err := toolchain.OutcomeOfJob(settings, res)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (r *runFlags) compare(
 		a.Logf("the native build has failed: %s", native.Failure)
 		workcmd.PrintStderr(a, native.Stderr)
 	}
-	d := nativerun.Compare(job, native)
+	d := toolchain.Compare(job, native)
 	if d == nil {
 		if native.Failure == "" {
 			a.Logf("the native build gives the same result")

@@ -12,7 +12,7 @@ import (
 // TestSpotCheck checks two simulated GPU results: the correct one, and one with a single flipped
 // bit per workgroup.
 func TestSpotCheck(t *testing.T) {
-	text, err := os.ReadFile("../../../../../actors/admission/kernel/testdata/tiles.wgsl")
+	text, err := os.ReadFile("../../../../../actors/workload/wgsl/testdata/tiles.wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}

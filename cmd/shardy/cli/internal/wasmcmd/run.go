@@ -9,11 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/nativerun"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
 // runResult is the --json output of "wasm run".
@@ -26,7 +26,7 @@ type runResult struct {
 	Output      string                `json:"output_sha256"`
 	Detail      string                `json:"detail,omitempty"`
 	Trace       []string              `json:"trace,omitempty"`
-	Difference  *nativerun.Difference `json:"difference,omitempty"`
+	Difference  *toolchain.Difference `json:"difference,omitempty"`
 }
 
 // runFlags holds the arguments of "wasm run".
@@ -67,7 +67,7 @@ func wasmRun(a *core.App) *cobra.Command {
 		"also run this `NATIVE` build of the program, outside the sandbox, and show the first difference")
 	c.Flags().StringVar(&r.job, "job", "",
 		"repeat this failed `JOB` with its input and limits; without FILE, download its module and data too")
-	flaggroup.Add(c, flaggroup.Common, "output", "compare", "job")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "output", "compare", "job")
 	return c
 }
 
@@ -81,7 +81,7 @@ func (r *runFlags) check() (err error) {
 	case !r.changed("compare"):
 		return nil
 	}
-	r.native, err = nativerun.Find(r.native)
+	r.native, err = toolchain.FindNative(r.native)
 	if err != nil {
 		return core.Usagef("--compare: %w", err)
 	}

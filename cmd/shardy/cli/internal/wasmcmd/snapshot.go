@@ -8,8 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -46,7 +45,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 				return err
 			}
 			box := sandbox.Config{
-				Engine: engine, RunTimeout: cmp.Or(timeout, noTimeout), CacheDir: cachedir.Resolve(cacheDir, "compiled"),
+				Engine: engine, RunTimeout: cmp.Or(timeout, noTimeout), CacheDir: cmdline.CacheDir(cacheDir, "compiled"),
 			}
 			defer a.Waiting("the program to compile and run its initialiser")()
 			taken, err := prepare.TakeSnapshot(ctx, box, module, workcmd.SharedData(&program.SharedData))
@@ -76,6 +75,6 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 	workcmd.AddHiddenFlag(c)
 	addSandboxFlags(c, &engine, &cacheDir, &timeout)
 	core.OutputFlag(c, &to, "output", "o", "-", "file for the new program, or - for stdout")
-	flaggroup.Add(c, flaggroup.Common, "output")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "output")
 	return c
 }

@@ -12,9 +12,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -120,8 +119,8 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	addSandboxFlags(c, &r.engine, &r.cacheDir, &r.timeout)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
 	workcmd.AddTimeLimitFlag(c.Flags())
-	flaggroup.Add(c, flaggroup.Common, "input", "fuel", "time-limit", "arg")
-	flaggroup.Add(c, "Sandbox", "max-output", "interpreter")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "fuel", "time-limit", "arg")
+	cmdline.GroupFlags(c, "Sandbox", "max-output", "interpreter")
 }
 
 // addSandboxFlags adds the flags that configure a local sandbox.
@@ -131,7 +130,7 @@ func addSandboxFlags(c *cobra.Command, engine, cacheDir *string, timeout *time.D
 	daemon.EngineFlag(c, engine)
 	c.Flags().StringVar(cacheDir, "cache-dir", "",
 		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
-	flaggroup.Add(c, "Sandbox", "run-timeout", "engine", "cache-dir")
+	cmdline.GroupFlags(c, "Sandbox", "run-timeout", "engine", "cache-dir")
 }
 
 // The limits of a local sandbox, in bytes.
@@ -156,7 +155,7 @@ func (r *sandboxFlags) openSandbox(ctx context.Context, a *core.App, t *localTas
 	box, err := sandbox.New(sandbox.Config{
 		Engine: r.engine, RunTimeout: cmp.Or(r.timeout, noTimeout), MaxModuleMemory: max(t.memory, 1<<26),
 		MaxPayload: max(uint64(len(t.Input)), t.MaxOutput, sandbox.DefaultMaxOutput),
-		CacheDir:   cachedir.Resolve(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
+		CacheDir:   cmdline.CacheDir(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
 	})
 	if err != nil {
 		return nil, core.Usage(err)
@@ -214,7 +213,7 @@ func wasmBench(a *core.App) *cobra.Command {
 	}
 	r.addFlags(c)
 	c.Flags().IntVar(&runs, "runs", 10, "number of measured runs, after one warm-up run")
-	flaggroup.Add(c, flaggroup.Common, "runs")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "runs")
 	return c
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/safetext"
 )
@@ -25,7 +24,7 @@ func CommandLine(a *core.App, format string, args ...any) string {
 		line += "--context " + safetext.QuoteShell(a.Flags.Context) + " "
 	}
 	if a.Flags.Address != "" {
-		line += "--address " + safetext.QuoteShell(redact.Passwords(a.Flags.Address)) + " "
+		line += "--address " + safetext.QuoteShell(safetext.RedactPasswords(a.Flags.Address)) + " "
 	}
 	args = slices.Clone(args)
 	for i, arg := range args {

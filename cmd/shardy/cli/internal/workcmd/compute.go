@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/chunkheader"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/startdate"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -42,7 +42,7 @@ type computation struct {
 	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
 	input     *client.Submission
 	upload    *uploadProgress
-	dates     startdate.Finder
+	dates     submit.SameSeedFinder
 }
 
 // Compute admits the module and submits the chunks as a pipeline, which starts on the first chunks
@@ -157,7 +157,7 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	}
 	work, admitted, err := admitWork(ctx, a, c.api, b.File,
 		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
-	if err == nil && b.tasks != nil && admitted.Rewriter < chunkheader.Rewriter {
+	if err == nil && b.tasks != nil && admitted.Rewriter < framing.HeaderRewriter {
 		return nil, core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which has no sweeps: upgrade the orchestrator", b.File)
 	}
 	const presentHost = 9 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
@@ -214,7 +214,7 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 			return err
 		}
 	}
-	if b := &c.batch; b.script != nil || b.program && startdate.ReadsClock(b.Module) {
+	if b := &c.batch; b.script != nil || b.program && submit.ReadsClock(b.Module) {
 		input = c.dates.Watch(input)
 	}
 	defer c.app.Waiting("the first chunks of the input")()

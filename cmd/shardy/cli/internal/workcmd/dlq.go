@@ -10,7 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -53,7 +53,7 @@ func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f.StringVar(&l.since, "since", "",
 		"only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
 	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
-	flaggroup.Add(c, "Filter", deadLetterFlagNames...)
+	cmdline.GroupFlags(c, "Filter", deadLetterFlagNames...)
 }
 
 // filter converts the flags to an API filter. It expands abbreviated module and pipeline IDs.
@@ -130,7 +130,7 @@ func dlqList(a *core.App) *cobra.Command {
 	}
 	p.AddFlags(c)
 	filters.addFlags(c)
-	flaggroup.Add(c, flaggroup.Common, "limit", "page-token")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "limit", "page-token")
 	return c
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -107,7 +107,7 @@ func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
 	c.Flags().BoolVar(&all, "all", false, "select all dead letters that match the filters")
 	c.Flags().BoolVar(&req.dryRun, "dry-run", false, "show what would be done or refused, without changing anything")
 	c.Flags().Uint32Var(&req.limit, "limit", 0, "maximum number of dead letters to process with --all (0 for no limit)")
-	flaggroup.Add(c, flaggroup.Common, "reason", "all", "dry-run", "limit")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "reason", "all", "dry-run", "limit")
 	return c
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -61,9 +61,9 @@ func (e *editFlags) addFlags(c *cobra.Command) {
 	f.StringVar(&e.reason, "reason", "", "reason to record in the event log (required unless --dry-run is set)")
 	f.BoolVar(&e.dryRun, "dry-run", false, "show the changes without submitting the job")
 	f.BoolVar(&e.wait, "wait", false, "wait for the new job's verdict")
-	flaggroup.Add(c, flaggroup.Common, "module", "input", "fuel-limit", "reason", "dry-run", "wait")
-	flaggroup.Add(c, "Job", "min-tier", "min-memory", "priority", "label", "no-labels", "max-output")
-	flaggroup.Add(c, "Policy", "redundancy", "margin", "max-replicas", "max-attempts", "ack-timeout-ms",
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "module", "input", "fuel-limit", "reason", "dry-run", "wait")
+	cmdline.GroupFlags(c, "Job", "min-tier", "min-memory", "priority", "label", "no-labels", "max-output")
+	cmdline.GroupFlags(c, "Policy", "redundancy", "margin", "max-replicas", "max-attempts", "ack-timeout-ms",
 		"max-execution-timeout-ms")
 }
 

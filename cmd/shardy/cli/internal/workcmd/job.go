@@ -11,10 +11,10 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
-	"github.com/shardy-network/orchestrator/projections/x/longchunk"
+	"github.com/shardy-network/orchestrator/projections/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -80,7 +80,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
 	options.addJobFlags(c, "pool")
 	options.addSegmentFlag(c)
-	flaggroup.Add(c, flaggroup.Common, "input", "wait", "fuel")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "wait", "fuel")
 	return c
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -81,8 +81,8 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	c.Flags().BoolVar(&program.Resumable, "resumable", false, "let the jobs of a WASI program run in segments (see --segment of shardy job submit)")
 	program.AddFlags(c)
 	AddHiddenFlag(c)
-	flaggroup.Add(c, flaggroup.Common, "arg", "env", "data", "memory")
-	flaggroup.Add(c, "Admission", "canary", "reviewed", "resumable")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "arg", "env", "data", "memory")
+	cmdline.GroupFlags(c, "Admission", "canary", "reviewed", "resumable")
 	return c
 }
 

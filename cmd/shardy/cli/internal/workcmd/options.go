@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/apischema"
@@ -80,9 +80,9 @@ func (o *Options) addJobFlags(c *cobra.Command, poolName string) {
 	f.StringArrayVar(&o.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
 	f.StringVar(&o.requestID, "request-id", "",
 		"idempotency key; repeating a submission with the same key returns the original ID")
-	flaggroup.Add(c, "Resource", "fuel", "time-limit", "min-tier", "min-memory", "max-output")
-	flaggroup.Add(c, "Verification", "kind", "redundancy", "max-wrong-per-million", "value", "in-turn")
-	flaggroup.Add(c, "Submission", "priority", "tenant", poolName, "title", "label", "request-id")
+	cmdline.GroupFlags(c, "Resource", "fuel", "time-limit", "min-tier", "min-memory", "max-output")
+	cmdline.GroupFlags(c, "Verification", "kind", "redundancy", "max-wrong-per-million", "value", "in-turn")
+	cmdline.GroupFlags(c, "Submission", "priority", "tenant", poolName, "title", "label", "request-id")
 }
 
 // AddPipelineFlags adds the flags of a command that submits a pipeline. They include those of addJobFlags.
@@ -90,7 +90,7 @@ func (o *Options) AddPipelineFlags(c *cobra.Command, poolName string) {
 	c.Flags().BoolVar(&o.NoReuse, "no-reuse", false,
 		"compute every chunk, even if an earlier run has verified the same one or is computing it")
 	o.addJobFlags(c, poolName)
-	flaggroup.Add(c, "Submission", "no-reuse")
+	cmdline.GroupFlags(c, "Submission", "no-reuse")
 }
 
 // AddBoundFlags adds only the flags for the bound on wrong results and for the number of replicas.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -62,8 +62,8 @@ func pipelineResume(a *core.App) *cobra.Command {
 	c.Flags().Uint32Var(&failures, "max-failures", 0,
 		"maximum number of chunks that may fail and be omitted from the output (default: unchanged)")
 	c.Flags().BoolVar(&detach, "detach", false, "exit without waiting")
-	flaggroup.Add(c, flaggroup.Common, "fuel", "time-limit", "memory", "max-output", "max-failures", "detach")
-	flaggroup.Add(c, "Output", "output", "header-once", "files", "output-files")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "fuel", "time-limit", "memory", "max-output", "max-failures", "detach")
+	cmdline.GroupFlags(c, "Output", "output", "header-once", "files", "output-files")
 	return c
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -57,7 +57,7 @@ func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 	f.BoolVar(&p.keepStderr, "keep-stderr", false,
 		"make standard error part of the result: a column in a sweep, and otherwise a file beside standard output")
 	p.AddLenientFlag(c)
-	flaggroup.Add(c, "Program", "ok-status", "chunk-env", "output-files", "keep-stderr", "lenient")
+	cmdline.GroupFlags(c, "Program", "ok-status", "chunk-env", "output-files", "keep-stderr", "lenient")
 }
 
 // AddStartFlags adds only the flags that concern neither the chunk nor the result.
@@ -74,13 +74,13 @@ func (p *ProgramFlags) AddStartFlags(c *cobra.Command) {
 	}
 	f.Uint64Var(&p.memory, "memory", 0,
 		"memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
-	flaggroup.Add(c, "Program", "arg", "env", "data", "memory")
+	cmdline.GroupFlags(c, "Program", "arg", "env", "data", "memory")
 }
 
 // AddHiddenFlag adds --hidden to a command whose input cannot be a directory.
 func AddHiddenFlag(c *cobra.Command) {
 	c.Flags().Bool("hidden", false, "in a --data directory, include files and directories whose names begin with a dot")
-	flaggroup.Add(c, "Program", "hidden")
+	cmdline.GroupFlags(c, "Program", "hidden")
 }
 
 // AddLenientFlag adds only the obsolete flag --lenient to c. It still reaches the module, because

@@ -20,7 +20,7 @@ import (
 // bindEcho binds a test program to the given flags.
 func bindEcho(t *testing.T, args ...string) ([]byte, *ProgramFlags) {
 	t.Helper()
-	program, err := os.ReadFile("../../../../../actors/admission/link/testdata/echo.wasm")
+	program, err := os.ReadFile("../../../../../actors/workload/wasm/link/testdata/echo.wasm")
 	p, c := &ProgramFlags{}, &cobra.Command{}
 	p.AddFlags(c)
 	if err = errors.Join(err, c.ParseFlags(args)); err != nil {

@@ -20,7 +20,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
@@ -46,7 +45,7 @@ type Recorder struct {
 func (f *RunFlags) AddProvenanceFlag(c *cobra.Command) {
 	core.OutputFlag(c, &f.provenance, "provenance", "", "",
 		"write the digests of the run to this `FILE`, with which shardy verify checks the output on any machine")
-	flaggroup.Add(c, "Verification", "provenance")
+	cmdline.GroupFlags(c, "Verification", "provenance")
 }
 
 // ReleaseVersions returns the versions of this program.

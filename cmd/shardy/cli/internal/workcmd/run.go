@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
@@ -129,9 +129,9 @@ func (f *RunFlags) command() *cobra.Command {
 		"maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
-	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "record-start", "header-once", "hidden")
+	cmdline.GroupFlags(c, "Input and Output", "header-line", "delimiter", "no-quotes", "record-start", "header-once", "hidden")
 	f.sweep.addFlags(c)
-	flaggroup.Add(c, "Stage", "then", "reduce")
+	cmdline.GroupFlags(c, "Stage", "then", "reduce")
 	f.addProgramFlags(c)
 	c.Flags().Var(&f.credentials, "credentials", credentialsUsage)
 	f.AddPipelineFlags(c, "pool")
@@ -140,9 +140,9 @@ func (f *RunFlags) command() *cobra.Command {
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
-	flaggroup.Add(c, flaggroup.Common, "input", "output", "chunk-size", "split", "arg", "detach")
-	flaggroup.Add(c, "Program", "canary", "package", "credentials")
-	flaggroup.Add(c, "Submission", "max-failures", "name", "dry-run")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "output", "chunk-size", "split", "arg", "detach")
+	cmdline.GroupFlags(c, "Program", "canary", "package", "credentials")
+	cmdline.GroupFlags(c, "Submission", "max-failures", "name", "dry-run")
 	f.FlagChanged = c.Flags().Changed
 	return c
 }

@@ -8,7 +8,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/prepare"
@@ -48,7 +48,7 @@ func runtimeAdd(a *core.App) *cobra.Command {
 			}
 			a.Logf("compiling and testing the interpreter, which may take a minute")
 			defer a.Waiting("this machine to compile and initialise the interpreter")()
-			r, err := built.Register(ctx, api, sandbox.Config{CacheDir: cachedir.Resolve("", "compiled")})
+			r, err := built.Register(ctx, api, sandbox.Config{CacheDir: cmdline.CacheDir("", "compiled")})
 			if refusal, ok := errors.AsType[*prepare.Refusal](err); ok {
 				PrintStderr(a, refusal.Stderr)
 				return core.Exitf(core.ExitRefused, "%w", err)

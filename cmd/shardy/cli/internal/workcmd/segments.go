@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/projections/x/longchunk"
+	"github.com/shardy-network/orchestrator/projections/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -45,7 +45,7 @@ func (o *Options) addSegmentFlag(c *cobra.Command) {
 	c.Flags().Lookup("time-limit").Value.(*timeLimit).used = &o.timed
 	c.Flags().Var(&o.segment, "segment",
 		"save a program's state for other workers at this interval, or later if it is large; 0 for never (default: 2m if --time-limit exceeds 5m)")
-	flaggroup.Add(c, "Resource", "segment")
+	cmdline.GroupFlags(c, "Resource", "segment")
 }
 
 // An obstacle is a reason why work cannot run in segments.

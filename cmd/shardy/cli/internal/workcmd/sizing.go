@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -51,7 +51,7 @@ func (o *Options) KeepSizing(
 	a *core.App, status *operatorv1.GetStatusResponse, present Sizing, sizeFlag string, work ...[]byte,
 ) Sizing {
 	s := present
-	if dir := cachedir.Resolve("", "chunk-sizes"); dir != "" {
+	if dir := cmdline.CacheDir("", "chunk-sizes"); dir != "" {
 		name := sizingFile(dir, append(work, status.GetServerKey()))
 		earlier, found := readSizing(name)
 		if found && o.buildsOnEarlierRun() {

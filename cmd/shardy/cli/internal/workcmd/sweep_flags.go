@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	"github.com/shardy-network/orchestrator/projections/tasktable"
@@ -49,7 +49,7 @@ func (s *sweepFlags) addFlags(c *cobra.Command) {
 	f.StringArrayVar(&s.local, "local-column", nil,
 		"`NAME` of a column of --params that only appears in the table: it is not sent, and affects neither reuse nor random numbers (repeatable)")
 	s.addTableFlags(c)
-	flaggroup.Add(c, "Sweep", "param", "params", "decimal", "local-column", "path", "template", "stdin-template", "format", "parse", "plain-cells")
+	cmdline.GroupFlags(c, "Sweep", "param", "params", "decimal", "local-column", "path", "template", "stdin-template", "format", "parse", "plain-cells")
 }
 
 // addTableFlags adds only the flags for the form of the table.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/projections/x/longchunk"
+	"github.com/shardy-network/orchestrator/projections/longchunk"
 )
 
 const (

@@ -5,7 +5,7 @@ shopt -s inherit_errexit
 product=programs
 here=$(dirname "${BASH_SOURCE[0]}")
 cache=$1
-# shellcheck source=cmd/internal/sysroot/debian.sh
-. "$here/../../../../internal/sysroot/debian.sh"
+# shellcheck source=gateway/client/toolchain/internal/sysroot/debian.sh
+. "$here/../../../../../gateway/client/toolchain/internal/sysroot/debian.sh"
 lock_cache
 download_sources sources.txt

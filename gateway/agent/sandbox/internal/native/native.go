@@ -1,4 +1,4 @@
-// Package native computes the steps of a neural network in place of the interpreter in actors/network/kernel, with the
+// Package native computes the steps of a neural network in place of the interpreter in actors/workload/inference/interpreter, with the
 // CPU's widest vectors.
 //
 // The module remains the definition. A replaced step leaves every byte of the memory, and the fuel, as the module would

@@ -1,5 +1,5 @@
 // Package vector has the innermost loops of the network interpreter in AVX2 and AVX-512. Each performs the operations of
-// its counterpart in actors/network/kernel/c in the same order, without fused multiply-add. The results therefore have
+// its counterpart in actors/workload/inference/interpreter/c in the same order, without fused multiply-add. The results therefore have
 // the same bits, except for the sign and payload of a NaN.
 //
 // The assembly touches only the slices that it is given: a method panics if one of them is empty or too short.

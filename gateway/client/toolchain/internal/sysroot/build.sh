@@ -13,7 +13,7 @@ export LC_ALL=C
 product=sysroot
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cache=$(realpath -m "${XDG_CACHE_HOME:-$HOME/.cache}/shardy/sysroot-build")
-# shellcheck source=cmd/internal/sysroot/debian.sh
+# shellcheck source=gateway/client/toolchain/internal/sysroot/debian.sh
 . "$here/debian.sh"
 
 (($# == 1)) || fail "usage: build.sh DIR"

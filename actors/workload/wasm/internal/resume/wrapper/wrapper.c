@@ -1,10 +1,10 @@
-// This is the job interface of a resumable module; see actors/x/segment/trailer. It must not need a stack,
+// This is the job interface of a resumable module; see actors/workload/wasm/framing. It must not need a stack,
 // a table or data. Any change to its compiled form requires a new wasm.RewriterVersion.
 //
 // The baseline is the memory of a new instance, with the shared data in its place. A state consists of the pages that
 // differ from it, a bitmap of those pages, the globals, the frames from the innermost outwards, and a footer. There is
 // no space for a copy of the baseline, so pages are compared by their digests, and are packed and unpacked in place.
-// Package actors/x/segment/diagnosis reads the last pages of a state.
+// Package actors/segment/diagnosis reads the last pages of a state.
 //
 // The program can read and write all memory. Nothing that depends on the fuel limit may thus be stored there, and each
 // frame is checked just before it is resumed.

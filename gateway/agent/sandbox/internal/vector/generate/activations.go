@@ -2,7 +2,7 @@ package main
 
 import "github.com/mmcloughlin/avo/operand"
 
-// These functions repeat those of actors/network/kernel/c/functions.h, operation by operation.
+// These functions repeat those of actors/workload/inference/interpreter/c/functions.h, operation by operation.
 
 // A parameter returns a vector with one of an activation's parameters in every lane.
 type parameter = func(index int) value

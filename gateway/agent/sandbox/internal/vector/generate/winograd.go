@@ -7,7 +7,7 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// winograd repeats transform_line of actors/network/kernel/c/winograd.h.
+// winograd repeats transform_line of actors/workload/inference/interpreter/c/winograd.h.
 func (g *generator) winograd() {
 	const a, b = 0.70710678, 1.41421356
 	g.line("Kernel2", 3, func(x []value) []value {

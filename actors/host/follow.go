@@ -1,0 +1,78 @@
+package host
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
+)
+
+// This file tails the log for facts that other members of a cluster write, so that the local observers see them
+// too.
+
+// observedTypes are the event types, or prefixes of them, that observers need no matter which member wrote them.
+var observedTypes = []string{
+	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
+	"Deletion", "Erasure",
+	"Pipeline", "Stage", "JobsSettled", "Chunks", "Sample", "Recomputation", "WorkersDistrusted",
+	"PolicyChanged", "Module",
+	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
+	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",
+	"TokenCreated", "TokenRevoked",
+	"Pool",
+}
+
+// retryDelay is the wait before the log is tailed again after an error.
+const retryDelay = 250 * time.Millisecond
+
+// A follower reports the facts of other members. Its callbacks run on the goroutine of Run, and must not block.
+type follower struct {
+	Log    events.Log
+	Node   string // the name of this member, whose own facts are skipped
+	Logger *slog.Logger
+
+	// Notify receives the facts of the observed types, one per call.
+	Notify func(entity actors.Address, facts []events.Fact)
+	// Written, if set, is called first with the position of each such fact, and also of each job submission.
+	Written func(entity actors.Address, pos events.Position)
+}
+
+// Run follows the log after the given position until ctx is done.
+func (f *follower) Run(ctx context.Context, after events.Position) {
+	filter := events.Filter{Types: observedTypes}
+	if f.Written != nil {
+		filter.Types = append(slices.Clone(observedTypes), typeJobSubmitted)
+	}
+	logread.Follower{Log: f.Log, Filter: filter, Pause: retryDelay, Handle: f.handle}.Run(ctx, after)
+}
+
+func (f *follower) handle(tick events.Tick) {
+	if tick.Event == nil || !rooms.Owns(tick.Event.Stream) {
+		return
+	}
+	r := *tick.Event
+	entityType, id, _ := strings.Cut(r.Stream, "-")
+	e, err := events.DecodeEnvelope(r)
+	if err != nil || e.Node == f.Node { // The observers have already been notified of the facts that this member wrote.
+		return
+	}
+	entity := actors.Address{Room: entityType, ID: id}
+	if f.Written != nil {
+		f.Written(entity, r.Pos)
+	}
+	if r.Type == typeJobSubmitted {
+		return
+	}
+	fact, err := events.Decode(r)
+	if err != nil {
+		f.Logger.Error("cannot decode an event that another member wrote", "stream", r.Stream, "error", err)
+		return
+	}
+	f.Notify(entity, []events.Fact{fact})
+}

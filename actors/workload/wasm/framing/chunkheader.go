@@ -1,0 +1,93 @@
+// Package framing encodes the variables, arguments and files that travel at the start of a chunk, so that tasks
+// with different command lines can share one module.
+//
+// A header is a sequence of entries in any order, followed by a zero byte. The rest of the chunk is standard input.
+//
+//	NAME=VALUE 0             a variable
+//	=a TEXT 0                an argument, which follows those of the module
+//	=f PATH 0 SIZE CONTENT   a file in the working directory; SIZE has four bytes, little-endian
+//
+// Readers that know only variables refuse the other entries, because their names are empty. The WASI host, the Python
+// runtime and the Python client implement the format too. The clients share testdata/vectors.json.
+//
+// This package is not offered to other programs, and may change in any release.
+package framing
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"strings"
+)
+
+// HeaderRewriter is the first wasm.RewriterVersion whose host reads arguments and files.
+const HeaderRewriter = 10
+
+const (
+	argumentTag = "=a"
+	fileTag     = "=f"
+)
+
+// A Header holds the settings of one task. Its strings must not contain zero bytes.
+type Header struct {
+	Env   []string // NAME=VALUE
+	Args  []string
+	Files []File
+}
+
+// A File is a file of one task.
+type File struct {
+	Path string // relative, with slashes, and without the elements . and ..
+	Data []byte
+}
+
+// Append appends the encoded header to b.
+func (h Header) Append(b []byte) []byte {
+	for _, v := range h.Env {
+		b = appendEntry(b, "", v)
+	}
+	for _, arg := range h.Args {
+		b = appendEntry(b, argumentTag, arg)
+	}
+	for _, f := range h.Files {
+		b = appendEntry(b, fileTag, f.Path)
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(f.Data)))
+		b = append(b, f.Data...)
+	}
+	return append(b, 0)
+}
+
+func appendEntry(b []byte, tag, text string) []byte {
+	b = append(b, tag...)
+	b = append(b, text...)
+	return append(b, 0)
+}
+
+var errMalformed = errors.New("the chunk does not begin with variables, arguments and files, as --chunk-env requires")
+
+// CutHeader returns the header of a chunk and the input that follows it. It does not check the paths.
+func CutHeader(chunk []byte) (h Header, input []byte, err error) {
+	for {
+		entry, rest, terminated := bytes.Cut(chunk, []byte{0})
+		switch text := string(entry); {
+		case !terminated:
+			return h, nil, errMalformed
+		case text == "":
+			return h, rest, nil
+		case strings.Index(text, "=") > 0:
+			h.Env = append(h.Env, text)
+		case strings.HasPrefix(text, argumentTag):
+			h.Args = append(h.Args, text[len(argumentTag):])
+		case strings.HasPrefix(text, fileTag) && len(rest) >= 4:
+			end := 4 + uint64(binary.LittleEndian.Uint32(rest))
+			if end > uint64(len(rest)) {
+				return h, nil, errMalformed
+			}
+			h.Files = append(h.Files, File{Path: text[len(fileTag):], Data: rest[4:end]})
+			rest = rest[end:]
+		default:
+			return h, nil, errMalformed
+		}
+		chunk = rest
+	}
+}

@@ -1,0 +1,72 @@
+package framing
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// This file defines the job interface of a resumable module.
+//
+// The input and the output of a segment are a body and a [Trailer]. The module receives the shared data before the
+// body, as usual. It stops at its first opportunity after [Trailer.Length] more fuel, and an output of the kind State
+// is the next segment's input as it is. If an input does not end in a trailer, the module runs the whole chunk, returns
+// the plain result, and uses as much fuel as the last trailer of any chain for that chunk states.
+
+// TrailerMagic ends every trailer.
+const TrailerMagic = "\xf3\x9e\x00shardy/seg1\xc7\x5a"
+
+const (
+	// TrailerSize is the length of an encoded trailer: its fields in order and little-endian, and then Magic.
+	TrailerSize = 40 + len(TrailerMagic)
+	// MaxOverhead is the most fuel that a segment uses beyond the increase of Used.
+	MaxOverhead = 10_000_000_000
+	// Endless is the MinLength of a segment that runs to the program's end.
+	Endless = 1 << 61
+)
+
+// A Kind says what a body is.
+type Kind uint32
+
+// Inputs have the first two kinds, and outputs the last three.
+const (
+	Chunk    Kind = iota
+	State         // the program's state, in a format that only the module knows
+	Result        // the chunk's output
+	TooLarge      // empty, because the state and its trailer would have exceeded MaxBytes
+)
+
+// A Trailer describes a body.
+type Trailer struct {
+	Kind       Kind
+	BodyBytes  uint32
+	Used       uint64 // the program's fuel since the start of the chunk
+	StateBytes uint64 // for TooLarge, the size that the output would have had; otherwise 0
+	Settings
+}
+
+// Settings are the same in a segment's input and output.
+type Settings struct {
+	MinLength   uint64 // in fuel
+	FuelPerByte uint32 // lengthens the segments that have a large body
+	MaxBytes    uint32 // limits an output of the kind State
+}
+
+// Length returns the fuel after which a segment with this input stops.
+func (t Trailer) Length() uint64 { return max(t.MinLength, uint64(t.BodyBytes)*uint64(t.FuelPerByte)) }
+
+// After returns a copy of body with the trailer at its end. It sets BodyBytes.
+func (t Trailer) After(body []byte) []byte {
+	t.BodyBytes = uint32(len(body))
+	fields, _ := binary.Append(nil, binary.LittleEndian, t) // It fails only for a type without a fixed size.
+	return slices.Concat(body, fields, []byte(TrailerMagic))
+}
+
+// CutTrailer splits an input or an output. ok is false unless it ends in a trailer that describes all the rest.
+func CutTrailer(data []byte) (body []byte, t Trailer, ok bool) {
+	end := len(data) - TrailerSize
+	if end < 0 || string(data[len(data)-len(TrailerMagic):]) != TrailerMagic {
+		return nil, t, false
+	}
+	_, err := binary.Decode(data[end:], binary.LittleEndian, &t)
+	return data[:end], t, err == nil && uint64(t.BodyBytes) == uint64(end)
+}

@@ -1,0 +1,141 @@
+package download
+
+import (
+	"bytes"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+)
+
+// This file keeps compressed copies of blobs in memory, so that a blob is compressed once
+// however many workers download it.
+//
+// A full cache evicts nothing, and further blobs stay uncompressed. Workers read the parts of shared data
+// in order, so eviction could cause a compression for every request.
+
+const (
+	// Only blobs from minBytes to maxBytes are compressed.
+	minBytes, maxBytes = 64 << 10, 64 << 20
+	// entryBytes is charged for every entry, which bounds the number of those without data.
+	entryBytes = 1 << 10
+	// idleTimeout is how long an entry stays after its last use.
+	idleTimeout = 10 * time.Minute
+)
+
+// A GzipCache is safe for concurrent use.
+type GzipCache struct {
+	compressing sync.Mutex // limits compression to one core
+
+	mu      sync.Mutex
+	free    int64               // in bytes; guarded by mu
+	entries map[[32]byte]*entry // guarded by mu
+}
+
+type entry struct {
+	size int64     // of the blob, in bytes
+	once sync.Once // sets data and err
+	data []byte
+	err  error
+
+	charged int64       // in bytes; guarded by Cache.mu
+	users   int         // guarded by Cache.mu
+	idle    *time.Timer // guarded by Cache.mu
+}
+
+// NewGzipCache returns a cache that holds up to capacity bytes, including the copies that are being sent.
+func NewGzipCache(capacity int64) *GzipCache {
+	return &GzipCache{free: capacity, entries: make(map[[32]byte]*entry)}
+}
+
+// Get returns the gzip encoding of a blob of the given size, which open reads if necessary. It returns nil
+// if compression saves less than a tenth, or if the blob cannot be read or cached. The caller must call
+// release when it has sent the data.
+func (c *GzipCache) Get(sum [32]byte, size int64, open func() (io.ReadCloser, error)) (data []byte, release func()) {
+	e := c.acquire(sum, size)
+	if e == nil {
+		return nil, func() {}
+	}
+	e.once.Do(func() {
+		e.data, e.err = c.compress(size, open)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		saved := size - int64(len(e.data))
+		e.charged -= saved
+		c.free += saved
+	})
+	return e.data, func() { c.release(sum, e) }
+}
+
+func (c *GzipCache) acquire(sum [32]byte, size int64) *entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[sum]
+	if e == nil {
+		if size < minBytes || size > maxBytes || size+entryBytes > c.free {
+			return nil
+		}
+		e = &entry{size: size, charged: size + entryBytes}
+		e.idle = time.AfterFunc(idleTimeout, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.removeUnusedLocked(sum, e)
+		})
+		c.entries[sum] = e
+		c.free -= e.charged
+	}
+	if e.size != size { // The stored blob is damaged, which the store learns only if the caller reads it.
+		return nil
+	}
+	e.users++
+	return e
+}
+
+func (c *GzipCache) release(sum [32]byte, e *entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e.users--
+	e.idle.Reset(idleTimeout)
+	if e.err != nil {
+		c.removeUnusedLocked(sum, e)
+	}
+}
+
+func (c *GzipCache) removeUnusedLocked(sum [32]byte, e *entry) {
+	if e.users == 0 && c.entries[sum] == e {
+		e.idle.Stop()
+		delete(c.entries, sum)
+		c.free += e.charged
+	}
+}
+
+func (c *GzipCache) compress(size int64, open func() (io.ReadCloser, error)) ([]byte, error) {
+	c.compressing.Lock()
+	defer c.compressing.Unlock()
+	content, err := open()
+	if err != nil {
+		return nil, err
+	}
+	defer content.Close()
+	var out bytes.Buffer
+	w := gzip.NewWriter(&out)
+	// A download that waits for its turn receives a few bytes at a time. The start of the stream has
+	// blocks so small that the worker can decode something from each portion, and sees no stall.
+	const block = TrickleBytes / 2
+	for range size / 256 / block {
+		if _, err := io.CopyN(w, content, block); err != nil {
+			return nil, err
+		}
+		if err := w.Flush(); err != nil {
+			return nil, err
+		}
+	}
+	if _, err := io.Copy(w, content); err != nil {
+		return nil, err
+	}
+	if err := w.Close(); err != nil || int64(out.Len()) > size-size/10 {
+		return nil, err
+	}
+	return bytes.Clone(out.Bytes()), nil
+}
