@@ -100,7 +100,7 @@ func (s *sampler) afterRun(check sample.Check, waitUs int64) {
 	}
 	s.usedUs = s.recentUse() + float64(s.referee.taskUs+checkOverheadUs)
 	s.usedAtUs = s.host.nowUs
-	s.planner.RunEnds(false, s.now())
+	s.planner.RunEnds(s.now())
 	if check.Submission == nil {
 		s.record(check)
 		return

@@ -82,22 +82,6 @@ func (p *Planner) begin(at ref) Check {
 	return check
 }
 
-// RunBegins reports that the referee has begun to compute a chunk. RunEnds MUST follow.
-func (p *Planner) RunBegins(now time.Duration) {
-	p.countWaitToBegin(now)
-	p.running++
-}
-
-// RunEnds reports the end of that run. interrupted says that it must be repeated.
-func (p *Planner) RunEnds(interrupted bool, now time.Duration) {
-	p.countWaitToBegin(now)
-	p.running--
-	p.nextRunBy = now + p.timeToBegin()
-	if interrupted {
-		p.nextRunBy = now + restartWait
-	}
-}
-
 // Done reports the referee's output, which is nil if the module fails. The check's jobs have recorded it.
 func (p *Planner) Done(c Check, output *eventv1.BlobRef, now time.Duration) {
 	if c.Early == nil {
@@ -248,7 +232,7 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 		return expectedRank(v.Chunks, wholeSize/6+v.Chunks/100)
 	case v.Bound == 0:
 		return expectedRank(v.Chunks, p.timedSize(now))
-	case !p.waiting:
+	case !p.wait.active:
 		return expectedRank(v.Chunks, p.boundedSize(v.Chunks))
 	}
 	chunks, _ := s.covered()
@@ -256,14 +240,14 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 }
 
 func (p *Planner) timedSize(now time.Duration) uint32 {
-	size := (baseSize + sizePerSecond*uint64(p.runTime(now)/time.Second)) * uint64(p.cfg.Referees)
+	size := (baseSize + sizePerSecond*uint64(p.wait.runTime(now)/time.Second)) * uint64(p.cfg.Referees)
 	if p.view.Chunks <= wholeSize {
 		size = wholeSize
 	}
 	switch busy := p.cpuWait > p.cpuUsed/4; {
 	case len(p.view.Run.distrusted) > 0:
 		size *= growthAfterCatch
-	case busy && p.cpuUsed > freeCPU && !p.waiting && p.cfg.Referees == 1:
+	case busy && p.cpuUsed > freeCPU && !p.wait.active && p.cfg.Referees == 1:
 		size = min(size, uint64(p.view.Chunks/busyDivisor+1))
 	}
 	return uint32(min(max(size, uint64(p.view.Run.current().wanted)), uint64(p.view.Chunks)))

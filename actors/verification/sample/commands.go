@@ -10,16 +10,6 @@ import (
 // This file has the planner's commands for its pipeline.
 
 const (
-	// A pipeline without a bound waits for the referee for a twentieth of its run time, or for minWait.
-	minWait     = 2 * time.Second
-	waitDivisor = 20
-	// firstCheckWait is how long a pipeline waits in all for the referee to begin first checks. A program often
-	// has several short pipelines that end together, and the referee checks them one after another.
-	firstCheckWait = 10 * time.Second
-	// secondCheckBy is the planner's age up to which it waits for a second check, if there is no bound without one.
-	secondCheckBy = 10 * time.Second
-	// restartWait is how long a stage without any check waits for the repetition of a run that was interrupted.
-	restartWait = time.Minute
 	// maxRecomputations is how often workers compute a chunk again before it is left to the referee.
 	maxRecomputations = 3
 	// maxBatch limits the chunks or workers in one command.
@@ -53,13 +43,13 @@ func (p *Planner) Command(now time.Duration) *eventv1.Command {
 	s := p.view.Run.current()
 	chunks, checked := s.covered()
 	switch {
-	case p.waiting && p.cfg.Referees == 0:
+	case p.wait.active && p.cfg.Referees == 0:
 		return p.close(nil)
-	case p.waiting && checked == chunks:
+	case p.wait.active && checked == chunks:
 		return p.close(p.key())
 	case p.needsDraw(now):
 		return p.draw()
-	case p.waiting && !s.void && len(p.early.byChunk) == 0 && (p.outOfTime(now) || p.idle(now)):
+	case p.wait.active && !s.void && len(p.early.byChunk) == 0 && (p.outOfTime(now) || p.idle(now)):
 		return p.close(p.key())
 	}
 	return nil
@@ -68,59 +58,6 @@ func (p *Planner) Command(now time.Duration) *eventv1.Command {
 func failure(detail string) *eventv1.Command {
 	return &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: detail}}}
 }
-
-// runTime returns the time that the pipeline would have taken so far without waiting for the referee.
-func (p *Planner) runTime(now time.Duration) time.Duration {
-	if p.waiting {
-		now = p.waitBegan
-	}
-	return now - p.waited
-}
-
-// outOfTime reports whether the stage has waited for the referee as long as it may.
-func (p *Planner) outOfTime(now time.Duration) bool {
-	if !p.waiting || p.view.Bound > 0 {
-		return false
-	}
-	s := p.view.Run.current()
-	limit := max(minWait, p.runTime(now)/waitDivisor)
-	switch {
-	case len(p.view.Run.distrusted) == 0:
-		limit -= p.waited
-	case !s.void: // After a catch, each draw has a time of its own, and a valid one gets more.
-		limit *= 2
-	}
-	if p.view.LaterStages > 0 {
-		limit /= 2
-	}
-	if now-p.waitBegan < limit {
-		return false
-	}
-	return s.void || p.order == nil || (p.order.done >= s.wanted && !p.awaitsFirstCheck(now) && !p.awaitsSecondCheck(now))
-}
-
-// awaitsFirstCheck reports whether the sample is still empty although the referee is working on it. The time limit
-// follows from the run time, which liars can make as short as they like, so it does not apply then.
-func (p *Planner) awaitsFirstCheck(now time.Duration) bool {
-	return (p.running > 0 || now < p.nextRunBy) && p.lacksCheck(p.order.lowest.chunk)
-}
-
-// awaitsSecondCheck reports whether a short run has no bound without its second check. The first can use up the time
-// limit even if the chunk is tiny, because the referee loads the module or waits for a CPU.
-func (p *Planner) awaitsSecondCheck(now time.Duration) bool {
-	return now < secondCheckBy && p.lacksCheck(p.order.second.chunk) && Bound(p.view.Chunks, 1, p.order.draw) > WeakestBound
-}
-
-// lacksCheck reports whether a chunk of the current stage has no check yet, but can get one.
-func (p *Planner) lacksCheck(chunk uint32) bool {
-	at := ref{Stage: p.stage(), Chunk: chunk}
-	c := p.chunk(at)
-	isChunk := func(f finishedCheck) bool { return f.stage == at.Stage && f.result.Chunk == chunk }
-	return p.view.Run.current().covers(c) && !c.Checked && p.failures[at] < maxFailures && !slices.ContainsFunc(p.finished, isChunk)
-}
-
-// timeToBegin returns how long the referee may take to begin the first check of a draw.
-func (p *Planner) timeToBegin() time.Duration { return max(minWait, firstCheckWait-p.waitedToBegin) }
 
 // idle reports whether no check is running or wanted.
 func (p *Planner) idle(now time.Duration) bool {
@@ -192,9 +129,9 @@ func (p *Planner) needsDraw(now time.Duration) bool {
 		return true
 	case !s.void:
 		return false
-	case p.waiting && p.view.Bound > 0:
+	case p.wait.active && p.view.Bound > 0:
 		return p.idle(now)
-	case p.waiting:
+	case p.wait.active:
 		return p.outOfTime(now) || !p.hasSuspect(now)
 	}
 	gap := p.drawnAt

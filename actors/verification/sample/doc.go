@@ -39,5 +39,16 @@
 // the public size of the log, and one that confirms a chunk can lead to the quarantine of a worker
 // that was outvoted there.
 //
+// # The wait
+//
+// Without a requested bound, a run waits for the referee after its last result for a twentieth of its
+// time, but at least two seconds. It also waits for the first check if the referee begins it within ten
+// seconds, and until it is ten seconds old for a second check if one gives no bound.
+//
+// The stages of a pipeline share both times, but the referee always has two seconds to begin a first
+// check. After a catch, each draw has the first of these times to itself. A recheck waits for a sample
+// as large as the one that it replaces. No wait affects the proof above, or the replay of a log: the
+// pipeline records the checks and the closing of the sample, and never consults the planner.
+//
 // This package is not offered to other programs, and may change in any release.
 package sample

@@ -55,16 +55,10 @@ type Planner struct {
 	failures map[ref]int
 	failed   string // why the pipeline must fail
 
-	running          int           // the runs that the referee has begun and not ended
-	nextRunBy        time.Duration // until then, the referee is expected to begin another
 	cpuUsed, cpuWait time.Duration // the sums of Answer.Used and Answer.Delayed
 
-	waiting       bool          // the stage waits only for the referee
-	waitBegan     time.Duration // valid if waiting is set
-	waited        time.Duration // the earlier waits
-	waitedToBegin time.Duration // the parts of all waits in which the referee computed nothing for the pipeline
-	countedUntil  time.Duration // the time up to which waitedToBegin is current
-	progressed    time.Duration // when a worker's result last arrived, or a recomputation began
+	wait       waitClock
+	progressed time.Duration // when a worker's result last arrived, or a recomputation began
 }
 
 type finishedCheck struct {
@@ -76,6 +70,7 @@ type finishedCheck struct {
 // NewPlanner returns a planner for a pipeline with the given state.
 func NewPlanner(cfg Config, v View) *Planner {
 	p := &Planner{cfg: cfg, view: v, caught: map[voter][]byte{}, busy: map[ref]bool{}, early: newEarlyResults()}
+	p.wait.left = checkDeadline
 	p.Reset(0)
 	return p
 }
@@ -109,19 +104,16 @@ func (p *Planner) Observe(v View, now time.Duration) {
 	}
 	p.suspects.noteDistrust(r)
 	if p.order == nil {
-		p.endWait(now)
+		p.wait.end(now)
 		p.followDraw()
 	}
 	if p.order != nil {
 		p.order.extend(v.Chunks)
 	}
-	switch ready := v.Complete && !r.Closed() && len(p.suspects.distrusted) == 0; {
-	case !ready:
-		p.endWait(now)
-	case !p.waiting:
-		p.waiting = true
-		p.waitBegan = now
-		p.nextRunBy = max(p.nextRunBy, now+p.timeToBegin()) // Earlier stages and draws may have used up the time limit.
+	if v.Complete && !r.Closed() && len(p.suspects.distrusted) == 0 {
+		p.wait.begin(now)
+	} else {
+		p.wait.end(now)
 	}
 }
 
@@ -133,22 +125,6 @@ func (p *Planner) followDraw() {
 		p.order = newOrder(key, s.draw.Draw)
 		p.drawnAt = s.Verified()
 		p.drawnAtEnd = p.view.Complete
-	}
-}
-
-// countWaitToBegin updates waitedToBegin. It is called before running changes, and before a wait ends.
-func (p *Planner) countWaitToBegin(now time.Duration) {
-	if p.waiting && p.running == 0 {
-		p.waitedToBegin += now - max(p.waitBegan, p.countedUntil)
-	}
-	p.countedUntil = now
-}
-
-func (p *Planner) endWait(now time.Duration) {
-	p.countWaitToBegin(now)
-	if p.waiting {
-		p.waited += now - p.waitBegan
-		p.waiting = false
 	}
 }
 
@@ -200,7 +176,7 @@ func (p *Planner) Catch(workers [][]byte) {
 }
 
 // Waits reports whether a stage waits only for its sample to be closed.
-func (p *Planner) Waits(stage uint32) bool { return p.waiting && stage == p.stage() }
+func (p *Planner) Waits(stage uint32) bool { return p.wait.active && stage == p.stage() }
 
 func (p *Planner) stage() uint32                  { return p.view.Run.Stages() - 1 }
 func (p *Planner) chunk(at ref) chunkstate.Record { return p.view.Run.Chunk(at.Stage, at.Chunk) }

@@ -15,8 +15,8 @@ type Request struct {
 	Early bool
 	// Interrupted is set if the previous run was stopped in favour of other work. This one then runs to its end.
 	Interrupted bool
-	// Awaited is set if the pipeline cannot end without this check. If its chunk runs in segments, those after the
-	// first have Overdraws, and do not wait for the budget unless there is none at all.
+	// Awaited is set if the pipeline cannot end without this check. Its later segments have Overdraws, as has the
+	// repetition of a draw's first check. Such a request does not wait for the budget unless there is none at all.
 	Awaited, Overdraws bool
 	// Begins, if not nil, is called before a run that takes about as long as on a worker.
 	Begins func()

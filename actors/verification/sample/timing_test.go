@@ -158,7 +158,7 @@ func TestRunningCheckDoesNotUseUpTheTimeToBegin(t *testing.T) {
 	s.settleAll(50)
 	s.RunBegins(3 * time.Second)
 	s.Reset(4 * time.Second)
-	s.RunEnds(false, 29*time.Second)
+	s.RunEnds(29 * time.Second)
 	s.view.Run.Draw(&eventv1.SampleDrawn{Draw: 2, Commitment: KeyOf(nil, "", 2).Commitment()})
 	s.Observe(s.view, 30*time.Second)
 	if early, late := s.finish(36*time.Second-1), s.finish(36*time.Second); early != nil || late == nil {
@@ -171,7 +171,7 @@ func TestFailedFirstCheckHasTimeToBeginAgain(t *testing.T) {
 	check, _ := s.Next(0)
 	s.settleAll(20)
 	s.RunBegins(0)
-	s.RunEnds(false, time.Hour)
+	s.RunEnds(time.Hour)
 	s.Fail(check, "the sandbox was killed")
 	limit := time.Hour + 10*time.Second
 	if early, late := s.finish(limit-1), s.finish(limit); early != nil || late == nil {
@@ -183,17 +183,17 @@ func TestInstantAnswersWaitForACheckThatHasBegun(t *testing.T) {
 	s := newSampledStage(20)
 	check, _ := s.Next(0)
 	s.settleAll(20)
-	if r := s.finish(firstCheckWait - 1); r != nil {
+	if r := s.finish(checkDeadline - 1); r != nil {
 		t.Errorf("while the referee checks other pipelines: got %v", r)
 	}
-	if r := s.finish(firstCheckWait); r == nil || r.Sampled != 0 {
+	if r := s.finish(checkDeadline); r == nil || r.Sampled != 0 {
 		t.Errorf("with a busy referee: got %v", r)
 	}
-	s.RunBegins(firstCheckWait)
+	s.RunBegins(checkDeadline)
 	if r := s.finish(time.Hour); r != nil {
 		t.Errorf("during the check: got %v", r)
 	}
-	s.RunEnds(false, time.Hour)
+	s.RunEnds(time.Hour)
 	s.Hold(check, Early{})
 	if r := s.finish(time.Hour); r.GetSampled() != 1 {
 		t.Errorf("after the check: got %v", r)

@@ -151,7 +151,7 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 	q.Input = c.input
 	q.Spec = c.own.NextSpec(segment.RefOf(q.Input))
 	q.Spec.FuelLimit = c.own.RemainingFuel()
-	q.Overdraws = q.Awaited && c.begun && c.used < maxOverdraft
+	q.Overdraws = q.Awaited && (c.begun || q.Overdraws) && c.used < maxOverdraft
 	for failures := 0; ; {
 		a = c.referees.runSample(ctx, wanted, q)
 		c.used += a.Used

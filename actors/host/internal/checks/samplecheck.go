@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -81,8 +82,26 @@ func (c *runningCheck) early() sample.Early {
 	return sample.Early{Spec: c.request.Spec, Ruling: c.answer.Ruling, Store: c.answer.Store}
 }
 
+// ask has the referee compute a check. The run waits for the first check of a draw once that has begun, so an
+// interrupted one is repeated here, and may then overdraw the budget. The planner repeats all others.
 func (s *sampler) ask(ctx context.Context, c *runningCheck) {
 	c.ran = true
+	s.askOnce(ctx, c)
+	for c.First && c.begun && c.answer.Ruling == nil && c.answer.Wait <= maxBudgetWait {
+		last := c.answer
+		if ctxtime.Sleep(c.draw, min(last.Wait, maxSamplerPause)) != nil || c.draw.Err() != nil {
+			return
+		}
+		c.request.Long = last.Long
+		c.request.Interrupted = last.Interrupted
+		c.request.Overdraws = true
+		s.askOnce(ctx, c)
+		c.answer.Used += last.Used
+		c.answer.Delayed += last.Delayed
+	}
+}
+
+func (s *sampler) askOnce(ctx context.Context, c *runningCheck) {
 	if spec := c.request.Spec; segment.Chained(spec) && segment.Fits(spec) {
 		c.request.Spec = proto.CloneOf(spec)
 		c.request.Spec.Pipeline = s.pipeline.ID // The pipeline of a reused job may have been deleted.

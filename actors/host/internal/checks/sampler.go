@@ -249,7 +249,7 @@ func (s *sampler) afterRun(c runningCheck) {
 		s.planner.Spend(c.answer)
 	}
 	if c.begun {
-		s.planner.RunEnds(c.answer.Ruling == nil, s.now())
+		s.planner.RunEnds(s.now())
 	}
 	switch {
 	case c.hasResult() && c.Submission != nil:
