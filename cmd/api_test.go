@@ -8,7 +8,6 @@ import (
 	"go/token"
 	"go/types"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,10 +15,10 @@ import (
 
 const apiFile = "testdata/api.txt"
 
-// TestPublicAPI compares the exported names of all importable packages with the committed list. Every name in it is
+// TestPublicAPI compares the exported names of the offered packages with the committed list. Every name in it is
 // promised to other programs for ever, so a change must be a decision and not an accident.
 func TestPublicAPI(t *testing.T) {
-	got := publicAPI(sources(t))
+	got := publicAPI(sources(t), offeredPackages(t))
 	if *rewrite {
 		if err := os.WriteFile(apiFile, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
@@ -42,7 +41,7 @@ func TestPublicAPI(t *testing.T) {
 		}
 	}
 	if t.Failed() {
-		t.Log("Released names must stay, and new code belongs below a directory named internal or x. " +
+		t.Log("Released names must stay, and new code belongs in a package that is not offered. " +
 			"If other programs need this change, run: go test ./cmd -run TestPublicAPI -rewrite")
 	}
 }
@@ -50,8 +49,8 @@ func TestPublicAPI(t *testing.T) {
 func TestPublicAPIFollowsEmbeddingAndAliases(t *testing.T) {
 	var files []source
 	for dir, text := range map[string]string{
-		"events/x/b": "package b; type Options struct{ Size int; hidden int }; func Unlisted() {}",
-		"events/a": `package a; import "` + module + `/events/x/b"
+		"events/b": "package b; type Options struct{ Size int; hidden int }; func Unlisted() {}",
+		"events/a": `package a; import "` + module + `/events/b"
 			type Options = b.Options
 			type Server struct{ *part }
 			type part struct{}
@@ -69,17 +68,13 @@ func TestPublicAPIFollowsEmbeddingAndAliases(t *testing.T) {
 		"events/a: Server type struct",
 		"events/a: Server.Stop func(bool, bool) (error)",
 	}
-	if got := publicAPI(files); !slices.Equal(got, want) {
+	if got := publicAPI(files, []string{"events/a"}); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// notPromised matches the directories that are not offered to other programs or only support tests, and the generated
-// code, whose compatibility buf checks.
-var notPromised = regexp.MustCompile(`(^|/)(internal|x|e2e|story|rogue|[a-z0-9]+test)(/|$)|^proto/`)
-
-// publicAPI returns one sorted line for each exported name, with the files of all platforms and build tags.
-func publicAPI(files []source) []string {
+// publicAPI returns one sorted line for each exported name in dirs, with the files of all platforms and build tags.
+func publicAPI(files []source, dirs []string) []string {
 	r := apiReader{files: map[string][]*ast.File{}, packages: map[string]*types.Package{}, written: map[token.Pos]string{}}
 	for _, s := range files {
 		if !strings.HasSuffix(s.file, "_test.go") && s.ast.Name.Name != "main" {
@@ -88,10 +83,7 @@ func publicAPI(files []source) []string {
 		}
 	}
 	var lines []string
-	for dir := range r.files {
-		if notPromised.MatchString(dir) {
-			continue
-		}
+	for _, dir := range dirs {
 		scope := r.check(dir).Scope()
 		for _, name := range scope.Names() {
 			object := scope.Lookup(name)

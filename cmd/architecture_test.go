@@ -40,9 +40,6 @@ var layers = map[string]int{
 	"projections/dashboard": 5,
 	"docs/examples":         0,
 	"cmd":                   6,
-	"cmd/shardy":            6,
-	"cmd/shardy-bench":      6,
-	"cmd/shardy-sim":        6,
 }
 
 // importers lists, for each external dependency, the only directories that may import it. The rule
@@ -67,7 +64,7 @@ var importers = map[string][]string{
 	"github.com/mmcloughlin/avo":        {"gateway/agent/sandbox/internal/vector/generate"},
 	"github.com/landlock-lsm":           {"gateway/agent/sandbox"},
 	"github.com/ebitengine/purego":      {"gateway/agent/gpu"},
-	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},
+	"connectrpc.com":                    {"gateway/operator", "gateway/client", "mesh/verify", "proto", "cmd"},
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/shirou/gopsutil":        {"gateway/agent/limits"},
 	"github.com/aws":                    {"events/blobs"},
@@ -77,7 +74,7 @@ var importers = map[string][]string{
 	"github.com/dlclark/regexp2":        {"gateway/client/inference/textmodel"},
 	"gocloud.dev":                       {"events/blobs"},
 	"github.com/consensys/gnark-crypto": {"actors/verification/proof"},
-	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},
+	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/leaderboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},
 	"time/tzdata":                       {},
 	"math/rand":                         {},
 }
@@ -214,13 +211,25 @@ func checkExternalImport(t *testing.T, s source, name string, test bool) {
 // values and are allowed, as are seeded random number generators.
 var clockFuncs = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 
+// pureElsewhere lists the decision code outside actors, as directories or files.
+var pureElsewhere = []string{
+	"gateway/agent/sharing/fairshare.go",
+	"gateway/agent/sharing/plan.go",
+}
+
 // TestDecisionPackagesArePure checks that decision code uses no clock, unseeded randomness,
 // goroutine, channel, lock or file.
 func TestDecisionPackagesArePure(t *testing.T) {
 	shells := []string{"actors/host", "actors/crew", "actors/story"}
 	forbidden := []string{"sync", "sync/atomic", "crypto/rand", "os", "context", "net", "net/http", "log/slog", "io/fs"}
+	for _, name := range pureElsewhere {
+		if _, err := os.Stat(filepath.Join("..", name)); err != nil {
+			t.Error(err)
+		}
+	}
 	for _, s := range sources(t) {
-		if top(s.dir) != "actors" || under(s.dir, shells) || strings.HasSuffix(s.file, "_test.go") {
+		pure := top(s.dir) == "actors" && !under(s.dir, shells) || under(s.file, pureElsewhere)
+		if !pure || strings.HasSuffix(s.file, "_test.go") {
 			continue
 		}
 		for _, imp := range s.ast.Imports {
@@ -269,9 +278,7 @@ var logLoops = map[string][]string{
 	"ReadAll": {
 		"actors/host/recovery.go",
 		"cmd/shardy/cli/internal/auditcmd",
-		"cmd/internal/storage/backup",
 		"cmd/internal/storage",
-		"cmd/internal/storage/logcopy",
 		"mesh/settlement",
 		"projections/audit",
 		"projections/erasures.go",
@@ -286,7 +293,7 @@ var logLoops = map[string][]string{
 func TestLogIsReadThroughLogread(t *testing.T) {
 	for _, s := range sources(t) {
 		test := strings.HasSuffix(s.file, "_test.go") || strings.HasSuffix(s.dir, "test")
-		if test || under(s.dir, []string{"events/logread", "cmd/shardy/e2e"}) {
+		if test || under(s.dir, []string{"events/logread", "cmd/shardy/internal/site"}) {
 			continue
 		}
 		for n := range ast.Preorder(s.ast) {

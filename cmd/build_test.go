@@ -33,7 +33,7 @@ func TestWorkerLinksNoLargeLibrary(t *testing.T) {
 		"connectrpc.com", "github.com/asynkron", "github.com/aws", "github.com/chromedp", "github.com/cockroachdb",
 		"github.com/consensys", "github.com/hyperledger-labs", "github.com/libp2p", "github.com/prometheus",
 		"go.opentelemetry.io", "gocloud.dev", "google.golang.org/grpc", "modernc.org",
-		module + "/actors/host", module + "/actors/network", module + "/cmd/shardy/cli",
+		module + "/actors/host", module + "/actors/workload/inference", module + "/cmd/shardy/cli",
 		module + "/cmd/shardy/examples", module + "/proto/shardy/operator",
 	}
 	for _, system := range []string{"linux", "darwin", "windows"} {
@@ -50,6 +50,27 @@ func TestWorkerLinksNoLargeLibrary(t *testing.T) {
 					t.Errorf("%s: shardy-worker depends on %s through %s", system, imported, names[0])
 				}
 			}
+		}
+	}
+}
+
+// TestClientLinksFewPackages keeps the packages below gateway/client, which prepare work with compilers and a sandbox,
+// out of the programs that import only the client.
+func TestClientLinksFewPackages(t *testing.T) {
+	soaktest.SkipShort(t)
+	allowed := []string{
+		"connectrpc.com/connect", "github.com/planetscale/vtprotobuf", "golang.org/x/sync",
+		"google.golang.org/genproto/googleapis/rpc/errdetails", "google.golang.org/protobuf", module + "/proto",
+		module + "/events/ctxtime", module + "/events/manifest", module + "/gateway/apischema",
+	}
+	out, err := exec.Command("go", "list", "-deps", "-f", "{{if and .DepOnly (not .Standard)}}{{.ImportPath}}{{end}}",
+		"../gateway/client").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name := range strings.FieldsSeq(string(out)) {
+		if !under(name, allowed) {
+			t.Errorf("gateway/client depends on %s", name)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // that a user names.
 var wholeReads = map[string]string{
 	"cmd/shardy-bench":                      "/proc, and the logs of its own processes",
-	"cmd/shardy/e2e":                        "the files of tests",
+	"cmd/shardy/internal/site":              "the files of tests",
 	"cmd/shardy/examples/sources.go":        "the program that it has just compiled",
 	"cmd/internal/storage/backup/keys.go":   "the plain text of bytes in memory",
 	"cmd/internal/storage/backup/reader.go": "a stored blob",

@@ -1,13 +1,9 @@
-// Package segment forwards to actors/segment.
+// Package segment keeps the former path of the types that offered packages expose.
 //
-// Deprecated: Import github.com/shardy-network/orchestrator/actors/segment instead.
+// Deprecated: The types are in actors/segment.
 package segment
 
-import (
-	"github.com/shardy-network/orchestrator/actors/segment"
-)
+import "github.com/shardy-network/orchestrator/actors/segment"
 
-// These are the types of package segment.
-type (
-	Chain = segment.Chain
-)
+// Chain is [segment.Chain].
+type Chain = segment.Chain
