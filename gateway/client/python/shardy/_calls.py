@@ -4,6 +4,7 @@ import collections
 import contextlib
 import functools
 import importlib
+import logging
 import os
 import reprlib
 import sys
@@ -17,12 +18,11 @@ from ._choice import BASE
 from ._codec import EncodeError, encode
 from ._compounds import COMPOUNDS
 from ._disclosure import Disclosure, Mode, Preview
-from ._errors import CredentialWarning, PlatformWarning, TransferError
+from ._errors import CredentialWarning, PlatformWarning, TransferError, user_level
 from ._holders import Arguments
 from ._installed import Installed
 from ._job import SEPARATE
 from ._modules import Modules
-from ._notices import log_level, user_level
 from ._packages import Files, top_module
 from ._repeats import MAX_ARGUMENT_BYTES, Repeats, cut
 from ._secrets import Secrets, looks_secret, searchable_groups, text_of
@@ -236,7 +236,7 @@ class Function:
             files=tuple(sorted(files.items())),
             traits=traits,
             installed=installed,
-            log_level=log_level() if "logging" in traits else 0,
+            log_level=_log_level() if "logging" in traits else 0,
             runtime=self._preparer.installed.runtime(installed),
             redacted=tuple((name, own_files[name]) for name, data in listed.items() if own_files[name] != data),
         )
@@ -311,3 +311,12 @@ def _short(value: object) -> str:
         return reprlib.repr(value).replace("\n", " ")
     except ValueError:  # The value has an integer with too many digits to print.
         return f"<{type(value).__name__}>"
+
+
+def _log_level() -> int:
+    """Return the lowest level that the client's loggers accept, or 0 if the program has not configured logging."""
+    loggers = [logging.root, *list(logging.root.manager.loggerDict.values())]
+    real = [logger for logger in loggers if isinstance(logger, logging.Logger)]
+    if all(isinstance(handler, logging.NullHandler) for logger in real for handler in logger.handlers):
+        return 0
+    return max(min(logger.getEffectiveLevel() for logger in real), 1)

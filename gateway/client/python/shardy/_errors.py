@@ -1,5 +1,7 @@
-"""The exceptions of the package."""
+"""The exceptions and warnings of the package."""
 
+import sys
+import types
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -147,3 +149,13 @@ class PipelineError(Error):
         self.pipeline = pipeline
         self.state = state
         self.failures = list(failures)
+
+
+def user_level() -> int:
+    """Return the stacklevel, for the caller, of the nearest frame outside this package."""
+    level = 1
+    frame: types.FrameType | None = sys._getframe(1)
+    while frame and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+        level += 1
+    return level

@@ -12,7 +12,6 @@ import re
 import sys
 import threading
 import time
-import types
 import warnings
 from collections.abc import Collection, Iterator, Mapping
 
@@ -20,7 +19,7 @@ from ._choice import RUNTIME_OF
 from ._codec import DecodeError, decode, has_types
 from ._columns import infers_text
 from ._declared import advice, client_path
-from ._errors import PlatformWarning, TransferError, VerificationWarning
+from ._errors import PlatformWarning, TransferError, VerificationWarning, user_level
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
 from ._native import ADVICE, ON_CLIENT, refusal
@@ -144,15 +143,6 @@ def _is_text(pieces: object) -> bool:
 
 def _size(pieces: list[Piece]) -> int:
     return sum(PIECE_COST + len(data) for _, _, data in pieces)
-
-
-def log_level() -> int:
-    """Return the lowest level that the client's loggers accept, or 0 if the program has not configured logging."""
-    loggers = [logging.root, *list(logging.root.manager.loggerDict.values())]
-    real = [logger for logger in loggers if isinstance(logger, logging.Logger)]
-    if all(isinstance(handler, logging.NullHandler) for logger in real for handler in logger.handlers):
-        return 0
-    return max(min(logger.getEffectiveLevel() for logger in real), 1)
 
 
 class Notices:
@@ -326,13 +316,3 @@ def _emit(name: str, level: int, text: str) -> None:
         logger = logging.root
     if logger.isEnabledFor(level):
         logger.handle(logger.makeRecord(escape(name), level, "<job>", 0, text, (), None))
-
-
-def user_level() -> int:
-    """Return the stacklevel, for the caller, of the nearest frame outside this package."""
-    level = 1
-    frame: types.FrameType | None = sys._getframe(1)
-    while frame and frame.f_globals.get("__package__") == __package__:
-        frame = frame.f_back
-        level += 1
-    return level

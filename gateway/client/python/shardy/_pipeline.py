@@ -12,11 +12,10 @@ from types import TracebackType
 
 from . import _signals, _submit, _termination
 from ._channel import Channel, Kind, log
-from ._errors import APIError, Error, Failure, NotFoundError, PipelineError, VerificationWarning
+from ._errors import APIError, Error, Failure, NotFoundError, PipelineError, VerificationWarning, user_level
 from ._explain import pipeline_wait
 from ._hold import HOLD_SECONDS, Hold, check_hold
 from ._inputs import Parts
-from ._notices import user_level
 from ._options import fuel_limit
 from ._order import Reorderer
 from ._process import PerProcess
