@@ -9,11 +9,20 @@ Executor runs functions, and Client runs programs. The package guarantees that:
 The client trusts the orchestrator's verdicts, and does not check their evidence.
 """
 
+# The subpackages are private. Each imports only those below it in this list, and _errors, _process and _text.
+#
+#     _integrations  the interfaces of multiprocessing, joblib and tqdm
+#     _execution     the executor, which runs calls as pipelines
+#     _functions     the capture of functions and their state
+#     _analysis      the analysis of source code, modules and packages
+#     _job           the code that runs inside a job
+#     _values        the encoding of values
+#     _pipelines     the client for programs, with its pipelines and results
+#     _api           the connection to an orchestrator
+
 import sys
 from concurrent.futures import as_completed, wait
 
-from ._client import Client, Program
-from ._disclosure import Preview
 from ._errors import (
     APIError,
     ConfigError,
@@ -37,18 +46,20 @@ from ._errors import (
     UnknownOutcomeError,
     VerificationWarning,
 )
-from ._executor import Executor
-from ._future import Future
-from ._inputs import Chunk, split_bytes, split_lines
-from ._joblib import register_joblib
-from ._options import Options
-from ._outcomes import RemoteError
-from ._pipeline import Pipeline
-from ._pool import Pool
-from ._process_map import process_map
-from ._progress import Progress
-from ._report import Report
-from ._results import Result
+from ._execution._executor import Executor
+from ._execution._future import Future
+from ._execution._outcomes import RemoteError
+from ._functions._disclosure import Preview
+from ._integrations._joblib import register_joblib
+from ._integrations._pool import Pool
+from ._integrations._process_map import process_map
+from ._pipelines._client import Client, Program
+from ._pipelines._inputs import Chunk, split_bytes, split_lines
+from ._pipelines._options import Options
+from ._pipelines._pipeline import Pipeline
+from ._pipelines._progress import Progress
+from ._pipelines._report import Report
+from ._pipelines._results import Result
 
 __all__ = [
     "APIError",
@@ -102,6 +113,20 @@ for _value in list(globals().values()):
 Executor.__module__ = __name__
 Pool.__module__ = __name__
 process_map.__module__ = __name__
+
+# A pickle names the module of each class, and those that earlier releases wrote have these names.
+for _module in (
+    "_api._wire",
+    "_execution._outcomes",
+    "_functions._disclosure",
+    "_pipelines._client",
+    "_pipelines._inputs",
+    "_pipelines._options",
+    "_pipelines._progress",
+    "_pipelines._report",
+    "_values._codec",
+):
+    sys.modules[f"{__name__}.{_module.partition('.')[2]}"] = sys.modules[f"{__name__}.{_module}"]
 
 if "joblib" in sys.modules:  # Importing it would slow down the programs that do not use it.
     register_joblib()

@@ -155,7 +155,7 @@ def user_level() -> int:
     """Return the stacklevel, for the caller, of the nearest frame outside this package."""
     level = 1
     frame: types.FrameType | None = sys._getframe(1)
-    while frame and frame.f_globals.get("__package__") == __package__:
+    while frame and str(frame.f_globals.get("__package__")).partition(".")[0] == __package__:
         frame = frame.f_back
         level += 1
     return level

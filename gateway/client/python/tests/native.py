@@ -5,7 +5,11 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from shardy import _calls, _codec, _installed, _job, _notices, _outcomes, _packages, _pages, _runtime, _seeds
+from shardy._analysis import _installed, _packages
+from shardy._execution import _notices, _outcomes, _runtime, _seeds
+from shardy._functions import _calls
+from shardy._job import _main, _pages
+from shardy._values import _codec
 
 from . import deployment
 
@@ -27,9 +31,9 @@ def run_prepared(
     arguments = [prepared.argument((item,), {}) for item in items]
     setup = prepared.setup()
     settings = _runtime.job_settings(setup.code, {}, _seeds.choose_seeds(0), 1 << 24)
-    files = {**_runtime._support_files(), **dict(setup.code.files), _job.CODE_FILE: settings}
+    files = {**_runtime._support_files(), **dict(setup.code.files), _main.CODE_FILE: settings}
     files.update(_calls.sent_packages(setup.code, prepared._preparer.installed.files(()), ()))
-    files.update((f"{_job.CODE_FILE}{at}", step) for at, step in enumerate(setup.code.large_steps))
+    files.update((f"{_main.CODE_FILE}{at}", step) for at, step in enumerate(setup.code.large_steps))
     root = deployment.directory()
     for name, data in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)

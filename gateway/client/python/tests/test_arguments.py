@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import shardy
-from shardy import _calls, _codec, _installed, _repeats
+from shardy._analysis import _installed
+from shardy._functions import _calls, _repeats
+from shardy._values import _codec
 
 from . import deployment, native
 

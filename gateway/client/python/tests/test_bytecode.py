@@ -4,10 +4,10 @@ import unittest
 from typing import Any
 
 import shardy
-from shardy._choice import BASE
-from shardy._runtime import PROTOCOL, Runtime
-from shardy._stop import Stop
-from shardy._wire import BlobRef, Message
+from shardy._analysis._choice import BASE
+from shardy._api._stop import Stop
+from shardy._api._wire import BlobRef, Message
+from shardy._execution._runtime import PROTOCOL, Runtime
 
 from . import test_corrections
 

@@ -4,10 +4,10 @@ import unittest
 from unittest import mock
 
 import shardy
-from shardy._codec import EncodeError
-from shardy._installed import Installed
-from shardy._runtime import PROTOCOL, Runtime
-from shardy._wire import Message
+from shardy._analysis._installed import Installed
+from shardy._api._wire import Message
+from shardy._execution._runtime import PROTOCOL, Runtime
+from shardy._values._codec import EncodeError
 
 
 def described(name: str, provides: str) -> Message:

@@ -9,11 +9,11 @@ import sys
 import unittest
 from typing import Any
 
-from shardy._calls import Code, Setup
-from shardy._codec import DecodeError, EncodeError, decode, encode
-from shardy._job_results import Describer
-from shardy._layout import Parts
-from shardy._outcomes import _CATCHABLE, decode_value, remote_error, split_output
+from shardy._execution._outcomes import _CATCHABLE, decode_value, remote_error, split_output
+from shardy._functions._calls import Code, Setup
+from shardy._job._results import Describer
+from shardy._values._codec import DecodeError, EncodeError, decode, encode
+from shardy._values._layout import Parts
 
 from . import values
 
@@ -82,7 +82,7 @@ class CodecTest(unittest.TestCase):
 
     def test_result_cannot_name_a_class_that_was_not_sent(self) -> None:
         setup = Setup(Code("f", (), (), (), frozenset()), (), b"", {})
-        for name in (("shardy._inputs", "Chunk"), ("this", "s"), 0):
+        for name in (("shardy._pipelines._inputs", "Chunk"), ("this", "s"), 0):
             with self.subTest(name), self.assertRaises(DecodeError):
                 decode_value(forge(Parts((name, None))), setup, ())
         self.assertNotIn("this", sys.modules)

@@ -9,15 +9,15 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy._codec import encode
-from shardy._hold import may_release
-from shardy._options import pipeline_spec
-from shardy._pages import with_lengths, write_page
-from shardy._progress import parse_progress
-from shardy._report import AGREED, Totals, most_wrong
-from shardy._stop import Stop
-from shardy._submit import submit
-from shardy._wire import BlobRef, Message, to_base64
+from shardy._api._stop import Stop
+from shardy._api._wire import BlobRef, Message, to_base64
+from shardy._job._pages import with_lengths, write_page
+from shardy._pipelines._hold import may_release
+from shardy._pipelines._options import pipeline_spec
+from shardy._pipelines._progress import parse_progress
+from shardy._pipelines._report import AGREED, Totals, most_wrong
+from shardy._pipelines._submit import submit
+from shardy._values._codec import encode
 
 from .deployment import TIMEOUT
 
@@ -66,7 +66,7 @@ class ScriptedChannel:
         runtime = mock.Mock(provides=frozenset({"builtins"}), fuel_limit=10**12, totals=Totals())
         runtime.catalog.return_value = {}
         runtime.template.return_value = {}
-        with mock.patch("shardy._executor.Runtime", return_value=runtime):
+        with mock.patch("shardy._execution._executor.Runtime", return_value=runtime):
             return shardy.Executor(mock.Mock(shardy.Client, _channel=self), hold=hold, inputs=inputs, outputs=outputs, options=shardy.Options(**options))
 
 

@@ -14,7 +14,8 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _installed, _literals, _secrets
+from shardy._analysis import _installed, _secrets
+from shardy._functions import _literals
 
 from . import deployment, native
 

@@ -4,12 +4,12 @@ import unittest
 from unittest import mock
 
 import shardy
-from shardy._batching import MAX_SIZE, TARGET_FUEL, TARGET_OUTPUT_BYTES, Sample, Sizer, split
-from shardy._endpoint import NO_RESPONSE
-from shardy._order import Reorderer
-from shardy._results import Result
-from shardy._retry import TRANSFER_SECONDS, TRANSIENT_SECONDS, Outage
-from shardy._wire import BlobRef, to_base64
+from shardy._api._endpoint import NO_RESPONSE
+from shardy._api._retry import TRANSFER_SECONDS, TRANSIENT_SECONDS, Outage
+from shardy._api._wire import BlobRef, to_base64
+from shardy._execution._batching import MAX_SIZE, TARGET_FUEL, TARGET_OUTPUT_BYTES, Sample, Sizer, split
+from shardy._pipelines._order import Reorderer
+from shardy._pipelines._results import Result
 
 
 def unavailable(reason: str, executed: bool = True) -> shardy.APIError:

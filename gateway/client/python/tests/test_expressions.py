@@ -6,9 +6,9 @@ import random
 import unittest
 from typing import Any
 
-from shardy._codec import DecodeError
-from shardy._job_results import Describer
-from shardy._outcomes import decode_value
+from shardy._execution._outcomes import decode_value
+from shardy._job._results import Describer
+from shardy._values._codec import DecodeError
 
 from .test_codec import forge, setup_with
 

@@ -8,11 +8,11 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy._codec import DecodeError, encode
-from shardy._file_protocol import CONTENT, LISTING, Change
-from shardy._file_reports import read_requests, split_reports
-from shardy._pages import with_lengths, write_page
-from shardy._wire import BlobRef, to_base64
+from shardy._api._wire import BlobRef, to_base64
+from shardy._execution._file_reports import read_requests, split_reports
+from shardy._job._file_protocol import CONTENT, LISTING, Change
+from shardy._job._pages import with_lengths, write_page
+from shardy._values._codec import DecodeError, encode
 
 from .deployment import TIMEOUT
 from .test_corrections import ScriptedChannel
@@ -48,7 +48,7 @@ class LiarTest(InDirectory):
     def test_requests_cannot_leave_the_inputs(self) -> None:
         files = "data2/secret", "data/../data2/secret", "data/link/secret", "data/file", "out/old", "data/pipe", "data/\0"
         for need in (*((path, CONTENT) for path in files), ("data2", LISTING), ("data/link", LISTING)):
-            with self.subTest(need), mock.patch("shardy._declared._read") as read:
+            with self.subTest(need), mock.patch("shardy._execution._declared._read") as read:
                 self.assertIsInstance(self.error([need], {}), shardy.TransferError | shardy.DataError)
                 read.assert_not_called()
 
@@ -126,7 +126,7 @@ class DispatcherTest(InDirectory):
         for place in ("_declared.Declared.look", "_scheduler.Run", "_scheduler.Lane.files_of"):
             channel = ScriptedChannel()
             with self.subTest(place), channel.executor(0, outputs=["out"]) as pool:
-                with mock.patch(f"shardy.{place}", side_effect=MemoryError):
+                with mock.patch(f"shardy._execution.{place}", side_effect=MemoryError):
                     for call in pool.submit_all(abs, range(20)):
                         self.assertIsInstance(call.exception(TIMEOUT), MemoryError)
                 send(channel, [], {})
@@ -141,7 +141,7 @@ class DispatcherTest(InDirectory):
             barrier.wait()
             raise MemoryError
 
-        with mock.patch("shardy._declared.Declared.look", look), ScriptedChannel().executor(0, outputs=["out"]) as pool:
+        with mock.patch("shardy._execution._declared.Declared.look", look), ScriptedChannel().executor(0, outputs=["out"]) as pool:
             pool.submit(abs, 1)
             barrier.wait()
             second = pool.submit(abs, 2)
@@ -153,6 +153,6 @@ class DispatcherTest(InDirectory):
         channel = ScriptedChannel()
         channel.send(0, 1)
         channel.script.put("COMPLETED")
-        with mock.patch("shardy._submit.submit", side_effect=[lost, {"id": "P"}]), self.assertLogs("shardy") as logs, channel.executor(0) as pool:
+        with mock.patch("shardy._pipelines._submit.submit", side_effect=[lost, {"id": "P"}]), self.assertLogs("shardy") as logs, channel.executor(0) as pool:
             self.assertEqual(pool.submit(abs, 1).result(TIMEOUT), 1)
         self.assertRegex(logs.output[0], "again: the orchestrator no longer has their code or data$")

@@ -18,8 +18,8 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _declared
-from shardy._channel import Channel
+from shardy._api._channel import Channel
+from shardy._execution import _declared
 
 from . import deployment
 
@@ -51,7 +51,7 @@ class FilesTest(InDirectory):
             return index, files
 
         spy = mock.patch.object(Channel, "call", autospec=True, side_effect=Channel.call)
-        with mock.patch("shardy._wave.pack", pack), spy as calls, warnings.catch_warnings():
+        with mock.patch("shardy._execution._wave.pack", pack), spy as calls, warnings.catch_warnings():
             warnings.simplefilter("error", shardy.PlatformWarning)
             with shardy.Executor(deployment.with_runtime().client(), **arguments) as pool:
                 results = list(pool.map(function, items, timeout=deployment.TIMEOUT))

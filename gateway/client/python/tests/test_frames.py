@@ -7,8 +7,8 @@ import unittest
 import warnings
 from typing import Any
 
-from shardy._codec import DecodeError, EncodeError, decode, encode
-from shardy._compounds import COMPOUNDS, compound_name
+from shardy._values._codec import DecodeError, EncodeError, decode, encode
+from shardy._values._compounds import COMPOUNDS, compound_name
 
 from . import frames
 

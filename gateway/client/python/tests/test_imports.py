@@ -11,9 +11,10 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _calls, _installed
-from shardy._choice import Catalog
-from shardy._packages import read_packages
+from shardy._analysis import _installed
+from shardy._analysis._choice import Catalog
+from shardy._analysis._packages import read_packages
+from shardy._functions import _calls
 
 from . import deployment, native
 

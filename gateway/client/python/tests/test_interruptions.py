@@ -7,7 +7,7 @@ import unittest
 from unittest import mock
 
 import shardy
-from shardy import _waiting
+from shardy._api import _waiting
 
 from . import deployment
 from .program import echo

@@ -7,7 +7,9 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import Options, _joblib, _scheduler
+from shardy import Options
+from shardy._execution import _scheduler
+from shardy._integrations import _joblib
 
 from .test_runs import FakeOrchestrator
 

@@ -6,10 +6,10 @@ import random
 import unittest
 import warnings
 
-from shardy._codec import DecodeError, encode
-from shardy._job_text import MAX_PRINTED
-from shardy._notices import Notices, split_notes
-from shardy._pages import join_pages, read_page, with_lengths, write_page
+from shardy._execution._notices import Notices, split_notes
+from shardy._job._pages import join_pages, read_page, with_lengths, write_page
+from shardy._job._text import MAX_PRINTED
+from shardy._values._codec import DecodeError, encode
 
 
 def with_length(value: object) -> list[bytes]:

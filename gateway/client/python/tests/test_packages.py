@@ -7,7 +7,7 @@ import unittest
 from unittest import mock
 
 import shardy
-from shardy._packages import read_packages
+from shardy._analysis._packages import read_packages
 
 from . import deployment
 

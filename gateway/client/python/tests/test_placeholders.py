@@ -15,7 +15,9 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _calls, _notices, _plugins, _singletons, _traits
+from shardy._analysis import _singletons, _traits
+from shardy._execution import _notices, _plugins
+from shardy._functions import _calls
 
 from . import deployment, native
 
@@ -28,7 +30,7 @@ def imported(text: str) -> Iterator[Any]:
     """Import a text as the only module of a program. The tests' own modules would count as its parts otherwise."""
     directory = deployment.directory()
     (directory / "planned.py").write_text(text)
-    with mock.patch.object(sys, "path", [str(directory), *sys.path]), mock.patch("shardy._modules.is_own", "planned".__eq__):
+    with mock.patch.object(sys, "path", [str(directory), *sys.path]), mock.patch("shardy._analysis._modules.is_own", "planned".__eq__):
         try:
             yield importlib.import_module("planned")
         finally:
@@ -174,7 +176,7 @@ class PlaceholderTest(unittest.TestCase):
         found = {name for detail in details for name in (*_singletons.stored_singletons(detail), *_plugins.extensions(detail))}
         self.assertEqual(found, set())
 
-    @mock.patch("shardy._plugins._looked_up", set())
+    @mock.patch("shardy._execution._plugins._looked_up", set())
     def test_workers_cannot_fill_the_cache_of_encodings(self) -> None:
         with mock.patch("codecs.lookup", side_effect=LookupError) as lookup:
             found = [text for n in range(_plugins.MAX_ENCODINGS + 1) for text in _plugins.extensions(f"encoding e{n}")]

@@ -27,7 +27,7 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _content
+from shardy._pipelines import _content
 
 from . import deployment
 

@@ -17,8 +17,8 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _pool, _process_map
-from shardy._wire import Message
+from shardy._api._wire import Message
+from shardy._integrations import _pool, _process_map
 
 from . import deployment
 from .deployment import wait_for

@@ -41,7 +41,7 @@ def upload():
 MAIN = """
 import json, os, types, warnings, settings, shardy
 from settings import options
-from shardy._channel import Channel
+from shardy._api._channel import Channel
 
 def record(channel, procedure, request, *args, call=Channel.call, **keywords):
     with open("requests", "a") as file:

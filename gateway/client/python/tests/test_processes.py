@@ -6,7 +6,10 @@ import textwrap
 import unittest
 
 import shardy
-from shardy import _calls, _codec, _outcomes
+from shardy._api import _wire
+from shardy._execution import _outcomes
+from shardy._functions import _calls
+from shardy._values import _codec
 
 from . import deployment
 from .program import echo
@@ -97,6 +100,23 @@ class ForkTest(unittest.TestCase):
 
 
 class PickleTest(unittest.TestCase):
+    def test_pickles_of_earlier_releases_are_read(self) -> None:
+        stored = {
+            "_client.Program": shardy.Program,
+            "_codec.EncodeError": _codec.EncodeError,
+            "_disclosure.Preview": shardy.Preview,
+            "_errors.Failure": shardy.Failure,
+            "_inputs.Chunk": shardy.Chunk,
+            "_options.Options": shardy.Options,
+            "_outcomes._new_remote_error": _outcomes._new_remote_error,
+            "_progress.Progress": shardy.Progress,
+            "_report.Report": shardy.Report,
+            "_wire.BlobRef": _wire.BlobRef,
+        }
+        for path, definition in stored.items():
+            module, name = path.split(".")
+            self.assertIs(pickle.loads(f"cshardy.{module}\n{name}\n.".encode()), definition)
+
     def test_errors_can_leave_a_process(self) -> None:
         failure = shardy.Failure(chunk=1, origin="a.txt", job="j", cause="trap", stderr="oops", status="trap")
         errors: list[shardy.Error] = [

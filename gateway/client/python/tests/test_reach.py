@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from shardy import _effects, _installed, _reach
+from shardy._analysis import _effects, _installed, _reach
 
 from .test_credentials import DOUBLE, Outcome, run
 

@@ -15,14 +15,15 @@ from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _joblib, _scheduler
-from shardy._batching import MAX_SIZE, TARGET_FUEL
-from shardy._codec import decode, encode
-from shardy._hold import HOLD_SECONDS
-from shardy._pages import with_lengths, write_page
-from shardy._report import AGREED
-from shardy._stop import Stop
-from shardy._wire import BlobRef, Message, from_base64, to_base64
+from shardy._api._stop import Stop
+from shardy._api._wire import BlobRef, Message, from_base64, to_base64
+from shardy._execution import _scheduler
+from shardy._execution._batching import MAX_SIZE, TARGET_FUEL
+from shardy._integrations import _joblib
+from shardy._job._pages import with_lengths, write_page
+from shardy._pipelines._hold import HOLD_SECONDS
+from shardy._pipelines._report import AGREED
+from shardy._values._codec import decode, encode
 
 from . import test_corrections
 from .deployment import wait_for

@@ -7,8 +7,8 @@ import unittest
 from typing import Any
 
 from shardy import TransferError
-from shardy._definitions import is_defined_in
-from shardy._traits import own_traits
+from shardy._analysis._definitions import is_defined_in
+from shardy._analysis._traits import own_traits
 
 from . import deployment, native
 

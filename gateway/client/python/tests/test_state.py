@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 from unittest import mock
 
-from shardy import _codec
+from shardy._values import _codec
 
 from . import deployment
 from .native import prepare, run_batch

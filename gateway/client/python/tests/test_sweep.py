@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 import shardy
-from shardy import _inputs, _sweep
+from shardy._pipelines import _inputs, _sweep
 
 from . import deployment
 from .program import echo

@@ -15,7 +15,7 @@ import (
 // maxSettingsBytes is the size above which a file is data, in which a word such as "password" means nothing.
 const maxSettingsBytes = 64 << 10
 
-// These rules correspond to those of the Python client's _secrets.py, and are tested with the same examples.
+// These rules correspond to those of the Python client's _analysis/_secrets.py, and are tested with the same examples.
 var (
 	// Each format begins with a literal, which makes the search fast.
 	keyFormats = []*regexp.Regexp{
