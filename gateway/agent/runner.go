@@ -24,6 +24,19 @@ type Task struct {
 	Timeout   time.Duration // 0 selects the runner's default
 
 	wait *coreWait // nil for a benchmark
+	// batch may be nil. Otherwise a SandboxPool returns the result of the batch's last task.
+	batch sandbox.Batch
+}
+
+func (t Task) forSandbox() sandbox.Task {
+	return sandbox.Task{
+		Module:    t.Module,
+		Shared:    t.Shared,
+		Input:     t.Input,
+		FuelLimit: t.FuelLimit,
+		MaxOutput: t.MaxOutput,
+		Timeout:   t.Timeout,
+	}
 }
 
 // Result is the outcome of running a module on an input. It is deterministic: every machine
@@ -144,18 +157,15 @@ func (p *SandboxPool) runIn(ctx context.Context, s *sandbox.Sandbox, t Task) (Re
 			return Result{}, err
 		}
 	}
-	r, err := s.Run(ctx, sandbox.Task{
-		Module:    t.Module,
-		Shared:    t.Shared,
-		Input:     t.Input,
-		FuelLimit: t.FuelLimit,
-		MaxOutput: t.MaxOutput,
-		Timeout:   t.Timeout,
-	})
+	r, err := s.RunBatch(ctx, t.forSandbox(), t.batch)
 	if err != nil {
 		return Result{}, err
 	}
-	return Result{Status: statusOf(r.Status), Fuel: r.FuelUsed, Output: r.Output, Cause: r.Detail, Stderr: r.Errors}, nil
+	return resultOf(r), nil
+}
+
+func resultOf(r sandbox.Result) Result {
+	return Result{Status: statusOf(r.Status), Fuel: r.FuelUsed, Output: r.Output, Cause: r.Detail, Stderr: r.Errors}
 }
 
 func statusOf(s sandbox.Status) eventv1.ResultStatus {

@@ -38,7 +38,7 @@ type taskTable struct {
 	outbox   outbox               // guarded by mu
 
 	runners   int    // the limit for running; guarded by mu
-	running   int    // tasks between dequeue and finish; guarded by mu
+	running   int    // runners between dequeue and finish; guarded by mu
 	loops     int    // goroutines in runLoop; guarded by mu
 	startLoop func() // starts another of them; nil before Run; guarded by mu
 	heldBytes uint64 // the sum of taskBytes over byToken; guarded by mu
@@ -129,8 +129,9 @@ func (tt *taskTable) runLoop(ctx context.Context) {
 		if it == nil {
 			return
 		}
-		r, began, err := tt.run(run, it)
-		tt.finish(it, r, began, err)
+		b := tt.newBatch(it)
+		r, err := tt.run(run, b)
+		tt.finish(b, r, err)
 	}
 }
 
@@ -167,45 +168,49 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 
 // canStart reports whether a runner may take a task from the queue. The caller holds mu.
 func (tt *taskTable) canStart() bool {
-	return len(tt.queue) > 0 && tt.outputs <= maxSpareBytes && tt.running < tt.runners && !tt.pause.paused()
+	return len(tt.queue) > 0 && tt.running < tt.runners && !tt.onHold()
 }
 
-// run runs a task. began is the time at which its module was ready.
-func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began time.Time, _ error) {
+// onHold reports whether no task may start, even if a runner is free. The caller holds mu.
+func (tt *taskTable) onHold() bool { return tt.outputs > maxSpareBytes || tt.pause.paused() }
+
+// task returns the request to run a task. The caller holds taskTable.mu, unless the task is running.
+func (it *heldTask) task(shared *sandbox.Shared) Task {
 	m := it.first
-	t := Task{
+	return Task{
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: it.input,
-		FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
+		Shared: shared, FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
 		Timeout: time.Duration(m.GetExecutionTimeoutMs()) * time.Millisecond,
 		wait:    &it.wait,
 	}
+}
+
+// run runs the first task of a batch and any that follow it. It returns the result of the task that ran last.
+func (tt *taskTable) run(ctx context.Context, b *batch) (Result, error) {
 	blobs := tt.agent.blobs
-	t.Shared = blobs.shared(m.GetShared(), m.GetMirrors())
-	module := blobRef{
-		name:         t.Module,
-		ticket:       m.GetModuleTicket(),
-		mirrors:      m.GetMirrors(),
-		mirrorTicket: m.GetModuleMirrorTicket(),
-	}
 	for retried := false; ; retried = true {
+		m, t := b.members[0].held.first, b.members[0].task
+		module := blobRef{
+			name:         t.Module,
+			ticket:       m.GetModuleTicket(),
+			mirrors:      m.GetMirrors(),
+			mirrorTicket: m.GetModuleMirrorTicket(),
+		}
 		if err := blobs.load(ctx, module); err != nil {
-			return Result{}, began, err
+			return Result{}, err
 		}
-		if tt.agent.pool != nil {
+		if tt.agent.pool != nil { // Any other Runner expects the result of the task that it was given.
 			if err := blobs.prefetch(ctx, t.Shared, m); err != nil {
-				return Result{}, began, fmt.Errorf("shared data: %w", err)
+				return Result{}, fmt.Errorf("shared data: %w", err)
 			}
+			t.batch = b
 		}
-		began = time.Now()
+		b.began = time.Now()
 		r, err := tt.agent.cfg.Runner.Run(ctx, t)
-		if errors.Is(err, sandbox.ErrNotLoaded) && !retried {
-			blobs.forget(t.Module) // the runner has evicted the module
-			continue
+		if !errors.Is(err, sandbox.ErrNotLoaded) || retried {
+			return r, err
 		}
-		if err == nil && tt.agent.cfg.Dishonesty != nil {
-			tt.agent.cfg.Dishonesty(t, &r)
-		}
-		return r, began, err
+		blobs.forget(t.Module) // the runner has evicted the module
 	}
 }
 
@@ -229,39 +234,64 @@ func (tt *taskTable) reportDownload(name [32]byte) {
 	}
 }
 
-// finish sends a task's result to the orchestrator, or reports that the task failed.
-func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) {
-	var result *workerv1.TaskResult
-	var out sentResult
-	if err == nil {
-		result, out, err = tt.signResult(it, it.first, r)
-	}
+// finish ends a batch with the result or the failure of its running task.
+func (tt *taskTable) finish(b *batch, r Result, err error) {
+	o := tt.signOutcome(b.members[0], r, err)
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	if err == nil && it.assign != it.first { // This is rare, so the first signature is made without the lock.
-		result, out, err = tt.signResult(it, it.assign, r)
-	}
-	it.stop()
-	it.stop = nil
+	o.task.stop()
+	o.task.stop = nil
 	tt.running--
+	tt.record(o, time.Since(b.began))
+}
+
+// An outcome is a task's signed result, or its failure.
+type outcome struct {
+	task    *heldTask
+	result  Result
+	message *workerv1.TaskResult
+	sent    sentResult
+	err     error
+}
+
+// signOutcome signs the result of a task that has not failed. It is slow, so the caller does not hold mu.
+func (tt *taskTable) signOutcome(m batchMember, r Result, err error) outcome {
+	o := outcome{task: m.held, result: r, err: err}
+	if err != nil {
+		return o
+	}
+	if alter := tt.agent.cfg.Dishonesty; alter != nil {
+		alter(m.task, &o.result)
+	}
+	o.message, o.sent, o.err = tt.signResult(m.held, m.held.first, o.result)
+	return o
+}
+
+// record sends a task's result to the orchestrator, or reports that the task failed. took is the time for which the
+// task occupied its runner. The caller holds mu.
+func (tt *taskTable) record(o outcome, took time.Duration) {
+	it := o.task
+	if o.err == nil && it.assign != it.first { // This is rare, so the first signature is made without the lock.
+		o.message, o.sent, o.err = tt.signResult(it, it.assign, o.result)
+	}
 	it.input = nil
 	switch {
 	case it.cancelled:
 		return
-	case err != nil:
-		tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", err)
+	case o.err != nil:
+		tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", o.err)
 		tt.stats.Failed++
-		tt.agent.health.setError(fmt.Errorf("a task failed: %w", err))
-		it.failure = err
+		tt.agent.health.setError(fmt.Errorf("a task failed: %w", o.err))
+		it.failure = o.err
 	default:
-		it.result = result
-		it.output = r.Output
-		tt.outputs += len(r.Output)
-		tt.outbox.put(it.assign.GetToken(), out)
+		it.result = o.message
+		it.output = o.result.Output
+		tt.outputs += len(it.output)
+		tt.outbox.put(it.assign.GetToken(), o.sent)
 		if payment := tt.agent.cfg.Payment; payment != nil {
-			payment.Record(it.assign.GetJob(), r.Fuel)
+			payment.Record(it.assign.GetJob(), o.result.Fuel)
 		}
-		tt.meter.ran(len(r.Output), time.Since(began))
+		tt.meter.ran(len(it.output), took)
 		tt.adjustCredits()
 	}
 	if tt.session != nil { // Otherwise attach reports the task.

@@ -52,6 +52,10 @@ func Child(in io.Reader, out io.Writer) error {
 	// meanwhile. Automatic collection is therefore disabled, except when the heap approaches the
 	// memory limit.
 	debug.SetGCPercent(-1)
+	// A running module cannot be preempted, and a timer must be able to end its batch.
+	if runtime.GOMAXPROCS(0) < 2 {
+		runtime.GOMAXPROCS(2)
+	}
 	s := &childServer{in: bufio.NewReaderSize(in, 64<<10), out: bufio.NewWriterSize(out, 64<<10)}
 	if err := s.configure(); err != nil {
 		return ignoreEOF(err)
@@ -126,7 +130,7 @@ func (s *childServer) serve() error {
 		}
 		// A compilation may have left almost nothing of its CPU time, and shared data can have many parts. The
 		// limit of a run has enough to spare for the next frame.
-		if kind != frameRun {
+		if kind != frameRun && kind != frameBatch {
 			if err := limitCPU(transferSeconds); err != nil {
 				return err
 			}
@@ -218,25 +222,43 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 		s.shared = append(s.shared, payload...)
 		return s.reply(nil)
 	case frameRun:
-		r, err := decodeRun(payload)
+		r, err := s.decodeRun(payload)
 		if err != nil {
 			return err
 		}
-		if r.withShared {
-			r.shared = s.shared
-		}
-		if err := limitCPU(uint64(r.seconds)*uint64(runtime.NumCPU()) + 4); err != nil {
+		if err := limitRun(r.seconds); err != nil {
 			return err
 		}
-		err = s.engine.run(r, func(v Result) error {
-			return s.send(frameVerdict, []byte{byte(s.engine.fallbacks(r))}, encodeVerdict(v), v.Output)
-		})
-		if errors.Is(err, errPipe) || err == nil {
-			return err
-		}
-		return s.reply(err)
+		return s.reportFailure(s.engine.run(r, func(v Result) error { return s.send(frameVerdict, s.verdict(r, v)...) }))
+	case frameBatch:
+		return s.runBatch(payload)
 	}
 	return fmt.Errorf("%w: request %q", ErrProtocol, kind)
+}
+
+// decodeRun decodes a run frame, and adds the shared data that it asks for.
+func (s *childServer) decodeRun(payload []byte) (runRequest, error) {
+	r, err := decodeRun(payload)
+	if r.withShared {
+		r.shared = s.shared
+	}
+	return r, err
+}
+
+// limitRun grants the CPU time for a run with the given time limit.
+func limitRun(seconds uint32) error { return limitCPU(uint64(seconds)*uint64(runtime.NumCPU()) + 4) }
+
+// verdict returns the parts of a verdict frame.
+func (s *childServer) verdict(r runRequest, v Result) [][]byte {
+	return [][]byte{{byte(s.engine.fallbacks(r))}, encodeVerdict(v), v.Output}
+}
+
+// reportFailure sends the error of a run, if there is one and the parent can be reached.
+func (s *childServer) reportFailure(err error) error {
+	if errors.Is(err, errPipe) || err == nil {
+		return err
+	}
+	return s.reply(err)
 }
 
 func (s *childServer) reply(err error) error {

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"bytes"
 	"os"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +18,9 @@ const (
 	// trimInterval is the number of tasks after which a cleaner again releases the pages that the
 	// last task left blank, so that one large task does not slow down all the small ones after it.
 	trimInterval = 128
+	// choiceLifetime is how long a choice of pages is reused. Asking the kernel for the resident pages costs as much as
+	// a tiny task, while a task that faults in many new pages takes longer than this.
+	choiceLifetime = time.Millisecond
 )
 
 var (
@@ -30,8 +34,9 @@ var (
 // Every page is treated in one of these two ways, so the choice affects only speed. In particular,
 // a page that was swapped out is not resident, but still holds data.
 type cleaner struct {
-	keep  []byte // for each page, 1 to overwrite it and 0 to release it
-	tasks int
+	keep   []byte    // for each page, 1 to overwrite it and 0 to release it
+	chosen time.Time // when keep was set
+	tasks  int
 }
 
 // clear removes everything that was written to a memory, which must be a private mapping. Each page
@@ -66,6 +71,12 @@ func clearPages(memory, keep []byte) bool {
 
 // choosePages sets c.keep. The pages from first to end do not count.
 func (c *cleaner) choosePages(memory []byte, first, end int) bool {
+	// A trim may release pages that every task touches, so the task after it chooses again too.
+	if c.tasks%trimInterval > 1 && time.Since(c.chosen) < choiceLifetime {
+		c.tasks++
+		return true
+	}
+	c.chosen = time.Now()
 	if c.keep == nil {
 		c.keep = make([]byte, len(memory)/pageSize)
 	}

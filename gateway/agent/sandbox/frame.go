@@ -8,8 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
-// A frame consists of a kind (1 byte), a length (4 bytes, little-endian) and a payload. Every
-// request has exactly one response, so at most one frame is in flight in each direction.
+// A frame consists of a kind (1 byte), a length (4 bytes, little-endian) and a payload. A batch
+// has two responses, and every other request has one. The next request is sent after they have arrived.
 const (
 	frameConfig byte = 'C' // childConfig
 	frameLoad   byte = 'L' // module hash, module bytes
@@ -19,9 +19,12 @@ const (
 	frameShare  byte = 'S' // size of new shared data, which replaces the old; parts follow
 	framePart   byte = 'P' // next part of the shared data
 	frameRun    byte = 'R' // Task.header, input
+	frameBatch  byte = 'B' // a frame R for each task; see batch.go
+	noFrame     byte = 0   // stands for the wait for a batch's second response, and is never sent
 
 	// the response to all requests but R. For C it holds the Confinement, for L one byte if there is a
-	// new cache entry, and for F the next part of that entry, or nothing at its end.
+	// new cache entry, and for F the next part of that entry, or nothing at its end. For B it holds a frame V for
+	// each finished task, and the response to the next task follows as if that had been sent with R.
 	frameDone byte = 'K'
 	// the response to R: a native.Fallback, status, fuel, the sizes of the detail and of the standard error, the length of
 	// the trace, those two texts, the trace, and the output
@@ -44,14 +47,17 @@ const (
 	flagTrace       = 16
 )
 
-func writeFrame(w io.Writer, kind byte, parts ...[]byte) error {
-	size := 0
+func payloadSize(parts [][]byte) (size int) {
 	for _, p := range parts {
 		size += len(p)
 	}
+	return size
+}
+
+func writeFrame(w io.Writer, kind byte, parts ...[]byte) error {
 	var h [frameHeaderSize]byte
 	h[0] = kind
-	binary.LittleEndian.PutUint32(h[1:], uint32(size))
+	binary.LittleEndian.PutUint32(h[1:], uint32(payloadSize(parts)))
 	if _, err := w.Write(h[:]); err != nil {
 		return err
 	}
@@ -87,6 +93,23 @@ func readPayload(r io.Reader, buf []byte, size uint32, limit uint64) ([]byte, er
 		return nil, err
 	}
 	return buf, nil
+}
+
+// splitFrames returns the payloads of consecutive frames of one kind. They share the memory of b.
+func splitFrames(b []byte, kind byte) (payloads [][]byte, _ error) {
+	for len(b) > 0 {
+		if len(b) < frameHeaderSize || b[0] != kind {
+			return nil, fmt.Errorf("%w: malformed batch", ErrProtocol)
+		}
+		size := binary.LittleEndian.Uint32(b[1:])
+		b = b[frameHeaderSize:]
+		if uint64(size) > uint64(len(b)) {
+			return nil, fmt.Errorf("%w: malformed batch", ErrProtocol)
+		}
+		payloads = append(payloads, b[:size])
+		b = b[size:]
+	}
+	return payloads, nil
 }
 
 // header returns the fixed-size part of a run frame. The input follows it.

@@ -130,10 +130,7 @@ func (c *child) roundTrip(ctx context.Context, kind byte, parts ...[]byte) ([]by
 
 func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	defer runtime.KeepAlive(parts) // The pipe may refer to their pages until the child has answered.
-	if err := writeFrame(c.writer, kind, parts...); err != nil {
-		return nil, c.exitError(err)
-	}
-	if err := c.writer.Flush(); err != nil {
+	if err := c.send(kind, parts...); err != nil {
 		return nil, c.exitError(err)
 	}
 	answer, size, err := readHeader(c.reader)
@@ -144,13 +141,24 @@ func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	if err != nil {
 		return nil, c.exitError(err)
 	}
+	wantsVerdict := kind == frameRun || kind == noFrame
 	switch {
 	case answer == frameError:
 		return nil, decodeError(payload)
-	case answer == frameVerdict && kind == frameRun, answer == frameDone && kind != frameRun:
+	case answer == frameVerdict && wantsVerdict, answer == frameDone && !wantsVerdict:
 		return payload, nil
 	}
 	return nil, fmt.Errorf("%w: response %q to request %q", ErrProtocol, answer, kind)
+}
+
+func (c *child) send(kind byte, parts ...[]byte) error {
+	if kind == noFrame {
+		return nil
+	}
+	if err := writeFrame(c.writer, kind, parts...); err != nil {
+		return err
+	}
+	return c.writer.Flush()
 }
 
 // exitError waits for a child whose pipe broke to exit, and returns an error that describes the

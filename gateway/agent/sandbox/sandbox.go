@@ -2,7 +2,8 @@
 // limit is exceeded. No module can therefore block, crash or starve the calling process.
 //
 // A [Sandbox] has one child and runs one task at a time; concurrent calls wait. The only way to
-// stop a running task is to kill the child.
+// stop a running task is to kill the child. [Sandbox.RunBatch] passes several tiny tasks to the
+// child in one request.
 //
 // The child has an empty environment and needs nothing but its three pipes. On Linux it has limits
 // on memory and CPU time, and is confined with Landlock and seccomp before it receives a module. On
@@ -201,7 +202,12 @@ func (s *Sandbox) Reload(ctx context.Context, name [32]byte) error {
 // error is a failure of this worker: ErrTimeout, ErrMemory, ErrStackOverflow, ErrKilled,
 // ErrCrashed, ErrCompile, ErrClosed or the cause of ctx. If such a failure interrupts the run, the
 // child has been killed and reaped by the time Run returns.
-func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
+func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) { return s.RunBatch(ctx, t, nil) }
+
+// RunBatch runs t, and then as many tasks of b as fit into BatchTime. It returns what [Sandbox.Run] would for the task
+// that was in progress when the batch ended, whose Timeout counts from that moment. The end of ctx kills the child, so
+// ctx should stand for t until b.End is called, and for the task in progress afterwards. b may be nil.
+func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error) {
 	t, err := s.checkTask(t)
 	if err != nil {
 		return Result{}, err
@@ -216,27 +222,57 @@ func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
 		return Result{}, fmt.Errorf("%w: %x", ErrNotLoaded, t.Module)
 	}
 	mayKeepWeights := t.Shared != nil && s.child != nil && s.child.shared == t.Shared.Name
-	result, err := s.run(ctx, t, module)
+	if err := s.prepareChild(ctx, t, module); err != nil {
+		return Result{}, err
+	}
+	var result Result
+	if tasks := s.takeBatch(t, b); len(tasks) == 0 {
+		result, err = s.awaitVerdict(ctx, t, frameRun, t.header(), t.Input)
+	} else {
+		results, failure := s.sendBatch(ctx, tasks)
+		b.End(results)
+		if failure != nil { // Any of the tasks may be the cause, so none is blamed.
+			return s.run(ctx, t, module)
+		}
+		t = tasks[len(results)]
+		mayKeepWeights = mayKeepWeights || t.Shared != nil && len(results) > 0
+		result, err = s.awaitVerdict(ctx, t, noFrame)
+	}
 	if mayKeepWeights && (errors.Is(err, ErrCrashed) || errors.Is(err, ErrKilled)) { // See weights.go.
 		return s.run(ctx, t, module)
 	}
 	return result, err
 }
 
-// run makes one attempt at a task. The caller holds s.token.
+// run makes one attempt at a task on its own. The caller holds s.token.
 func (s *Sandbox) run(ctx context.Context, t Task, module []byte) (Result, error) {
+	if err := s.prepareChild(ctx, t, module); err != nil {
+		return Result{}, err
+	}
+	return s.awaitVerdict(ctx, t, frameRun, t.header(), t.Input)
+}
+
+// prepareChild makes sure that a child has a task's module and shared data. The caller holds s.token.
+func (s *Sandbox) prepareChild(ctx context.Context, t Task, module []byte) error {
 	if err := s.load(ctx, t.Module, module); err != nil {
-		return Result{}, err
+		return err
 	}
-	if err := s.sendShared(ctx, t.Shared); err != nil {
-		return Result{}, err
-	}
+	return s.sendShared(ctx, t.Shared)
+}
+
+// awaitVerdict sends a request, and waits for the result of t within its time limit. The caller holds s.token.
+func (s *Sandbox) awaitVerdict(ctx context.Context, t Task, kind byte, parts ...[]byte) (Result, error) {
 	ctx, cancel := s.withLimit(ctx, t.Timeout)
 	defer cancel()
-	reply, err := s.exchange(ctx, frameRun, t.header(), t.Input)
+	reply, err := s.exchange(ctx, kind, parts...)
 	if err != nil {
 		return Result{}, fmt.Errorf("run: %w", err)
 	}
+	return s.decodeReply(ctx, t, reply)
+}
+
+// decodeReply decodes the payload of a frameVerdict.
+func (s *Sandbox) decodeReply(ctx context.Context, t Task, reply []byte) (Result, error) {
 	if len(reply) == 0 {
 		return Result{}, fmt.Errorf("%w: empty verdict", ErrProtocol)
 	}
