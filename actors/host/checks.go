@@ -93,7 +93,7 @@ func (h checksHost) HasEligibleWorker(
 }
 
 func (h checksHost) ChunkSpec(x actors.SubmitChunks) (*eventv1.JobSpec, error) {
-	manifest, err := h.chunks.get(x.Manifest)
+	manifest, err := h.chunks.manifest(x.Manifest)
 	if err != nil {
 		return nil, err
 	}

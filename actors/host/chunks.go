@@ -234,7 +234,7 @@ func (c *chunkRunner) commandJobs(
 }
 
 // manifest returns the content of a manifest. It caches the latest one, because a large manifest is
-// needed again for every batch of chunks that is submitted.
+// needed again for every batch of chunks that is submitted, and for every chunk that a sample checks early.
 func (c *chunkRunner) manifest(ref *eventv1.BlobRef) ([]byte, error) {
 	c.mu.Lock()
 	last, data := c.lastSum, c.lastManifest
