@@ -83,7 +83,7 @@ func (b *batch) Take() []sandbox.Task {
 	return followers
 }
 
-// End implements sandbox.Batch. It reports the finished tasks together, so that their results share a write.
+// End implements sandbox.Batch. It signs and queues the results of the finished tasks.
 func (b *batch) End(results []sandbox.Result) {
 	finished := b.advance(len(results))
 	if len(finished) == 0 {
@@ -101,6 +101,9 @@ func (b *batch) End(results []sandbox.Result) {
 	defer tt.mu.Unlock()
 	for _, o := range outcomes {
 		tt.record(o, took)
+	}
+	if tt.session != nil {
+		tt.session.writeSoon() // The running task has usually finished too.
 	}
 }
 

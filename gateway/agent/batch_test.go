@@ -1,11 +1,15 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
+	"io"
 	"math/big"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"sync"
@@ -15,6 +19,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
+	"github.com/shardy-network/orchestrator/gateway/socket"
+	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -22,7 +28,7 @@ import (
 // whose tokens start at 0.
 func queueTinyTasks(t *testing.T, cfg Config, module [32]byte, n int) *taskTable {
 	t.Helper()
-	cfg.Server = "http://shardy.invalid"
+	cfg.Server = cmp.Or(cfg.Server, "http://shardy.invalid")
 	cfg.Key = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	a, err := New(cfg)
 	if err != nil {
@@ -128,6 +134,55 @@ func TestCancellationInABatchAffectsOnlyItsTask(t *testing.T) {
 				t.Errorf("task %d, early %t: %d tasks are held, and %d run", cancelled, early, len(tt.byToken), tt.running)
 			}
 		}
+	}
+}
+
+// The agent expects a result soon and holds the messages back for it, but the task in progress never ends.
+func TestMessagesDoNotWaitForALongTask(t *testing.T) {
+	accepted := make(chan *socket.Conn, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if conn, err := socket.Accept(w, r, wire.Subprotocol, nil, socket.Options{}); err == nil {
+			accepted <- conn
+		}
+	}))
+	defer server.Close()
+	module := [32]byte{1}
+	tt := queueTinyTasks(t, Config{Server: server.URL, Runner: &stubRunner{}, Runners: 1}, module, 1)
+	defer tt.agent.writers.Close()
+	s, err := tt.agent.connect(t.Context(), gatewayAddr{base: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.conn.Close()
+	conn := <-accepted
+	defer conn.Close()
+	conn.SetReadDeadline(time.Now().Add(time.Minute))
+	receive := func() *workerv1.FromWorker {
+		t.Helper()
+		_, body, err := conn.Next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, _ := io.ReadAll(body) // A partial message fails to decode.
+		m, err := wire.DecodeFromWorker(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	tt.attach(s)
+	receive() // the acknowledgement of the first task
+
+	tt.add(&workerv1.TaskAssign{Token: 1, Module: module[:]}, nil, 0)
+	if m := receive(); !slices.Equal(m.GetTaskAck().GetTokens(), []uint64{1}) {
+		t.Fatalf("got %v, want the acknowledgement of the second task", m)
+	}
+	first, _ := tt.dequeue(t.Context())
+	b := tt.newBatch(first)
+	b.Take()
+	b.End([]sandbox.Result{{Status: sandbox.OK, FuelUsed: 7}})
+	if m := receive(); m.GetTaskResult().GetFuel() != 7 {
+		t.Fatalf("got %v, want the result of the first task", m)
 	}
 }
 

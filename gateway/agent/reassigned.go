@@ -26,6 +26,7 @@ func (tt *taskTable) continueAs(m *workerv1.TaskAssign) bool {
 	tt.byToken[m.GetToken()] = it
 	tt.heldBytes += taskBytes(m)
 	tt.session.queueAck(m.GetToken())
+	tt.session.writeNow()
 	return true
 }
 

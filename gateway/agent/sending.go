@@ -17,13 +17,28 @@ import (
 // acknowledgements, or be sent after their tasks were cancelled.
 const resultWindow = 512 << 10
 
-// queueAck schedules the acknowledgement of a task. The caller holds taskTable.mu.
-func (s *session) queueAck(token uint64) {
-	s.acks[token] = struct{}{}
-	s.conn.Kick()
+// writeDelay is the longest time for which messages wait to share the write of a result that is expected at once.
+// It is far below any deadline for an acknowledgement.
+const writeDelay = 5 * time.Millisecond
+
+// writeNow makes the connection write the queued acknowledgements and results.
+func (s *session) writeNow() { s.conn.Kick() }
+
+// writeSoon calls writeNow within writeDelay.
+func (s *session) writeSoon() {
+	if s.writeDue.Swap(true) {
+		return
+	}
+	time.AfterFunc(writeDelay, func() {
+		s.writeDue.Store(false)
+		s.writeNow()
+	})
 }
 
-// queueResult schedules the sending of a task's result. The caller holds taskTable.mu.
+// queueAck adds the acknowledgement of a task to the next write. The caller holds taskTable.mu.
+func (s *session) queueAck(token uint64) { s.acks[token] = struct{}{} }
+
+// queueResult adds a task's result to the next write. The caller holds taskTable.mu.
 func (s *session) queueResult(it *heldTask) {
 	switch {
 	case it.queued:
@@ -34,7 +49,6 @@ func (s *session) queueResult(it *heldTask) {
 		s.results = append(s.results, it)
 	}
 	it.queued = true
-	s.conn.Kick()
 }
 
 // canResume reports whether the orchestrator has the start of a task's output. The caller holds

@@ -39,6 +39,7 @@ type session struct {
 	left           atomic.Bool             // the session was ended because of the agent's pace
 	paceCheck      chan struct{}           // has capacity 1; makes watch call checkPace
 	silent         atomic.Bool             // the session was closed because the orchestrator stopped responding
+	writeDue       atomic.Bool             // the timer of writeSoon is running
 	gpuBenchmarked atomic.Bool             // a GPU benchmark ran, and its result has not arrived yet
 	background     sync.WaitGroup          // goroutines that answer benchmarks or move to another orchestrator
 	moving         bool                    // a move has started; owned by the reading goroutine

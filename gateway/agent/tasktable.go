@@ -94,6 +94,7 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 	if it := tt.byToken[m.GetToken()]; it != nil {
 		tt.session.queueAck(m.GetToken())
 		tt.report(tt.session, it)
+		tt.session.writeNow()
 		return true
 	}
 	if tt.closed || tt.draining {
@@ -118,6 +119,11 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 		tt.session.requestPaceCheck()
 	}
 	tt.session.queueAck(m.GetToken())
+	if run := tt.meter.run.value; run > 0 && run < writeDelay && len(input) <= sandbox.BatchBytes {
+		tt.session.writeSoon() // A result will probably follow, which may make the acknowledgement unnecessary.
+	} else {
+		tt.session.writeNow()
+	}
 	tt.wake.Signal()
 	return true
 }
@@ -243,6 +249,9 @@ func (tt *taskTable) finish(b *batch, r Result, err error) {
 	o.task.stop = nil
 	tt.running--
 	tt.record(o, time.Since(b.began))
+	if tt.session != nil {
+		tt.session.writeNow()
+	}
 }
 
 // An outcome is a task's signed result, or its failure.
@@ -267,7 +276,7 @@ func (tt *taskTable) signOutcome(m batchMember, r Result, err error) outcome {
 	return o
 }
 
-// record sends a task's result to the orchestrator, or reports that the task failed. took is the time for which the
+// record queues a task's result for the next write, or reports that the task failed. took is the time for which the
 // task occupied its runner. The caller holds mu.
 func (tt *taskTable) record(o outcome, took time.Duration) {
 	it := o.task
@@ -299,7 +308,7 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 	}
 }
 
-// report sends a task's result or failure, or else acknowledges the task. The caller holds mu.
+// report queues a task's result or failure, or else its acknowledgement. The caller holds mu.
 func (tt *taskTable) report(s *session, it *heldTask) {
 	switch token := it.assign.GetToken(); {
 	case it.failure != nil:
@@ -473,6 +482,7 @@ func (tt *taskTable) attach(s *session) {
 		it.sentAt = time.Time{}
 		tt.report(s, it)
 	}
+	s.writeNow()
 }
 
 func (tt *taskTable) detach(s *session) {
