@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -24,12 +25,12 @@ const (
 func RefuseOnWindows(feature, remedy string) error { return core.RefuseOnWindows(feature, remedy) }
 
 // CheckFile returns an error if [WriteFile] could not write the named file. It accepts an empty name.
-func CheckFile(name string) error { return core.CheckOutput(name) }
+func CheckFile(name string) error { return submit.CheckOutput(name) }
 
 // WriteFile writes a file as the --output flags do. It replaces a regular file atomically and writes directly to other
 // files, such as pipes.
 func WriteFile(ctx context.Context, name string, data []byte) error {
-	return core.WriteFile(ctx, name, data)
+	return submit.WriteFile(ctx, name, data)
 }
 
 // CleanAddress validates an API address, given as a URL or as host:port, and returns it as a URL.

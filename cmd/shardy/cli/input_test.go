@@ -17,8 +17,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -96,7 +96,7 @@ func TestEveryDirectoryEntryIsProcessedOrReported(t *testing.T) {
 		t.Errorf("the output for a link is %q", got)
 	}
 	s.check("run echo.wasm --split files --input root-link --hidden --detach --json", core.ExitOK, "")
-	var done workcmd.RunResult
+	var done submit.RunResult
 	if err := json.Unmarshal([]byte(s.out), &done); err != nil || done.Chunks != 4 || len(done.Notes) != 3 {
 		t.Errorf("with --hidden: %s, %v", s.out, err)
 	}
@@ -164,7 +164,7 @@ func gzipped(t *testing.T, text string) []byte {
 func TestCompressedInput(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := newScript(t)
-	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", workcmd.MaxInput/1024+2048)
+	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", submit.MaxInput/1024+2048)
 	packed := gzipped(t, large)
 	s.write("twice", gzipped(t, string(gzipped(t, small))))
 	s.check("run echo.wasm --input twice --split lines --detach", core.ExitUsage, "still compressed")
@@ -185,7 +185,7 @@ func TestCompressedInput(t *testing.T) {
 	}
 	s.in = packed
 	s.check("run echo.wasm --split lines --detach --json", core.ExitOK, "")
-	var done workcmd.RunResult
+	var done submit.RunResult
 	if err := json.Unmarshal([]byte(s.out), &done); err != nil || done.InputBytes != len(large) {
 		t.Errorf("from stdin: %s, %v", s.out, err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // TestOutputFlags checks that every flag that names an output file was added with core.OutputFlag,
@@ -50,7 +51,7 @@ func TestOutputIsCheckedFirst(t *testing.T) {
 		if want == "permission denied" && os.Geteuid() == 0 {
 			continue // Root ignores permissions.
 		}
-		if err := core.CheckOutput(name); err == nil || !strings.Contains(err.Error(), want) {
+		if err := submit.CheckOutput(name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // proxyThatAnswers starts a proxy to the script's orchestrator. It handles one procedure with
@@ -96,7 +96,7 @@ func TestMinimumVersionNeedsAReleaseThatEnforcesIt(t *testing.T) {
 func TestRefusalDuringUpload(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := newScript(t)
-	s.write("in", bytes.Repeat([]byte("x"), workcmd.MaxInput))
+	s.write("in", bytes.Repeat([]byte("x"), submit.MaxInput))
 	address, _ := s.proxyThatAnswers("PutBlob", func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -38,7 +38,7 @@ func TestStagesHaveTheirOwnSettings(t *testing.T) {
 		w := stage.Template
 		got = append(got, fmt.Sprint(stage.Name, " ", core.EnumName(stage.Feed), " ", w.FuelLimit, w.MinMemoryBytes >= 128<<20, w.Output.GetMaxBytes() == 99, w.Priority))
 	}
-	want := fmt.Sprintf("run unspecified %d true true 3|program.wasm each %[1]d false false 3|echo.wasm reduce 1000000000 false false 3", workcmd.ProgramFuel)
+	want := fmt.Sprintf("run unspecified %d true true 3|program.wasm each %[1]d false false 3|echo.wasm reduce 1000000000 false false 3", submit.ProgramFuel)
 	if strings.Join(got, "|") != want || string(spec.Stages[0].Template.Module) == string(spec.Stages[1].Template.Module) {
 		t.Errorf("got %q, want %s and different modules", got, want)
 	}

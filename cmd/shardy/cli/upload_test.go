@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -25,11 +26,11 @@ func TestUploadReconnects(t *testing.T) {
 	p.budgets = []int64{100, 1000, 0, 100, 500, 2000, 50}
 	p.mu.Unlock()
 	p.cut()
-	var chunks workcmd.Chunks
+	var chunks submit.Chunks
 	for i := range 60 {
 		chunks.InMemory = append(chunks.InMemory, bytes.Repeat([]byte{byte(i)}, 1000))
 	}
-	refs, err := workcmd.Upload(t.Context(), a, api, &chunks)
+	refs, err := submit.Upload(t.Context(), workcmd.Remote(a, api), &chunks)
 	if err != nil || len(refs) != 60 {
 		t.Fatalf("%d chunks, %v", len(refs), err)
 	}

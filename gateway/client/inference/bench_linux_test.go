@@ -107,8 +107,8 @@ func randomSample(p *plan.Plan) (sample []byte) {
 	return sample
 }
 
-// A job is a network in the form in which a worker receives it.
-type job struct {
+// A benchJob is a network in the form in which a worker receives it.
+type benchJob struct {
 	file           string
 	plan           *plan.Plan
 	module         []byte
@@ -116,12 +116,12 @@ type job struct {
 	sample, result []byte // result is nil until the first engine has run
 }
 
-func newJob(b *testing.B, p *plan.Plan) *job {
+func newJob(b *testing.B, p *plan.Plan) *benchJob {
 	program, memory, err := interpreter.Program(p.Bytes, p.MemoryBytes)
 	if err != nil {
 		b.Fatal(err)
 	}
-	j := &job{plan: p, sample: randomSample(p)}
+	j := &benchJob{plan: p, sample: randomSample(p)}
 	settings := link.Settings{Memory: memory + 128<<20}
 	if size := len(p.Bytes); size > interpreter.MaxInside {
 		settings.Files = []link.File{{Name: interpreter.File, Shared: uint32(size)}}
@@ -139,7 +139,7 @@ func newJob(b *testing.B, p *plan.Plan) *job {
 	return j
 }
 
-func (j *job) measure(b *testing.B, engine string) {
+func (j *benchJob) measure(b *testing.B, engine string) {
 	box := must(sandbox.New(sandbox.Config{Engine: engine, Nice: -1, RunTimeout: 10 * time.Minute}))(b)
 	defer box.Close()
 	name := wasm.Name(j.module)

@@ -1,7 +1,3 @@
-// Package inference runs the plans of neural networks on this machine, in the sandbox that workers
-// use and with the same results. The planner needs that for the constant parts of a network.
-//
-// This package is not offered to other programs, and may change in any release.
 package inference
 
 import (

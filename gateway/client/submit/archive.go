@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 )
 
-// UnpackFiles creates dir with the files and directories of a tar archive.
-func UnpackFiles(dir string, archive []byte) error {
+// unpackFiles creates dir with the files and directories of a tar archive.
+func unpackFiles(dir string, archive []byte) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	return WalkFiles(archive, func(h *tar.Header, content io.Reader) error {
+	return walkFiles(archive, func(h *tar.Header, content io.Reader) error {
 		path := filepath.Join(dir, h.Name)
 		if h.Typeflag == tar.TypeDir {
 			return os.MkdirAll(path, 0o755)
@@ -24,9 +24,9 @@ func UnpackFiles(dir string, archive []byte) error {
 	})
 }
 
-// WalkFiles calls visit for the files and directories of a tar archive. A program can return any bytes, so other
+// walkFiles calls visit for the files and directories of a tar archive. A program can return any bytes, so other
 // entries, names outside the archive's directory, and files larger than the archive are refused.
-func WalkFiles(archive []byte, visit func(h *tar.Header, content io.Reader) error) error {
+func walkFiles(archive []byte, visit func(h *tar.Header, content io.Reader) error) error {
 	entries, left := tar.NewReader(bytes.NewReader(archive)), int64(len(archive))
 	for {
 		h, err := entries.Next()

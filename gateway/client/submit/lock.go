@@ -16,7 +16,7 @@ import (
 const lockPoll = 10 * time.Millisecond
 
 // Locked calls do while no other process changes the set. Commands that share a pipeline write at the same moment.
-func (s *TaskDirs) Locked(ctx context.Context, do func() error) error {
+func (s *taskDirs) Locked(ctx context.Context, do func() error) error {
 	dir := filepath.Join(s.Dir, recordDir)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -16,8 +16,8 @@ import (
 // A job's date derives from a hash of its chunk, and has 1.7 billion possible seconds. Two of 10,000 chunks thus share
 // one with a probability of 3%. A job cannot avoid that, because it knows nothing about the other chunks.
 
-// ReadsClock reports whether a WASI program has code that reads a clock.
-func ReadsClock(program []byte) bool {
+// readsClock reports whether a WASI program has code that reads a clock.
+func readsClock(program []byte) bool {
 	yes, _ := wasmbin.Catch(func() bool {
 		imports := wasmbin.Decode(program, wasmbin.Dialect{Exceptions: true}).Imports
 		return slices.ContainsFunc(imports, func(i wasmbin.Import) bool { return i.Name == "clock_time_get" })
@@ -28,9 +28,9 @@ func ReadsClock(program []byte) bool {
 // maxSeconds limits a Finder's table. So many chunks lack a pair with a probability of 2e-9.
 const maxSeconds = 1 << 18
 
-// A SameSeedFinder looks for one pair of different chunks that start in the same second. The zero value is ready to use, and is
+// A sameSeedFinder looks for one pair of different chunks that start in the same second. The zero value is ready to use, and is
 // safe for concurrent use.
-type SameSeedFinder struct {
+type sameSeedFinder struct {
 	mu      sync.Mutex
 	seen    map[uint64]chunk // by second
 	warning string
@@ -42,7 +42,7 @@ type chunk struct {
 }
 
 // Watch yields the same chunks, and examines each when it is read.
-func (f *SameSeedFinder) Watch(chunks iter.Seq[client.Chunk]) iter.Seq[client.Chunk] {
+func (f *sameSeedFinder) Watch(chunks iter.Seq[client.Chunk]) iter.Seq[client.Chunk] {
 	return func(yield func(client.Chunk) bool) {
 		count := 0
 		for c := range chunks {
@@ -63,7 +63,7 @@ func (f *SameSeedFinder) Watch(chunks iter.Seq[client.Chunk]) iter.Seq[client.Ch
 	}
 }
 
-func (f *SameSeedFinder) add(c chunk) {
+func (f *sameSeedFinder) add(c chunk) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.warning != "" || len(f.seen) >= maxSeconds {
@@ -82,7 +82,7 @@ func (f *SameSeedFinder) add(c chunk) {
 }
 
 // Warning describes the pair that has been found, or returns "".
-func (f *SameSeedFinder) Warning() string {
+func (f *sameSeedFinder) Warning() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.warning

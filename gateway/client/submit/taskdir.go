@@ -1,11 +1,3 @@
-// Package submit writes the directories with the files of tasks, and replaces them without harm to the user's files.
-//
-// A record holds the digests of the files that were written to each directory, and a file is deleted only if it has such
-// a digest. All other files are the user's. They follow a task that has the same results in the new run, even to another
-// number, and are otherwise moved to [KeptDir]. A lost or damaged record, as after a crash, can thus only cause a file to
-// be kept.
-//
-// This package is not offered to other programs, and may change in any release.
 package submit
 
 import (
@@ -27,9 +19,16 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
+// This file writes the directories with the files of tasks, and replaces them without harm to the user's files.
+//
+// A record holds the digests of the files that were written to each directory, and a file is deleted only if it has such
+// a digest. All other files are the user's. They follow a task that has the same results in the new run, even to another
+// number, and are otherwise moved to keptDir. A lost or damaged record, as after a crash, can thus only cause a file to
+// be kept.
+
 const (
-	// KeptDir has a subdirectory with the user's files for each task whose results were replaced or removed.
-	KeptDir = "shardy-kept"
+	// keptDir has a subdirectory with the user's files for each task whose results were replaced or removed.
+	keptDir = "shardy-kept"
 	// recordDir has the record of each task's directory.
 	recordDir = ".shardy-written"
 
@@ -43,28 +42,28 @@ type record struct {
 	Files map[string]bool `json:"files"` // see fileKey
 }
 
-// A TaskDirs is an output directory with a subdirectory for each task. It is not safe for concurrent use.
-type TaskDirs struct {
+// A taskDirs is an output directory with a subdirectory for each task. It is not safe for concurrent use.
+type taskDirs struct {
 	Dir string
 	// OnlyResults keeps the user's files out of all tasks' directories, where "shardy verify" would refuse them.
 	OnlyResults bool
 
-	kept map[[sha256.Size]byte][]string // the directories that were made in KeptDir, by their encoded records' digests
+	kept map[[sha256.Size]byte][]string // the directories that were made in keptDir, by their encoded records' digests
 }
 
 // Kept returns the directories to which files were moved, in sorted order.
-func (s *TaskDirs) Kept() []string {
+func (s *taskDirs) Kept() []string {
 	return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(s.kept))...)))
 }
 
-func (s *TaskDirs) recordPath(name string) string {
+func (s *taskDirs) recordPath(name string) string {
 	sum := sha256.Sum256([]byte(filepath.ToSlash(name)))
 	return filepath.Join(s.Dir, recordDir, hex.EncodeToString(sum[:16]))
 }
 
 // Remove removes the named directory, if it exists. next is the path of its unpacked replacement, which need not exist.
 // That takes the place of a missing record, because earlier releases wrote none.
-func (s *TaskDirs) Remove(name, next string) error {
+func (s *taskDirs) Remove(name, next string) error {
 	dir := filepath.Join(s.Dir, name)
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -93,11 +92,11 @@ func (s *TaskDirs) Remove(name, next string) error {
 
 var unsafeInName = regexp.MustCompile(`[^\pL\pN=.,+-]+`)
 
-// keep moves a file of the user's, or a directory of such files, to a new name in KeptDir.
-func (s *TaskDirs) keep(dir, task string, identity [sha256.Size]byte) error {
+// keep moves a file of the user's, or a directory of such files, to a new name in keptDir.
+func (s *taskDirs) keep(dir, task string, identity [sha256.Size]byte) error {
 	label := unsafeInName.ReplaceAllString(task, "_")
 	label = strings.Trim(strings.ToValidUTF8(label[:min(len(label), maxLabelBytes)], ""), "._")
-	base := filepath.Join(s.Dir, KeptDir, cmp.Or(label, "task"))
+	base := filepath.Join(s.Dir, keptDir, cmp.Or(label, "task"))
 	if err := os.MkdirAll(filepath.Dir(base), 0o755); err != nil {
 		return err
 	}
@@ -116,7 +115,7 @@ func (s *TaskDirs) keep(dir, task string, identity [sha256.Size]byte) error {
 }
 
 // Install makes an unpacked directory the named one, which must have been removed. task identifies the task in all runs.
-func (s *TaskDirs) Install(name, unpacked, task string) error {
+func (s *taskDirs) Install(name, unpacked, task string) error {
 	r, err := describe(unpacked, task)
 	if err != nil {
 		return err
@@ -140,13 +139,13 @@ func (s *TaskDirs) Install(name, unpacked, task string) error {
 	err = merge(from[0], dir)
 	if removeEmpty(from[0]) {
 		s.kept[identity] = from[1:]
-		_ = os.Remove(filepath.Join(s.Dir, KeptDir)) // It stays unless it is empty.
+		_ = os.Remove(filepath.Join(s.Dir, keptDir)) // It stays unless it is empty.
 	}
 	return err
 }
 
 // RecordFile records the present content of a file beside the tasks' directories, such as their table.
-func (s *TaskDirs) RecordFile(name string) error {
+func (s *taskDirs) RecordFile(name string) error {
 	path := filepath.Join(s.Dir, name)
 	if !hasContent(path) {
 		return nil
@@ -158,8 +157,8 @@ func (s *TaskDirs) RecordFile(name string) error {
 	return os.WriteFile(s.recordPath(name), []byte(key), 0o666)
 }
 
-// KeepEdited moves such a file to KeptDir, unless it has the recorded content.
-func (s *TaskDirs) KeepEdited(name string) error {
+// KeepEdited moves such a file to keptDir, unless it has the recorded content.
+func (s *taskDirs) KeepEdited(name string) error {
 	path := filepath.Join(s.Dir, name)
 	if !hasContent(path) {
 		return nil
@@ -215,7 +214,7 @@ func fileKey(path, name string) (string, error) {
 
 // removeEmpty removes the directories at and below dir that have no files, and reports whether dir was one.
 func removeEmpty(dir string) bool {
-	if !isDir(dir) {
+	if !isRealDir(dir) {
 		return false
 	}
 	entries, _ := os.ReadDir(dir) // A directory that cannot be read stays.
@@ -230,7 +229,7 @@ func merge(from, to string) error {
 	if _, err := os.Lstat(to); errors.Is(err, fs.ErrNotExist) {
 		return os.Rename(from, to)
 	}
-	if !isDir(from) || !isDir(to) {
+	if !isRealDir(from) || !isRealDir(to) {
 		return nil
 	}
 	entries, err := os.ReadDir(from)
@@ -245,7 +244,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func isDir(path string) bool {
+func isRealDir(path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && info.IsDir()
 }

@@ -51,7 +51,7 @@ func contextAdd(a *core.App) *cobra.Command {
 			s.Address = strings.Join(all, ",")
 			s.Token = a.Flags.Token
 			if stdin {
-				data, err := a.ReadInput("-", core.MaxKeyFile)
+				data, err := a.Workspace().ReadInput("-", core.MaxKeyFile)
 				if err != nil {
 					return err
 				}

@@ -117,7 +117,7 @@ func policySet(a *core.App) *cobra.Command {
 			if reason == "" {
 				return core.Usagef("--reason is required")
 			}
-			data, err := a.ReadInput(args[0], core.MaxPolicyFile)
+			data, err := a.Workspace().ReadInput(args[0], core.MaxPolicyFile)
 			if err != nil {
 				return err
 			}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -47,7 +48,7 @@ func auditBundle(a *core.App) *cobra.Command {
 		Example: "  shardy audit bundle 01k9x2 -o verdict.bundle\n  shardy audit bundle 01k9x2 --data-dir /var/lib/shardy --no-content",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if f.to == "" {
-				if err := core.CheckOutput(args[0] + ".bundle"); err != nil {
+				if err := submit.CheckOutput(args[0] + ".bundle"); err != nil {
 					return err
 				}
 			}
@@ -160,7 +161,7 @@ func writeBundleFile(ctx context.Context, a *core.App, name, job string, write f
 	if name == "" {
 		name = job + ".bundle"
 	}
-	out, err := a.OpenOutput(ctx, name)
+	out, err := a.Workspace().OpenOutput(ctx, name)
 	if err != nil {
 		return "", err
 	}

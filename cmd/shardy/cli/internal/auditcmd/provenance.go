@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 )
 
@@ -33,7 +34,7 @@ It compares the files with their digests, derives the programs and the chunks fr
 It exits with 1 if it finds a difference, with 3 if a file is missing, and with 4 if it cannot check the run.`
 
 // replays has the commands that a provenance file can describe.
-var replays = map[string]func(context.Context, *core.App, *workcmd.Replay) error{
+var replays = map[string]func(context.Context, *core.App, *submit.Replay) error{
 	"run":   workcmd.ReplayRun,
 	"infer": infercmd.Replay,
 }
@@ -83,7 +84,7 @@ func VerifyCommand(a *core.App) *cobra.Command {
 }
 
 func (f *flags) verify(ctx context.Context, a *core.App, file string) error {
-	data, err := a.ReadInput(file, provenance.MaxBytes)
+	data, err := a.Workspace().ReadInput(file, provenance.MaxBytes)
 	if err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 		Versions: workcmd.ReleaseVersions(),
 	}
 	defer func() { err = cmp.Or(err, os.Chdir(start)) }()
-	dir := core.DirOf(options.File)
+	dir := submit.DirOf(options.File)
 	root, err := s.Enter(absolute(start, cmp.Or(f.root, dir)), dir, filepath.Base(file))
 	if err != nil {
 		return report, err
@@ -132,7 +133,7 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 	if err != nil {
 		return report, err
 	}
-	r := &workcmd.Replay{Recorded: &s.Run, Root: root, Machine: options.Machine, Runtimes: absolute(start, runtimes)}
+	r := &submit.Replay{Recorded: &s.Run, Root: root, Machine: options.Machine, Runtimes: absolute(start, runtimes)}
 	r.Check = func(w provenance.Work) (err error) {
 		report, err = provenance.Verify(ctx, s, w, options)
 		return err
@@ -158,17 +159,18 @@ func (f *flags) confine(ctx context.Context, a *core.App, s *provenance.Statemen
 	if err := provenance.CheckFiles(ctx, s.Inputs); err != nil {
 		return nil, err
 	}
-	confined := &core.App{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, OnlyFiles: true}
+	confined := &core.App{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}
+	confined.Workspace().OnlyFiles = true
 	if f.details && !a.JSON {
 		confined.Err = a.Err
 	}
 	for _, input := range s.Inputs {
-		if err := confined.DeclareInput(input.Name); err != nil {
+		if err := confined.Workspace().DeclareInput(input.Name); err != nil {
 			return nil, err
 		}
 	}
-	confined.Files.Confine = root.Confine
-	confined.Files.Seal(func(name string, known bool) error {
+	confined.Workspace().Files.Confine = root.Confine
+	confined.Workspace().Files.Seal(func(name string, known bool) error {
 		switch err := root.CheckPath(name); {
 		case err != nil:
 			return err
@@ -193,13 +195,13 @@ func heapBytes() uint64 {
 // reportInputs separates the inputs that the command has read from those that the statement merely lists.
 func reportInputs(report *provenance.Report, s *provenance.Statement, confined *core.App) {
 	for _, input := range s.Inputs {
-		if confined.Files.IsInput(input.Name) {
+		if confined.Workspace().Files.IsInput(input.Name) {
 			report.Inputs = append(report.Inputs, s.Locate(input.Name))
 		} else {
 			report.Unchecked = append(report.Unchecked, s.Locate(input.Name)+", which the command does not read")
 		}
 	}
-	if n := len(confined.Notes); n > 0 {
+	if n := len(confined.Workspace().Notes); n > 0 {
 		report.Notes = append(report.Notes, "the command has "+phrase.Count(n, "note")+" on how it reads its input; see --details")
 	}
 }

@@ -314,7 +314,7 @@ func auditProve(a *core.App) *cobra.Command {
 				p.Proof = string(e.Text())
 				return a.PrintJSON(p)
 			}
-			out, err := a.OpenOutput(ctx, to)
+			out, err := a.Workspace().OpenOutput(ctx, to)
 			if err != nil {
 				return err
 			}
@@ -365,7 +365,7 @@ func auditVerifyProof(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			text, err := a.ReadInput(args[0], transparency.MaxProofBytes)
+			text, err := a.Workspace().ReadInput(args[0], transparency.MaxProofBytes)
 			if err != nil {
 				return err
 			}

@@ -58,7 +58,7 @@ func auditWhatIf(a *core.App) *cobra.Command {
 
 // readPolicy reads a complete or partial policy from a file.
 func readPolicy(a *core.App, file string) (*eventv1.Policy, error) {
-	data, err := a.ReadInput(file, core.MaxPolicyFile)
+	data, err := a.Workspace().ReadInput(file, core.MaxPolicyFile)
 	if err != nil {
 		return nil, err
 	}

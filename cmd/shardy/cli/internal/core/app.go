@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // App holds the streams, global flags and state that the commands of one invocation share.
@@ -20,10 +22,8 @@ type App struct {
 	Flags   Settings // values of the global connection flags
 	Timeout time.Duration
 
-	Files FileGuard
-	Notes []string // messages about input that was skipped or changed
-	// OnlyFiles says that the work must follow from the declared input files, without a native compiler or Python.
-	OnlyFiles bool
+	workspace     *submit.Workspace
+	workspaceOnce sync.Once
 
 	logMu sync.Mutex // serialises the lines that LogLine writes
 	waits waits      // guarded by logMu

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/mesh/verify"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -57,7 +58,7 @@ func endedInTime(err error) error {
 	if ExitCode(err) != ExitTimeout {
 		return err
 	}
-	if _, chosen := errors.AsType[*cmdline.ExitError](err); chosen {
+	if _, chosen := chosenCode(err); chosen {
 		return inTimeError{err}
 	}
 	return &cmdline.ExitError{Code: ExitUnavailable, Err: err}
@@ -75,12 +76,38 @@ var exitCodes = map[connect.Code]int{
 	connect.CodeDeadlineExceeded:   ExitTimeout,
 }
 
+var kindCodes = map[submit.ErrorKind]int{
+	submit.Invalid: ExitUsage,
+	submit.Refused: ExitRefused,
+	submit.Failed:  ExitFailed,
+}
+
+// chosenCode returns the code of the first error in err's tree that determines one. Two types do that, and either may
+// wrap the other, so errors.As cannot tell which is the first.
+func chosenCode(err error) (code int, ok bool) {
+	switch e := err.(type) {
+	case *cmdline.ExitError:
+		return e.Code, true
+	case *submit.Error:
+		return kindCodes[e.Kind], true
+	case interface{ Unwrap() error }:
+		return chosenCode(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, inner := range e.Unwrap() {
+			if code, ok := chosenCode(inner); ok {
+				return code, true
+			}
+		}
+	}
+	return 0, false
+}
+
 // ExitCode returns the exit code for a non-nil error. A code that was attached with [Exitf],
-// [Usagef] or [Usage] takes precedence. Otherwise the code follows from the error's type or its
-// Connect code.
+// [Usagef] or [Usage], or that follows from a [submit.Error], takes precedence. Otherwise the code
+// follows from the error's type or its Connect code.
 func ExitCode(err error) int {
-	if e, ok := errors.AsType[*cmdline.ExitError](err); ok {
-		return e.Code
+	if code, ok := chosenCode(err); ok {
+		return code
 	}
 	if errors.Is(err, client.ErrUnavailable) {
 		return ExitUnavailable

@@ -3,8 +3,6 @@ package core
 import (
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -75,11 +73,11 @@ func ReadSigned(name string, limit int64) ([]byte, error) {
 	return signed, nil
 }
 
-// ReadBinary is like [App.ReadInput], but for a binary file that another shardy command wrote, such
+// ReadBinary is like [submit.Workspace.ReadInput], but for a binary file that another shardy command wrote, such
 // as a genesis or a proof. It rejects a file that a text editor or a text conversion has visibly
 // damaged.
 func (a *App) ReadBinary(name string, limit int64) ([]byte, error) {
-	data, err := a.ReadInput(name, limit)
+	data, err := a.Workspace().ReadInput(name, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -87,35 +85,4 @@ func (a *App) ReadBinary(name string, limit int64) ([]byte, error) {
 		return nil, Exitf(ExitRefused, "%s: %w", name, err)
 	}
 	return data, nil
-}
-
-// ReadInput reads the named file, or stdin for "-". It returns a usage error if there are more than
-// limit bytes.
-func (a *App) ReadInput(name string, limit int64) ([]byte, error) {
-	return a.ReadInputWith(written.Read, name, limit)
-}
-
-// A BoundedReader is a function with the contract of [written.Read].
-type BoundedReader func(r io.Reader, name string, limit int64) ([]byte, error)
-
-// ReadInputWith is like [App.ReadInput], but lets read decide where the content is kept.
-func (a *App) ReadInputWith(read BoundedReader, name string, limit int64) ([]byte, error) {
-	if err := a.DeclareInput(name); err != nil {
-		return nil, err
-	}
-	var r io.Reader = a.In
-	if name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		r = f
-	}
-	defer a.Waiting(fmt.Sprintf("the end of the input %q", name))()
-	data, err := read(r, name, limit)
-	if errors.Is(err, written.ErrTooLarge) {
-		return nil, Usagef("%s exceeds the size limit of %s", name, FormatBytes(uint64(limit)))
-	}
-	return data, err
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // PrintJSON prints v as one line of JSON.
@@ -77,31 +79,6 @@ func fieldValue(f protoreflect.FieldDescriptor, v protoreflect.Value, all bool) 
 // EnumName returns the name of an enum value in lower case, without the type prefix.
 func EnumName(e protoreflect.Enum) string { return phrase.Name(e.Descriptor(), e.Number()) }
 
-// ParseEnum is the inverse of [EnumName] for the value of the named flag. Empty text yields the
-// zero value.
-func ParseEnum[E interface {
-	protoreflect.Enum
-	~int32
-}](flag, text string) (E, error) {
-	var zero E
-	if text == "" {
-		return zero, nil
-	}
-	values := zero.Descriptor().Values()
-	var known []string
-	for i := range values.Len() {
-		n := values.Get(i).Number()
-		s := phrase.Name(zero.Descriptor(), n)
-		if s == text {
-			return E(n), nil
-		}
-		if n != 0 {
-			known = append(known, s)
-		}
-	}
-	return zero, Usagef("--%s %q: want one of %s", flag, text, strings.Join(known, ", "))
-}
-
 // PrintTable prints aligned columns. The heading holds the column names, separated by spaces. An
 // empty cell is printed as "-".
 func (a *App) PrintTable(heading string, rows func(row func(cells ...any))) error {
@@ -158,20 +135,6 @@ func FormatLag(behind bool, seconds float64) string {
 	return "up to date"
 }
 
-// FormatBytes formats a size with a binary unit, for example "1.5 MiB".
-func FormatBytes(n uint64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	size, i := float64(n)/unit, 0
-	for size >= unit && i < 4 {
-		size /= unit
-		i++
-	}
-	return fmt.Sprintf("%.1f %ciB", size, "KMGTP"[i])
-}
-
 // IsTerminal reports whether the stream v is a terminal.
 func IsTerminal(v any) bool {
 	f, ok := v.(*os.File)
@@ -200,4 +163,13 @@ func (a *App) Confirm(format string, args ...any) error {
 		return Exitf(ExitFailed, "not confirmed")
 	}
 	return nil
+}
+
+// FormatBytes formats a size with a binary unit, for example "1.5 MiB".
+func FormatBytes(n uint64) string { return submit.FormatBytes(n) }
+
+// WriteAll writes data to w and returns only the error.
+func WriteAll(w io.Writer, data []byte) error {
+	_, err := w.Write(data)
+	return err
 }

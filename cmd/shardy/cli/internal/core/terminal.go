@@ -9,17 +9,15 @@ import (
 // maxTerminalOutput is the size, in bytes, of the largest output that is printed to a terminal.
 const maxTerminalOutput = 1 << 20
 
-// A TerminalWriter buffers output that is destined for a terminal. When the output is finished, it
+// A terminalWriter buffers output that is destined for a terminal. When the output is finished, it
 // is printed only if it is text of at most [maxTerminalOutput] bytes.
-type TerminalWriter struct {
+type terminalWriter struct {
 	app  *App
 	text []byte // buffered output, at most maxTerminalOutput bytes
 	size uint64
-
-	Suppressed bool // set if the output was binary or too large to print
 }
 
-func (s *TerminalWriter) Write(data []byte) (int, error) {
+func (s *terminalWriter) Write(data []byte) (int, error) {
 	s.size += uint64(len(data))
 	if len(s.text)+len(data) <= maxTerminalOutput {
 		s.text = append(s.text, data...)
@@ -27,14 +25,10 @@ func (s *TerminalWriter) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-func (s *TerminalWriter) finish(err error) error {
-	if err != nil || s.size == 0 {
-		return err
-	}
+func (s *terminalWriter) Show() (suppressed bool, err error) {
 	if s.size > uint64(len(s.text)) || !isText(s.text) {
-		s.Suppressed = true
 		s.app.LogLine("the output (" + FormatBytes(s.size) + ") is binary or too large for a terminal: use -o FILE, or redirect stdout")
-		return nil
+		return true, nil
 	}
 	for line := range strings.Lines(string(s.text)) {
 		cells := strings.Split(strings.TrimRight(line, "\r\n"), "\t")
@@ -42,10 +36,10 @@ func (s *TerminalWriter) finish(err error) error {
 			cells[i] = OneLine(cells[i])
 		}
 		if err := WriteAll(s.app.Out, []byte(strings.Join(cells, "\t")+"\n")); err != nil {
-			return err
+			return false, err
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // isText reports whether data is valid UTF-8 without control characters other than tabs and line

@@ -2,6 +2,7 @@ package core
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 )
@@ -20,8 +21,9 @@ func TestTerminalReceivesOnlyText(t *testing.T) {
 		strings.Repeat("a", 2<<20): "",
 	} {
 		var out, errOut bytes.Buffer
-		s := &TerminalWriter{app: &App{Out: &out, Err: &errOut}}
-		if err := s.finish(WriteAll(s, []byte(in))); err != nil || out.String() != want {
+		s := &terminalWriter{app: &App{Out: &out, Err: &errOut}}
+		writeErr := WriteAll(s, []byte(in))
+		if _, err := s.Show(); errors.Join(writeErr, err) != nil || out.String() != want {
 			t.Errorf("%.20q became %q, %v", in, out.String(), err)
 		}
 		if told := strings.Contains(errOut.String(), "-o FILE"); told != (want == "" && in != "") {

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // Command returns the "shardy example" command.
@@ -42,7 +43,7 @@ type example struct {
 	name, about string
 	chunks      func() (few, full int, err error)
 	// run is nil for an example that has its own subcommand of "example run".
-	run    func(ctx context.Context, api *core.Client, f workcmd.RunFlags, full bool, to string) error
+	run    func(ctx context.Context, api *core.Client, f submit.Request, full bool, to string) error
 	export func(ctx context.Context, dir string, full bool) error
 }
 
@@ -56,7 +57,7 @@ func allExamples(a *core.App) []example {
 			chunks: func() (few, full int, err error) {
 				return len(examples.New(name, true).OutputSizes()), len(examples.New(name, false).OutputSizes()), nil
 			},
-			run: func(ctx context.Context, api *core.Client, f workcmd.RunFlags, full bool, to string) error {
+			run: func(ctx context.Context, api *core.Client, f submit.Request, full bool, to string) error {
 				return runExample(ctx, a, api, f, examples.New(name, !full), full, to)
 			},
 			export: func(ctx context.Context, dir string, full bool) error {
@@ -79,7 +80,7 @@ func allExamples(a *core.App) []example {
 				}
 				return chunks.Count(), chunks.Count(), nil
 			},
-			run: func(ctx context.Context, api *core.Client, f workcmd.RunFlags, _ bool, to string) error {
+			run: func(ctx context.Context, api *core.Client, f submit.Request, _ bool, to string) error {
 				return runSource(ctx, a, api, f, s, to)
 			},
 			export: func(_ context.Context, dir string, _ bool) error { return exportSource(a, s, dir) },
@@ -88,7 +89,7 @@ func allExamples(a *core.App) []example {
 	return append(list, example{
 		name: "fashion", about: "the same as cnn8, with the network in an ONNX file",
 		chunks: func() (few, full int, err error) { return fashionChunks, fashionChunks, nil },
-		run: func(ctx context.Context, api *core.Client, f workcmd.RunFlags, _ bool, to string) error {
+		run: func(ctx context.Context, api *core.Client, f submit.Request, _ bool, to string) error {
 			return runFashion(ctx, a, api, f, to)
 		},
 		export: func(ctx context.Context, dir string, full bool) error { return exportFashion(ctx, a, dir, full) },
@@ -156,13 +157,13 @@ type runResult struct {
 	Right   bool   `json:"right"` // whether the output matches the expected output
 	Chunks  int    `json:"chunks"`
 	Output  string `json:"output,omitempty"`
-	workcmd.Checks
+	submit.Checks
 }
 
 func exampleRun(a *core.App) *cobra.Command {
 	var full bool
 	var to string
-	var options workcmd.Options
+	var options submit.Options
 	c := &cobra.Command{
 		Use: "run NAME", Short: "Run an example on the workers and print its verified answer", Args: cobra.ExactArgs(1),
 		Long: "Submit an example to the orchestrator, wait for the workers to compute it, and compare the verified output with the\n" +
@@ -183,35 +184,35 @@ func exampleRun(a *core.App) *cobra.Command {
 	core.OutputFlag(c, &to, "output", "o", "",
 		"write the output to this file, or - for stdout (a PNG image for raytrace, raw bytes otherwise)")
 	c.Flags().BoolVar(&full, "full", false, "use the full-size input, which is about ten times the work")
-	options.AddBoundFlags(c)
+	workcmd.AddBoundFlags(&options, c)
 	c.AddCommand(exampleOCR(a))
 	return c
 }
 
 // runFlags returns the flags for the pipeline of the named example.
-func runFlags(name string, options workcmd.Options) workcmd.RunFlags {
+func runFlags(name string, options submit.Options) submit.Request {
 	options.NoReuse = true // An example shows the workers computing, even when it is repeated.
 	options.Tier = 1       // This is the lowest tier, so any benchmarked worker qualifies.
-	return workcmd.RunFlags{Name: "example " + name, Options: options}
+	return submit.Request{Name: "example " + name, Options: options}
 }
 
 func runExample(
-	ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, p examples.Program, full bool, to string,
+	ctx context.Context, a *core.App, api *core.Client, f submit.Request, p examples.Program, full bool, to string,
 ) error {
 	name, chunks := p.Module(), p.Chunks()
 	f.Fuel = p.Fuel()
-	b := workcmd.Batch{
+	b := submit.Batch{
 		Title:  f.Name,
 		File:   examples.File(name),
 		Module: examples.Module(name),
-		Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)],
-		Chunks: workcmd.Chunks{InMemory: chunks},
+		Canary: chunks[0][:min(len(chunks[0]), submit.MaxCanary)],
+		Chunks: submit.Chunks{InMemory: chunks},
 	}
-	done, err := workcmd.Compute(ctx, a, api, b, &f)
+	done, err := submit.Compute(ctx, a.Workspace(), workcmd.Remote(a, api), b, &f)
 	if err != nil {
 		return err
 	}
-	joined, err := workcmd.ReadOutputs(ctx, a, api, done.ID)
+	joined, err := submit.ReadOutputs(ctx, a.Workspace(), workcmd.Remote(a, api), done.ID)
 	if err != nil {
 		return err
 	}
@@ -247,7 +248,7 @@ func showExample(ctx context.Context, a *core.App, e runResult, p examples.Progr
 		}
 	}
 	if to != "" {
-		if err := a.WriteOutput(ctx, to, result); err != nil {
+		if err := a.Workspace().WriteOutput(ctx, to, result); err != nil {
 			return err
 		}
 	}
@@ -336,13 +337,13 @@ func exportProgram(ctx context.Context, a *core.App, p examples.Program, dir str
 		}
 		input = append(input, chunk...)
 	}
-	if err := a.WriteOutput(ctx, e.Module, examples.Module(p.Module())); err != nil {
+	if err := a.Workspace().WriteOutput(ctx, e.Module, examples.Module(p.Module())); err != nil {
 		return err
 	}
-	if err := a.WriteOutput(ctx, e.Input, input); err != nil {
+	if err := a.Workspace().WriteOutput(ctx, e.Input, input); err != nil {
 		return err
 	}
-	e.Run = workcmd.CommandLine(a, "run %s --input %s --chunk-size %d --fuel %d --output %s.out",
+	e.Run = a.Workspace().CommandLine("run %s --input %s --chunk-size %d --fuel %d --output %s.out",
 		e.Module, e.Input, e.ChunkSize, e.Fuel, strings.TrimSuffix(e.Input, ".bin"))
 	if a.JSON {
 		return a.PrintJSON(e)

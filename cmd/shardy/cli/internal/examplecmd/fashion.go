@@ -12,10 +12,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/gateway/client/inference"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // fashionChunks is the number of chunks of the fashion example. It keeps the chunks small enough
@@ -24,12 +25,12 @@ const fashionChunks = 10
 
 // runFashion classifies the images of the cnn8 example with the equivalent ONNX network, as the
 // infer command would, and checks that the scores equal the expected output of cnn8.
-func runFashion(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, to string) error {
+func runFashion(ctx context.Context, a *core.App, api *core.Client, f submit.Request, to string) error {
 	images, err := examples.Photographs()
 	if err != nil {
 		return err
 	}
-	n, err := infercmd.NewNetwork("fashion.onnx", examples.Fashion, infercmd.NetworkOptions{})
+	n, err := inference.NewNetwork(a.Workspace(), "fashion.onnx", examples.Fashion, inference.NetworkOptions{})
 	if err != nil {
 		return err
 	}
@@ -41,7 +42,8 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, f workcmd.Ru
 	}}
 	var scores []byte
 	identity := &plan.Pixels{Axis: 1, By: []float32{1}, Shift: []float32{0}}
-	done, err := infercmd.ComputeNetwork(ctx, a, api, n, identity, f, s, func(_ int, numbers []float32) error {
+	ws, remote := a.Workspace(), workcmd.Remote(a, api)
+	done, err := inference.ComputeNetwork(ctx, ws, remote, n, identity, f, s, func(_ int, numbers []float32) error {
 		for _, x := range numbers {
 			scores = binary.LittleEndian.AppendUint32(scores, uint32(int32(x)))
 		}
@@ -74,7 +76,7 @@ func exportFashion(ctx context.Context, a *core.App, dir string, full bool) erro
 	}
 	name := filepath.Join(dir, "fashion")
 	e := ExportedNetwork{Model: name + ".onnx", Input: name, Classes: name + ".txt"}
-	e.Run = workcmd.CommandLine(a, "infer %s --input %s --classes %s -o %s.csv", e.Model, e.Input, e.Classes, name)
+	e.Run = a.Workspace().CommandLine("infer %s --input %s --classes %s -o %s.csv", e.Model, e.Input, e.Classes, name)
 	if err := os.MkdirAll(e.Input, 0o755); err != nil {
 		return err
 	}
@@ -87,10 +89,10 @@ func exportFashion(ctx context.Context, a *core.App, dir string, full bool) erro
 			return err
 		}
 	}
-	if err := a.WriteOutput(ctx, e.Classes, []byte(strings.Join(examples.Garments, "\n")+"\n")); err != nil {
+	if err := a.Workspace().WriteOutput(ctx, e.Classes, []byte(strings.Join(examples.Garments, "\n")+"\n")); err != nil {
 		return err
 	}
-	if err := a.WriteOutput(ctx, e.Model, examples.Fashion); err != nil {
+	if err := a.Workspace().WriteOutput(ctx, e.Model, examples.Fashion); err != nil {
 		return err
 	}
 	if a.JSON {

@@ -15,13 +15,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/client/inference"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/raster"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // samplePageChunks is the total number of chunks that the three networks need for the built-in
@@ -31,7 +32,7 @@ const samplePageChunks = 9
 type ocrFlags struct {
 	input, output, models string
 	hidden                bool
-	options               workcmd.Options
+	options               submit.Options
 }
 
 func exampleOCR(a *core.App) *cobra.Command {
@@ -48,7 +49,7 @@ func exampleOCR(a *core.App) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&f.input, "input", "", "image of a page (PNG, JPEG, WebP or TIFF), or a directory of such images")
-	f.options.AddBoundFlags(c)
+	workcmd.AddBoundFlags(&f.options, c)
 	core.HiddenFlag(c, &f.hidden)
 	c.Flags().StringVar(&f.output,
 		"output", "-", "destination of the text: a file, - for stdout, or a directory (NAME/) for one file per page")
@@ -73,13 +74,13 @@ type lineResult struct {
 
 // ocrResult is the --json output of "example run ocr".
 type ocrResult struct {
-	Example   string           `json:"example"`
-	Pipelines []string         `json:"pipelines"`
-	Checks    []workcmd.Checks `json:"checks"`          // for each pipeline
-	Right     *bool            `json:"right,omitempty"` // only for the built-in sample page
-	Pages     []pageResult     `json:"pages"`
-	Output    string           `json:"output,omitempty"`
-	Notes     []string         `json:"notes,omitempty"`
+	Example   string          `json:"example"`
+	Pipelines []string        `json:"pipelines"`
+	Checks    []submit.Checks `json:"checks"`          // for each pipeline
+	Right     *bool           `json:"right,omitempty"` // only for the built-in sample page
+	Pages     []pageResult    `json:"pages"`
+	Output    string          `json:"output,omitempty"`
+	Notes     []string        `json:"notes,omitempty"`
 }
 
 func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
@@ -110,7 +111,7 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 		}
 	}
 	texts, lines := make([]string, len(pages)), 0
-	done := ocrResult{Example: "ocr", Pipelines: r.pipelines, Checks: r.checks, Notes: a.Notes}
+	done := ocrResult{Example: "ocr", Pipelines: r.pipelines, Checks: r.checks, Notes: a.Workspace().Notes}
 	for i, p := range pages {
 		texts[i] = p.text()
 		lines += len(p.lines)
@@ -182,7 +183,7 @@ func (f *ocrFlags) listPages(a *core.App) ([]*scan, error) {
 	}
 	files, names := []string{f.input}, []string{filepath.Base(f.input)}
 	if info.IsDir() {
-		if files, names, err = infercmd.ImageFiles(a, f.input, f.hidden); err != nil {
+		if files, names, err = inference.ImageFiles(a.Workspace(), f.input, f.hidden); err != nil {
 			return nil, err
 		}
 	}
@@ -218,16 +219,16 @@ func (f *ocrFlags) checkOutput(a *core.App, pages []*scan) error {
 		f.output = "-"
 	}
 	if !f.outputIsDir() {
-		return errors.Join(a.DeclareOutput(f.output), core.CheckOutput(f.output))
+		return errors.Join(a.Workspace().DeclareOutput(f.output), submit.CheckOutput(f.output))
 	}
 	names := make([]string, len(pages))
 	for i, p := range pages {
 		names[i] = p.name + ".txt"
 	}
-	if err := a.DeclareOutputFiles(f.output, names, f.input); err != nil {
+	if err := a.Workspace().DeclareOutputFiles(f.output, names, f.input); err != nil {
 		return err
 	}
-	return workcmd.CheckOutputDir(f.output)
+	return submit.CheckOutputDir(f.output)
 }
 
 func (f *ocrFlags) write(ctx context.Context, a *core.App, pages []*scan, texts []string) error {
@@ -237,7 +238,7 @@ func (f *ocrFlags) write(ctx context.Context, a *core.App, pages []*scan, texts 
 			if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 				return err
 			}
-			if err := a.WriteOutput(ctx, name, []byte(texts[i])); err != nil {
+			if err := a.Workspace().WriteOutput(ctx, name, []byte(texts[i])); err != nil {
 				return err
 			}
 		}
@@ -251,7 +252,7 @@ func (f *ocrFlags) write(ctx context.Context, a *core.App, pages []*scan, texts 
 			texts[i] = fmt.Sprintf("==> %s <==\n%s\n", p.name, texts[i])
 		}
 	}
-	return a.WriteOutput(ctx, f.output, []byte(strings.Join(texts, "")))
+	return a.Workspace().WriteOutput(ctx, f.output, []byte(strings.Join(texts, "")))
 }
 
 // exportOCR writes the built-in sample page as a PNG file.
@@ -261,14 +262,14 @@ func exportOCR(ctx context.Context, a *core.App, dir string) error {
 		return err
 	}
 	name := filepath.Join(dir, "page.png")
-	out, err := a.OpenOutput(ctx, name)
+	out, err := a.Workspace().OpenOutput(ctx, name)
 	if err != nil {
 		return err
 	}
 	if err := out.Finish(png.Encode(out, img)); err != nil {
 		return err
 	}
-	e := ocrExportResult{Input: name, Run: workcmd.CommandLine(a, "example run ocr --input %s", name)}
+	e := ocrExportResult{Input: name, Run: a.Workspace().CommandLine("example run ocr --input %s", name)}
 	if a.JSON {
 		return a.PrintJSON(e)
 	}

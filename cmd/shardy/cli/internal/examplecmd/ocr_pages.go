@@ -9,10 +9,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
+	"github.com/shardy-network/orchestrator/gateway/client/inference"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // Input sizes and thresholds for the PaddleOCR networks.
@@ -54,9 +55,9 @@ type ocrRun struct {
 	api       *core.Client
 	modelDir  string
 	letters   []string
-	options   workcmd.Options
+	options   submit.Options
 	pipelines []string
-	checks    []workcmd.Checks // for each pipeline
+	checks    []submit.Checks // for each pipeline
 }
 
 // readPages detects and recognises all lines of the given pages.
@@ -93,7 +94,7 @@ func (r *ocrRun) runNetwork(
 	ctx context.Context, name, file string, size image.Point, colors *plan.Pixels, topClassOnly bool,
 	s *dataset.Samples, handle func(i int, numbers []float32) error,
 ) error {
-	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), infercmd.NetworkOptions{
+	n, err := inference.OpenNetwork(r.App.Workspace(), filepath.Join(r.modelDir, file), inference.NetworkOptions{
 		Sizes: []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)},
 	})
 	if err != nil {
@@ -102,7 +103,8 @@ func (r *ocrRun) runNetwork(
 	if topClassOnly {
 		n.ReduceToTopClass()
 	}
-	done, err := infercmd.ComputeNetwork(ctx, r.App, r.api, n, colors, runFlags("ocr: "+name, r.options), s, handle)
+	f := runFlags("ocr: "+name, r.options)
+	done, err := inference.ComputeNetwork(ctx, r.Workspace(), workcmd.Remote(r.App, r.api), n, colors, f, s, handle)
 	if err != nil {
 		return err
 	}

@@ -10,11 +10,12 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
 )
 
 // runSource builds an example with a locally installed compiler and runs it on the workers.
-func runSource(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, s examples.Source, to string) error {
+func runSource(ctx context.Context, a *core.App, api *core.Client, f submit.Request, s examples.Source, to string) error {
 	dir, err := os.MkdirTemp("", "shardy-example-")
 	if err != nil {
 		return err
@@ -29,25 +30,25 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, f workcmd.Run
 		return core.Exitf(core.ExitFailed, "%w", err)
 	}
 	input, output := s.InOut()
-	f.Fuel = workcmd.ProgramFuel
-	b := workcmd.Batch{Title: f.Name, File: s.Name + ".wasm", Module: module}
+	f.Fuel = submit.ProgramFuel
+	b := submit.Batch{Title: f.Name, File: s.Name + ".wasm", Module: module}
 	if b.Chunks, err = splitSourceInput(s, files[input]); err != nil {
 		return err
 	}
 	if b.Canary, err = b.Chunk(0); err != nil {
 		return err
 	}
-	done, err := workcmd.Compute(ctx, a, api, b, &f)
+	done, err := submit.Compute(ctx, a.Workspace(), workcmd.Remote(a, api), b, &f)
 	if err != nil {
 		return err
 	}
-	result, err := workcmd.ReadOutputs(ctx, a, api, done.ID)
+	result, err := submit.ReadOutputs(ctx, a.Workspace(), workcmd.Remote(a, api), done.ID)
 	if err != nil {
 		return err
 	}
 	right := bytes.Equal(result, files[output])
 	if to != "" {
-		if err := a.WriteOutput(ctx, to, result); err != nil {
+		if err := a.Workspace().WriteOutput(ctx, to, result); err != nil {
 			return err
 		}
 	}
@@ -65,8 +66,8 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, f workcmd.Run
 }
 
 // splitSourceInput splits the small input of an example into a few chunks.
-func splitSourceInput(s examples.Source, text []byte) (workcmd.Chunks, error) {
-	return workcmd.Input{Data: text, Size: int64(len(text))}.CutText(uint64(len(text)/2), split.Options{MaxChunk: workcmd.MaxInput, CSV: s.Split == "csv"})
+func splitSourceInput(s examples.Source, text []byte) (submit.Chunks, error) {
+	return submit.Input{Data: text, Size: int64(len(text))}.CutText(uint64(len(text)/2), split.Options{MaxChunk: submit.MaxInput, CSV: s.Split == "csv"})
 }
 
 // writeSource writes the files of an example to dir and returns their contents.
@@ -98,7 +99,7 @@ func exportSource(a *core.App, s examples.Source, dir string) error {
 	input, _ := s.InOut()
 	e := sourceExportResult{
 		Source: filepath.Join(dir, s.File), Input: filepath.Join(dir, input), Build: strings.Join(s.Build, " "),
-		Run: workcmd.CommandLine(a, "run %s.wasm --input %s --split %s", s.Name, input, s.Split),
+		Run: a.Workspace().CommandLine("run %s.wasm --input %s --split %s", s.Name, input, s.Split),
 	}
 	if a.JSON {
 		return a.PrintJSON(e)

@@ -1,41 +1,21 @@
 package infercmd
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/inference"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
-
-type inferFlags struct {
-	workcmd.RunFlags
-	dataset.ImageOptions
-	box    boxFlags
-	tokens tokenFlags
-	NetworkOptions
-	maxFailures uint32
-
-	table   dataset.TableOptions
-	format  string
-	top     int
-	classes string
-	text    bool
-	gpu     bool
-
-	chunkSamples int
-	configDir    string
-	outputPixels string
-}
 
 // Command returns the "shardy infer" command.
 func Command(a *core.App) *cobra.Command {
-	f := inferFlags{top: -1}
+	f := inference.Request{Top: -1}
 	c := &cobra.Command{
 		Use:   "infer MODEL",
 		Short: "Run an ONNX neural network on images, texts or numbers, or describe it",
@@ -53,72 +33,79 @@ func Command(a *core.App) *cobra.Command {
 			"  shardy infer iris.onnx --input flowers.csv --format json",
 	}
 	c.RunE = a.RunE(func(ctx context.Context, args []string) error {
-		if err := f.startRecording(a, c, args); err != nil {
+		if err := startRecording(&f, a, c, args); err != nil {
 			return err
 		}
-		return f.execute(ctx, a, args[0])
+		return execute(ctx, a, args[0], &f)
 	})
-	f.addTo(c)
+	addFlags(&f, c)
 	return c
 }
 
 // execute computes or describes the network in a file.
-func (f *inferFlags) execute(ctx context.Context, a *core.App, model string) error {
-	if err := f.check(); err != nil {
+func execute(ctx context.Context, a *core.App, model string, f *inference.Request) error {
+	if err := f.Validate(); err != nil {
 		return err
 	}
-	n, err := OpenNetwork(a, model, f.NetworkOptions)
+	n, err := inference.OpenNetwork(a.Workspace(), model, f.NetworkOptions)
 	if err != nil {
 		return err
 	}
 	defer n.Close()
-	n.maxOutput = f.MaxOutput
 	if f.Input == "" {
-		return describeNetwork(a, n, f)
+		return describe(a, model, n, f)
 	}
-	return infer(ctx, a, n, f)
+	if a.JSON && f.ToStdout() {
+		return core.Usagef("--json requires an output file: use --output FILE")
+	}
+	f.Connect = func() (*submit.Remote, error) {
+		api, err := a.Dial()
+		if err != nil {
+			return nil, err
+		}
+		return workcmd.Remote(a, api), nil
+	}
+	result, err := inference.Infer(ctx, a.Workspace(), n, f)
+	if err != nil || f.Replay != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSON(result)
+	}
+	a.Logf("%s computed and verified", phrase.Count(result.Samples, "sample"))
+	return nil
 }
 
-// check refuses flags that are invalid for any network.
-func (f *inferFlags) check() error {
-	switch {
-	case f.Stages < 0 || f.Stages > maxStages:
-		return core.Usagef("--stages %d: want 1 to %d", f.Stages, maxStages)
-	case f.Changed("memory") && (f.JobMiB < minJobMemory>>20 || f.JobMiB > link.MaxMemory>>20):
-		return core.Usagef("--memory %d: want %d to %d MiB", f.JobMiB, minJobMemory>>20, link.MaxMemory>>20)
-	case f.Changed("memory") && f.gpu:
-		return core.Usagef("--card cannot be combined with --memory: a kernel's memory follows from the network")
-	case f.Changed("chunk-samples") && f.chunkSamples < 1:
-		return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
-	case f.configDir != "" && f.configDir != "none" && !isDir(f.configDir):
-		return core.Usagef("--model-config %s: want a directory, or none", f.configDir)
-	case f.gpu && f.Stages > 1:
-		return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
+// describe prints a description of the network. It returns an error unless that is known to be computable.
+func describe(a *core.App, model string, n *inference.Network, f *inference.Request) error {
+	d, err := n.Describe(a.Workspace(), f)
+	if err != nil {
+		return err
 	}
-	return cmp.Or(f.checkTokenFlags(), f.checkBoxFlags())
+	if a.JSON {
+		err = a.PrintJSON(d)
+	} else {
+		err = a.PrintFields(n.DescriptionFields(d)...)
+	}
+	if err != nil || d.Computable {
+		return err
+	}
+	if len(d.Obstacles) == 0 {
+		return core.Usagef("cannot tell whether %s runs: give the shapes of its samples with --size or --input", model)
+	}
+	return core.Exitf(core.ExitRefused, "%s has %s", model, phrase.Count(len(d.Obstacles), "obstacle"))
 }
 
-func (f *inferFlags) resultOptions() dataset.ResultOptions {
-	return dataset.ResultOptions{
-		Format:      f.format,
-		FileName:    f.Output,
-		Top:         f.top,
-		ClassesFile: f.classes,
-		Text:        f.text,
-		Pixels:      f.outputPixels,
-	}
-}
-
-func (f *inferFlags) addTo(c *cobra.Command) {
+func addFlags(f *inference.Request, c *cobra.Command) {
 	fl := c.Flags()
 	fl.StringVar(&f.Input, "input", "",
 		"samples: an image, a directory of images, a NumPy array, a CSV file or a file of texts; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
 	core.OutputOrDirFlag(c, &f.Output, "output", "o", "-",
-		"output file, or - for stdout; a directory with --format png", f.writesDirectory)
-	fl.StringVar(&f.format, "format", "",
+		"output file, or - for stdout; a directory with --format png", f.WritesDirectory)
+	fl.StringVar(&f.Format, "format", "",
 		"output format: csv, tsv, json, npy, npz or png (default: from the output file's extension, otherwise csv)")
-	fl.StringVar(&f.outputPixels, "output-pixels", "",
+	fl.StringVar(&f.OutputPixels, "output-pixels", "",
 		"how the png format converts values: 0..1, -1..1 or 0..255 for black to white, minmax, sigmoid, or classes "+
 			"(default: from the network and --pixels)")
 	fl.StringArrayVar(&f.Sizes, "size", nil,
@@ -128,26 +115,26 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 		"set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
 	fl.StringSliceVar(&f.Outputs, "outputs", nil,
 		"compute only these outputs of the network, as `NAME,NAME` (default: all)")
-	fl.StringVar(&f.configDir, "model-config", "",
+	fl.StringVar(&f.ConfigDir, "model-config", "",
 		"directory of Hugging Face's files such as modules.json and preprocessor_config.json, or none "+
 			"(default: that of the model, the parent of onnx/, or that of the tokenizer)")
-	fl.IntVar(&f.top, "top", -1,
+	fl.IntVar(&f.Top, "top", -1,
 		"write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
-	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
-	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
-	addTableFlags(&f.table, c)
+	fl.StringVar(&f.Classes, "classes", "", "file of class names, one per line")
+	fl.BoolVar(&f.Text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
+	addTableFlags(&f.Table, c)
 	addImageFlags(&f.ImageOptions, c)
 	addBoxFlags(f, c)
-	addTokenFlags(&f.tokens, c)
-	fl.Uint32Var(&f.maxFailures, "max-failures", 0,
+	addTokenFlags(&f.Tokens, c)
+	fl.Uint32Var(&f.MaxBadSamples, "max-failures", 0,
 		"maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.Stages, "stages", 0,
 		"split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
-	fl.Uint64Var(&f.JobMiB, "memory", defaultJobMemory>>20,
+	fl.Uint64Var(&f.JobMiB, "memory", inference.DefaultJobMemory>>20,
 		"maximum memory of a job, in MiB; a network that needs more is split into stages")
-	fl.IntVar(&f.chunkSamples, "chunk-samples", 0,
+	fl.IntVar(&f.ChunkSamples, "chunk-samples", 0,
 		"number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
-	fl.BoolVar(&f.gpu, "card", false,
+	fl.BoolVar(&f.GPU, "card", false,
 		"compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "output", "format", "top", "classes")
@@ -156,12 +143,12 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	cmdline.GroupFlags(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
 	cmdline.GroupFlags(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
 	cmdline.GroupFlags(c, "Table", "columns", "id-column", "header", "decimal")
-	f.AddPipelineFlags(c, "worker-pool")
-	f.AddProvenanceFlag(c)
+	workcmd.AddPipelineFlags(&f.Options, c, "worker-pool")
+	workcmd.AddProvenanceFlag(&f.Request, c)
 	cmdline.GroupFlags(c, "Submission", "max-failures", "name")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)"
 	fuel.DefValue = "0"
-	f.FlagChanged = fl.Changed
+	f.Given = fl.Changed
 }

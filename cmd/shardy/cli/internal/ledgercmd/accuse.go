@@ -85,7 +85,7 @@ const maxForkFileBytes = 1 << 20
 // separate transaction, so that one that fails, because its validator was already punished, does
 // not void the others.
 func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string) error {
-	data, err := a.ReadInput(file, maxForkFileBytes)
+	data, err := a.Workspace().ReadInput(file, maxForkFileBytes)
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func genesisCreate(a *core.App) *cobra.Command {
 			if err != nil {
 				return core.Usagef("%w%s", err, stakeHint(g))
 			}
-			if err := a.WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
+			if err := a.Workspace().WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
 				return err
 			}
 			if a.JSON {

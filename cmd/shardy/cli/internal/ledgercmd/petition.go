@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -195,13 +196,13 @@ func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition)
 			if to == "" {
 				to = args[0]
 			}
-			if err := core.CheckOutput(to); err != nil {
+			if err := submit.CheckOutput(to); err != nil {
 				return err
 			}
 			// Reset the guard against overwriting input files, so that the signed petition may
 			// replace the file from which it was read. RunE has already checked the output against
 			// the other files that the flags name.
-			a.Files = core.FileGuard{}
+			a.Workspace().Files = submit.FileGuard{}
 			p, err := readPetition(a, args[0], isKind)
 			if err != nil {
 				return err
@@ -342,7 +343,7 @@ func writePetition(ctx context.Context, a *core.App, to string, p *operatorv1.Pe
 	if err != nil {
 		return err
 	}
-	if err := a.WriteOutput(ctx, to, encoded); err != nil || to == "-" {
+	if err := a.Workspace().WriteOutput(ctx, to, encoded); err != nil || to == "-" {
 		return err
 	}
 	_, approvals := signedText(p)

@@ -188,7 +188,7 @@ func writeProof(ctx context.Context, a *core.App, args []string, f proofFlags) e
 	if err != nil {
 		return err
 	}
-	if err := a.WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
+	if err := a.Workspace().WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
 		return err
 	}
 	if !trusted {

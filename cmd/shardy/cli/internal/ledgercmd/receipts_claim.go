@@ -34,7 +34,7 @@ func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *verify.
 	if err != nil {
 		return err
 	}
-	if err := a.WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
+	if err := a.Workspace().WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
 		return err
 	}
 	return showClaim(a, f.to, len(encoded), root, v)

@@ -82,7 +82,7 @@ func sendTransaction(ctx context.Context, a *core.App, s *txFlags, actions ...*l
 	if err != nil {
 		return err
 	}
-	res, err := submit(ctx, api, tx, s.wait)
+	res, err := submitTx(ctx, api, tx, s.wait)
 	if err != nil {
 		return err
 	}
@@ -121,9 +121,9 @@ func signTransaction(status *operatorv1.GetLedgerResponse, key ed25519.PrivateKe
 	return tx, nil
 }
 
-// submit submits tx repeatedly until it is in a block or wait has elapsed. Submitting is
+// submitTx submits tx repeatedly until it is in a block or wait has elapsed. Submitting is
 // idempotent.
-func submit(ctx context.Context, c *core.Client, tx []byte, wait time.Duration) (*operatorv1.SubmitTransactionResponse, error) {
+func submitTx(ctx context.Context, c *core.Client, tx []byte, wait time.Duration) (*operatorv1.SubmitTransactionResponse, error) {
 	end := time.Now().Add(wait)
 	for {
 		left := max(time.Until(end), 0)

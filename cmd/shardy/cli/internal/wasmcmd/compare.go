@@ -7,8 +7,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
@@ -43,7 +43,7 @@ func (r *runFlags) compare(
 	}
 	if native.Failure != "" {
 		a.Logf("the native build has failed: %s", native.Failure)
-		workcmd.PrintStderr(a, native.Stderr)
+		submit.LogStderr(a.Workspace(), native.Stderr)
 	}
 	d := toolchain.Compare(job, native)
 	if d == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // GPUCommand returns the "shardy gpu" command.
@@ -37,11 +37,11 @@ func gpuLint(a *core.App) *cobra.Command {
 		Use: "lint FILE", Short: "Validate a kernel and show its cost in fuel (instructions)", Args: cobra.ExactArgs(1),
 		Example: "  shardy gpu lint primes.wgsl",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			text, err := a.ReadInput(args[0], wgsl.MaxBytes+1)
+			text, err := a.Workspace().ReadInput(args[0], wgsl.MaxBytes+1)
 			if err != nil {
 				return err
 			}
-			k, err := workcmd.ParseKernel(args[0], text)
+			k, err := submit.ParseKernel(args[0], text)
 			if err != nil {
 				return err
 			}

@@ -14,11 +14,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/browser/card"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // localGPU is this machine's GPU, accessed through either a browser or a library.
@@ -80,15 +80,15 @@ func gpuRun(a *core.App) *cobra.Command {
 			if a.JSON && outputFile == "-" {
 				outputFile = ""
 			}
-			text, err := a.ReadInput(args[0], wgsl.MaxBytes+1)
+			text, err := a.Workspace().ReadInput(args[0], wgsl.MaxBytes+1)
 			if err != nil {
 				return err
 			}
-			k, err := workcmd.ParseKernel(args[0], text)
+			k, err := submit.ParseKernel(args[0], text)
 			if err != nil {
 				return err
 			}
-			input, err := a.ReadInput(inputFile, wgsl.MaxMemory)
+			input, err := a.Workspace().ReadInput(inputFile, wgsl.MaxMemory)
 			if err != nil {
 				return err
 			}
@@ -147,7 +147,7 @@ func gpuRun(a *core.App) *cobra.Command {
 
 func reportKernelRun(ctx context.Context, a *core.App, r kernelRunResult, output []byte, to string) error {
 	if to != "" {
-		if err := a.WriteOutput(ctx, to, output); err != nil {
+		if err := a.Workspace().WriteOutput(ctx, to, output); err != nil {
 			return err
 		}
 	}

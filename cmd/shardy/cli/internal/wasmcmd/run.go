@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
@@ -114,7 +114,7 @@ func (r *runFlags) run(ctx context.Context, a *core.App) error {
 		InputBytes: len(task.Input), OutputBytes: len(res.Output), Output: core.Hex(sum[:]),
 	}
 	if res.Status == sandbox.OK && r.output != "" {
-		out, err := a.OpenOutput(ctx, r.output)
+		out, err := a.Workspace().OpenOutput(ctx, r.output)
 		if err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (r *runFlags) run(ctx context.Context, a *core.App) error {
 // report describes a run, compares it with the native build if there is one, and returns the command's error.
 func (r *runFlags) report(ctx context.Context, a *core.App, task *localTask, res sandbox.Result, o runResult) error {
 	a.Logf("%s: %d fuel, %.3f s, %d bytes, sha256 %s", o.Status, o.Fuel, o.Seconds, o.OutputBytes, o.Output)
-	workcmd.PrintStderr(a, res.Errors)
+	submit.LogStderr(a.Workspace(), res.Errors)
 	trace := newStackTrace(task.original, res)
 	trace.print(a)
 	o.Trace = trace.functions

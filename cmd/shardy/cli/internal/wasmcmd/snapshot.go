@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/prepare"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // snapshotResult is the --json output of "wasm snapshot".
@@ -23,7 +24,7 @@ type snapshotResult struct {
 }
 
 func wasmSnapshot(a *core.App) *cobra.Command {
-	var program workcmd.ProgramFlags
+	var program submit.ProgramOptions
 	var to, engine, cacheDir string
 	var timeout time.Duration
 	c := &cobra.Command{
@@ -37,27 +38,27 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 			if a.JSON && to == "-" {
 				return core.Usagef("--json uses stdout: specify a file for the program with --output")
 			}
-			module, err := workcmd.ReadModule(ctx, a, args[0])
+			module, err := submit.ReadModule(ctx, a.Workspace(), args[0])
 			if err != nil {
 				return err
 			}
-			if module, err = workcmd.BindProgram(a, args[0], module, &program); err != nil {
+			if module, err = submit.BindProgram(a.Workspace(), args[0], module, &program); err != nil {
 				return err
 			}
 			box := sandbox.Config{
 				Engine: engine, RunTimeout: cmp.Or(timeout, noTimeout), CacheDir: cmdline.CacheDir(cacheDir, "compiled"),
 			}
 			defer a.Waiting("the program to compile and run its initialiser")()
-			taken, err := prepare.TakeSnapshot(ctx, box, module, workcmd.SharedData(&program.SharedData))
+			taken, err := prepare.TakeSnapshot(ctx, box, module, submit.SharedData(&program.SharedData))
 			if refusal, ok := errors.AsType[*prepare.Refusal](err); ok {
-				workcmd.PrintStderr(a, refusal.Stderr)
+				submit.LogStderr(a.Workspace(), refusal.Stderr)
 				return core.Exitf(core.ExitRefused, "%s: %w", args[0], err)
 			} else if err != nil {
 				return err
 			}
-			workcmd.PrintStderr(a, taken.Stderr)
+			submit.LogStderr(a.Workspace(), taken.Stderr)
 			noteOperatorSize(a, taken.Program)
-			out, err := a.OpenOutput(ctx, to)
+			out, err := a.Workspace().OpenOutput(ctx, to)
 			if err != nil {
 				return err
 			}
@@ -71,7 +72,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 			return nil
 		}),
 	}
-	program.AddStartFlags(c)
+	workcmd.AddStartFlags(&program, c)
 	workcmd.AddHiddenFlag(c)
 	addSandboxFlags(c, &engine, &cacheDir, &timeout)
 	core.OutputFlag(c, &to, "output", "o", "-", "file for the new program, or - for stdout")

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -38,14 +39,14 @@ func (r *sandboxFlags) readTask(ctx context.Context, a *core.App) (*localTask, e
 	if err := r.readModule(ctx, a, t); err != nil {
 		return nil, err
 	}
-	input, err := a.ReadInput(r.input, maxInput)
-	t.Input = r.WithChunkEnv(input, workcmd.InputName(r.input), 0)
+	input, err := a.Workspace().ReadInput(r.input, maxInput)
+	t.Input = r.WithChunkEnv(input, submit.InputName(r.input), 0)
 	return t, err
 }
 
 // readModule gives a task the module and the shared data of r.file.
 func (r *sandboxFlags) readModule(ctx context.Context, a *core.App, t *localTask) error {
-	original, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramFlags)
+	original, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramOptions)
 	if err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (r *sandboxFlags) readModule(ctx context.Context, a *core.App, t *localTask
 	t.rewritten = rewritten
 	t.memory = l.MemoryBytes
 	t.Module = sha256.Sum256(rewritten)
-	t.Shared = workcmd.SharedData(&r.SharedData)
+	t.Shared = submit.SharedData(&r.SharedData)
 	return nil
 }
 
@@ -89,15 +90,15 @@ func (r *sandboxFlags) completeFromJob(ctx context.Context, a *core.App, t *loca
 		}
 		if !bytes.Equal(t.Module[:], spec.GetModule()) {
 			a.Logf("the job ran with another program, other settings or another release; to run its own module: %s",
-				workcmd.CommandLine(a, "wasm run --job %s", id))
+				a.Workspace().CommandLine("wasm run --job %s", id))
 		}
 		return nil
 	}
-	shared := &workcmd.Chunks{Load: func(i int) ([]byte, error) { return download(ctx, api, id, spec.Shared[i].Sha256) }}
+	shared := &submit.Chunks{Load: func(i int) ([]byte, error) { return download(ctx, api, id, spec.Shared[i].Sha256) }}
 	for _, blob := range spec.GetShared() {
 		shared.Sizes = append(shared.Sizes, int(blob.Size))
 	}
-	t.Shared = workcmd.SharedData(shared)
+	t.Shared = submit.SharedData(shared)
 	t.memory = link.MaxMemory
 	t.rewritten, err = download(ctx, api, id, spec.GetModule())
 	t.Module = sha256.Sum256(t.rewritten)

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // WasmCommand returns the "shardy wasm" command.
@@ -44,14 +45,14 @@ type lintResult struct {
 
 // prepareModule reads a module, then validates and rewrites it as an orchestrator does on upload.
 func prepareModule(
-	ctx context.Context, a *core.App, file string, p *workcmd.ProgramFlags,
+	ctx context.Context, a *core.App, file string, p *submit.ProgramOptions,
 ) (original, rewritten []byte, l lintResult, err error) {
-	original, err = workcmd.ReadModule(ctx, a, file)
+	original, err = submit.ReadModule(ctx, a.Workspace(), file)
 	noteOperatorSize(a, original)
 	if err != nil {
 		return nil, nil, l, err
 	}
-	if original, err = workcmd.BindProgram(a, file, original, p); err != nil {
+	if original, err = submit.BindProgram(a.Workspace(), file, original, p); err != nil {
 		return nil, nil, l, err
 	}
 	form, err := link.Prepare(original, false)
@@ -72,7 +73,7 @@ func prepareModule(
 var classNames = map[wasm.Class]string{wasm.Integer: "integer", wasm.Float: "float", wasm.FloatVector: "vector"}
 
 func wasmLint(a *core.App) *cobra.Command {
-	var program workcmd.ProgramFlags
+	var program submit.ProgramOptions
 	c := &cobra.Command{
 		Use:     "lint FILE",
 		Short:   "Validate a module and show its resource needs and whether it uses floating point",
@@ -92,13 +93,13 @@ func wasmLint(a *core.App) *cobra.Command {
 				"size", fmt.Sprintf("%s, rewritten %s", core.FormatBytes(uint64(l.Size)), core.FormatBytes(uint64(l.Rewritten))))
 		}),
 	}
-	program.AddLenientFlag(c)
+	workcmd.AddLenientFlag(&program, c)
 	return c
 }
 
 // sandboxFlags holds the arguments of the commands that run a module in a local sandbox process.
 type sandboxFlags struct {
-	workcmd.ProgramFlags
+	submit.ProgramOptions
 	file, input     string
 	fuel, maxOutput uint64
 	timeout         time.Duration
@@ -111,7 +112,7 @@ type sandboxFlags struct {
 
 func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	r.changed = c.Flags().Changed
-	r.ProgramFlags.AddFlags(c)
+	workcmd.AddProgramFlags(&r.ProgramOptions, c)
 	workcmd.AddHiddenFlag(c)
 	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "maximum fuel per run; one unit is about one instruction")
@@ -246,7 +247,7 @@ func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs in
 // noteOperatorSize warns about a program that works locally, but that a client's token cannot admit.
 func noteOperatorSize(a *core.App, program []byte) {
 	if len(program) > link.MaxProgram {
-		a.AddNotes(fmt.Sprintf("the program has more than %s, so only an operator can admit it",
+		a.Workspace().AddNotes(fmt.Sprintf("the program has more than %s, so only an operator can admit it",
 			core.FormatBytes(link.MaxProgram)))
 	}
 }

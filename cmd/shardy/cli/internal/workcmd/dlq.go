@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -60,7 +61,7 @@ func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 func (l *deadLetterFlags) filter(ctx context.Context, api *core.Client) (*operatorv1.DeadLetterFilter, error) {
 	f := &operatorv1.DeadLetterFilter{Tenant: l.tenant}
 	for _, text := range l.reasons {
-		r, err := core.ParseEnum[eventv1.DeadLetterReason]("reason-code", text)
+		r, err := submit.ParseEnum[eventv1.DeadLetterReason]("reason-code", text)
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +71,7 @@ func (l *deadLetterFlags) filter(ctx context.Context, api *core.Client) (*operat
 		f.Reasons = append(f.Reasons, r)
 	}
 	var err error
-	f.Kind, err = core.ParseEnum[eventv1.JobKind]("kind", l.kind)
+	f.Kind, err = submit.ParseEnum[eventv1.JobKind]("kind", l.kind)
 	if err != nil {
 		return nil, err
 	}
@@ -219,7 +220,7 @@ func dlqPayload(a *core.App) *cobra.Command {
 			if c.Flags().Changed("output") {
 				req.Slot = &slot
 			}
-			out, err := a.OpenOutput(ctx, to)
+			out, err := a.Workspace().OpenOutput(ctx, to)
 			if err != nil {
 				return err
 			}
@@ -238,7 +239,7 @@ func dlqWatch(a *core.App) *cobra.Command {
 		Example: "  shardy dlq watch --reason-code no_quorum --json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			for _, text := range reasons {
-				if _, err := core.ParseEnum[eventv1.DeadLetterReason]("reason-code", text); err != nil {
+				if _, err := submit.ParseEnum[eventv1.DeadLetterReason]("reason-code", text); err != nil {
 					return err
 				}
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -118,7 +119,7 @@ func (e *editFlags) buildEdit(
 		}
 	}
 	if changed("input") {
-		edit.Payload, err = a.ReadInput(e.input, MaxInput)
+		edit.Payload, err = a.Workspace().ReadInput(e.input, submit.MaxInput)
 		if err != nil {
 			return nil, err
 		}

@@ -1,5 +1,5 @@
 // Package workcmd implements the commands that submit and manage work: run, job, pipeline, module and dlq.
 //
-// It also exports the steps of "shardy run" (splitting the input into chunks, uploading them, waiting for the pipeline
-// and downloading its output) for the other commands that submit work.
+// It turns flags and pipeline files into the requests of package submit, and displays their progress. The other commands
+// that submit work share its flags and its [Remote].
 package workcmd

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/projections/longchunk"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -28,7 +29,7 @@ func JobCommand(a *core.App) *cobra.Command {
 }
 
 func jobSubmit(a *core.App) *cobra.Command {
-	var options Options
+	var options submit.Options
 	var input string
 	var wait bool
 	c := &cobra.Command{
@@ -39,7 +40,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			payload, err := a.ReadInput(input, MaxInput)
+			payload, err := a.Workspace().ReadInput(input, submit.MaxInput)
 			if err != nil {
 				return err
 			}
@@ -47,16 +48,11 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			job, err := options.newJob(module, payload)
+			job, err := options.NewJob(module, payload)
 			if err != nil {
 				return err
 			}
-			job.Spec, err = options.withSegments(ctx, a, api, "the module", func(resumable bool) (*eventv1.JobSpec, error) {
-				if resumable {
-					return job.Spec, checkResumable(ctx, api, module)
-				}
-				return job.Spec, nil
-			})
+			job.Spec, err = options.SegmentJob(ctx, a.Workspace(), Remote(a, api), job.Spec)
 			if err != nil {
 				return err
 			}
@@ -78,14 +74,11 @@ func jobSubmit(a *core.App) *cobra.Command {
 	}
 	c.Flags().StringVar(&input, "input", "-", "input file, - for stdin")
 	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
-	options.addJobFlags(c, "pool")
-	options.addSegmentFlag(c)
+	addJobFlags(&options, c, "pool")
+	addSegmentFlag(&options, c)
 	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "wait", "fuel")
 	return c
 }
-
-// MaxInput is the maximum size of a chunk, in bytes.
-const MaxInput = 16 << 20
 
 func submitOne(ctx context.Context, api *core.Client, job *operatorv1.NewJob) (string, error) {
 	res, err := api.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{job}})
@@ -104,11 +97,11 @@ func jobList(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List jobs", Args: cobra.NoArgs, Example: "  shardy job list --state dead_lettered --json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
-			s, err := core.ParseEnum[operatorv1.JobState]("state", state)
+			s, err := submit.ParseEnum[operatorv1.JobState]("state", state)
 			if err != nil {
 				return err
 			}
-			k, err := core.ParseEnum[eventv1.JobKind]("kind", kind)
+			k, err := submit.ParseEnum[eventv1.JobKind]("kind", kind)
 			if err != nil {
 				return err
 			}
@@ -355,7 +348,7 @@ func jobResult(a *core.App) *cobra.Command {
 		Use: "result JOB", Short: "Download the output of a verified job", Args: cobra.ExactArgs(1),
 		Example: "  shardy job result 01k9x2 --output out.bin",
 		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
-			out, err := a.OpenOutput(ctx, to)
+			out, err := a.Workspace().OpenOutput(ctx, to)
 			if err != nil {
 				return err
 			}
@@ -368,7 +361,7 @@ func jobResult(a *core.App) *cobra.Command {
 					return res.Data
 				})
 			if warning != "" {
-				warn(a, warning)
+				a.Workspace().Warn(warning)
 			}
 			return out.Finish(err)
 		}),

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -57,5 +58,5 @@ func writeMirrorFile(ctx context.Context, api *core.Client, dir string, sum []by
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return core.WriteFile(ctx, filepath.Join(dir, hex.EncodeToString(sum)), res.Blobs[0].Data)
+	return submit.WriteFile(ctx, filepath.Join(dir, hex.EncodeToString(sum)), res.Blobs[0].Data)
 }

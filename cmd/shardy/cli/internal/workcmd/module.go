@@ -5,18 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
-)
-
-// MaxModule is the maximum size of a module, and MaxCanary that of the input on which the
-// orchestrator test-runs a module before admitting it. Both are in bytes.
-const (
-	MaxModule = link.MaxRuntime
-	MaxCanary = 64 << 10
 )
 
 // ModuleCommand returns "shardy module".
@@ -29,7 +22,7 @@ func ModuleCommand(a *core.App) *cobra.Command {
 func moduleAdmit(a *core.App) *cobra.Command {
 	var canary string
 	var reviewed bool
-	program := ProgramFlags{embedAll: true}
+	program := submit.ProgramOptions{EmbedAll: true}
 	c := &cobra.Command{
 		Use:   "admit FILE",
 		Short: "Validate, rewrite and test-run a module, and print its name (a hash)",
@@ -40,22 +33,22 @@ func moduleAdmit(a *core.App) *cobra.Command {
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
 			var err error
-			req.Module, err = ReadModule(ctx, a, args[0])
+			req.Module, err = submit.ReadModule(ctx, a.Workspace(), args[0])
 			if err != nil {
 				return err
 			}
-			req.Module, err = BindProgram(a, args[0], req.Module, &program)
+			req.Module, err = submit.BindProgram(a.Workspace(), args[0], req.Module, &program)
 			if err != nil {
 				return err
 			}
 			if canary != "" {
-				req.Canary, err = a.ReadInput(canary, MaxCanary)
+				req.Canary, err = a.Workspace().ReadInput(canary, submit.MaxCanary)
 				if err != nil {
 					return err
 				}
 			}
-			req.Canary = program.WithChunkEnv(req.Canary, InputName(canary), 0)
-			req.Canary = req.Canary[:min(len(req.Canary), MaxCanary)]
+			req.Canary = program.WithChunkEnv(req.Canary, submit.InputName(canary), 0)
+			req.Canary = req.Canary[:min(len(req.Canary), submit.MaxCanary)]
 			api, err := a.Dial()
 			if err != nil {
 				return err
@@ -64,7 +57,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := CheckRewriter(args[0], req.Module, m.Rewriter); err != nil {
+			if err := submit.CheckRewriter(args[0], req.Module, m.Rewriter); err != nil {
 				return err
 			}
 			if a.JSON {
@@ -79,7 +72,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	c.Flags().BoolVar(&reviewed, "reviewed", false,
 		"skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
 	c.Flags().BoolVar(&program.Resumable, "resumable", false, "let the jobs of a WASI program run in segments (see --segment of shardy job submit)")
-	program.AddFlags(c)
+	AddProgramFlags(&program, c)
 	AddHiddenFlag(c)
 	cmdline.GroupFlags(c, cmdline.CommonGroup, "arg", "env", "data", "memory")
 	cmdline.GroupFlags(c, "Admission", "canary", "reviewed", "resumable")

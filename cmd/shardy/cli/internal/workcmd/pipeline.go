@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -29,7 +30,7 @@ func pipelineList(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List pipelines", Args: cobra.NoArgs, Example: "  shardy pipeline list --state running",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
-			s, err := core.ParseEnum[operatorv1.PipelineState]("state", state)
+			s, err := submit.ParseEnum[operatorv1.PipelineState]("state", state)
 			if err != nil {
 				return err
 			}
@@ -73,8 +74,8 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			err = a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant, "pool", p.Pool,
 				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
 				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail,
-				"bound", boundText(p), "estimate", p.Estimate, "statement", statementOf(p), "warning", p.SegmentWarning,
-				"to resume", failureReport{app: a, api: api, pipeline: p}.resumeCommand(ctx))
+				"bound", boundText(p), "estimate", p.Estimate, "statement", submit.StatementOf(p), "warning", p.SegmentWarning,
+				"to resume", submit.ResumeCommand(ctx, a.Workspace(), Remote(a, api), p))
 			if err != nil {
 				return err
 			}
@@ -105,7 +106,7 @@ func pipelineWatch(a *core.App) *cobra.Command {
 				}
 				if p.SegmentWarning != "" && !warned {
 					warned = true
-					warn(a, p.SegmentWarning)
+					a.Workspace().Warn(p.SegmentWarning)
 				}
 				line := fmt.Sprintf("%s  stage %d/%d  chunk %d/%s  %d failed%s",
 					core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed, segmentProgress(p)+refereeProgress(p))
@@ -116,7 +117,7 @@ func pipelineWatch(a *core.App) *cobra.Command {
 				advanced()
 				return a.PrintLine("%s", line)
 			})
-			printStatement(a, last)
+			submit.LogStatement(a.Workspace(), last)
 			return err
 		}),
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -108,10 +109,10 @@ func parsePipelineFile(data []byte, dir string) (p pipelineFile, err error) {
 
 // topKeys returns new flags for the keys outside of the stages.
 func topKeys() *pflag.FlagSet {
-	c := new(RunFlags).command()
+	c := new(runFlags).command()
 	keys := new(pflag.FlagSet)
 	cmdline.ReadNumbers(c)
-	own := new(RunFlags).stageCommand().Flags()
+	own := stageCommand(new(submit.Request)).Flags()
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if !slices.Contains(notInFile, f.Name) && (own.Lookup(f.Name) == nil || slices.Contains(inheritedFlags, f.Name)) {
 			keys.AddFlag(f)
@@ -123,7 +124,7 @@ func topKeys() *pflag.FlagSet {
 
 // stageKeys returns new flags for the keys of a stage.
 func stageKeys() *pflag.FlagSet {
-	c := new(RunFlags).stageCommand()
+	c := stageCommand(new(submit.Request))
 	c.Flags().String("program", "", "")
 	c.Flags().String("feed", "", "")
 	c.Flags().Uint64("chunk-size", 0, "")
@@ -303,29 +304,29 @@ func resolve(dir, path string) string {
 
 // apply sets those of f's flags that the command line has not set, adds the later stages to f, and
 // returns the first stage's program.
-func (p pipelineFile) apply(f *RunFlags, flags *pflag.FlagSet) (program string, err error) {
+func (p pipelineFile) apply(f *runFlags, flags *pflag.FlagSet) (program string, err error) {
 	var typed []string
 	flags.Visit(func(f *pflag.Flag) { typed = append(typed, f.Name) })
-	set := func(o *Options, flags *pflag.FlagSet, settings []setting, overridden []string) {
+	set := func(o *submit.Options, flags *pflag.FlagSet, settings []setting, overridden []string) {
 		for _, s := range settings {
 			if err != nil || slices.Contains(overridden, s.flag) {
 				continue
 			}
 			err = flags.Set(s.flag, s.value)
 			if s.flag == "fuel" {
-				o.timed = s.timed
+				o.Timed = s.timed
 			}
 		}
 	}
-	f.sweep.dashed = f.sweep.dashed || p.stages[0].dashed
+	f.Sweep.Dashed = f.Sweep.Dashed || p.stages[0].dashed
 	set(&f.Options, flags, p.settings, typed)
 	typedForAll := slices.DeleteFunc(slices.Clone(typed), func(name string) bool {
 		return !slices.Contains(inheritedFlags, name)
 	})
 	for _, s := range p.stages[1:] {
 		stage, c := f.addStage(s.program, s.feed)
-		stage.chunkBytes = s.chunkBytes
-		set(&stage.flags.Options, c.Flags(), s.settings, typedForAll)
+		stage.ChunkBytes = s.chunkBytes
+		set(&stage.Request.Options, c.Flags(), s.settings, typedForAll)
 	}
 	set(&f.Options, flags, p.stages[0].settings, typed) // This comes last, so that the later stages do not inherit it.
 	return p.stages[0].program, err

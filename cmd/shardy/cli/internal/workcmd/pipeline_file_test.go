@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -21,8 +22,8 @@ const samplePipeline = `{
   ]
 }`
 
-func applyPipelineFile(text string, args ...string) (f *RunFlags, program string, err error) {
-	f = new(RunFlags)
+func applyPipelineFile(text string, args ...string) (f *runFlags, program string, err error) {
+	f = new(runFlags)
 	c := f.command()
 	cmdline.ReadNumbers(c)
 	p, err := parsePipelineFile([]byte(text), "dir/")
@@ -37,19 +38,19 @@ func TestPipelineFileSetsFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sum, top := f.later[0], f.later[1]
+	sum, top := f.Later[0], f.Later[1]
 	for what, ok := range map[string]bool{
-		"paths":        program == "dir/map.wasm" && f.Input == "dir/corpus.gz" && f.Output == "/out.txt" && sum.file == "dir/sum.wasm",
-		"data":         slices.Equal(f.data, []string{"words=dir/../words.txt"}),
-		"arguments":    slices.Equal(f.args, []string{"-v", "a,b"}) && sum.flags.args == nil,
-		"environment":  slices.Equal(f.env, []string{"B=1", "A=x=y"}) && slices.Equal(sum.flags.env, []string{"C=3"}),
-		"fuel":         f.Fuel == 2e11 && sum.flags.Fuel == 1000 && sum.flags.Changed("fuel") && top.flags.Fuel == 1.5e9,
-		"memory":       f.memory == 128 && top.flags.memory == 0,
-		"feeds":        sum.feed == feeds["reduce"] && sum.chunkBytes == 4096 && top.feed == feeds["each"] && f.chunk == 0,
-		"shared flags": f.NoReuse && slices.Equal(top.flags.labels, []string{"team=a"}),
+		"paths":        program == "dir/map.wasm" && f.Input == "dir/corpus.gz" && f.Output == "/out.txt" && sum.File == "dir/sum.wasm",
+		"data":         slices.Equal(f.Data, []string{"words=dir/../words.txt"}),
+		"arguments":    slices.Equal(f.Args, []string{"-v", "a,b"}) && sum.Request.Args == nil,
+		"environment":  slices.Equal(f.Env, []string{"B=1", "A=x=y"}) && slices.Equal(sum.Request.Env, []string{"C=3"}),
+		"fuel":         f.Fuel == 2e11 && sum.Request.Fuel == 1000 && sum.Request.IsGiven("fuel") && top.Request.Fuel == 1.5e9,
+		"memory":       f.MemoryMiB == 128 && top.Request.MemoryMiB == 0,
+		"feeds":        sum.Feed == feeds["reduce"] && sum.ChunkBytes == 4096 && top.Feed == feeds["each"] && f.ChunkSize == 0,
+		"shared flags": f.NoReuse && slices.Equal(top.Request.Labels, []string{"team=a"}),
 	} {
 		if !ok {
-			t.Errorf("wrong %s: %+v, %+v, %+v", what, f, sum.flags, top.flags)
+			t.Errorf("wrong %s: %+v, %+v, %+v", what, f, sum.Request, top.Request)
 		}
 	}
 }
@@ -59,24 +60,24 @@ func TestFlagsOverridePipelineFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.Input != "other" || f.Fuel != 7 || f.later[0].flags.Fuel != 7 || f.later[1].flags.Fuel != 7 ||
-		!slices.Equal(f.env, []string{"Z=1"}) || !slices.Equal(f.later[0].flags.env, []string{"C=3"}) {
-		t.Errorf("got %+v and %+v", f, f.later[0].flags)
+	if f.Input != "other" || f.Fuel != 7 || f.Later[0].Request.Fuel != 7 || f.Later[1].Request.Fuel != 7 ||
+		!slices.Equal(f.Env, []string{"Z=1"}) || !slices.Equal(f.Later[0].Request.Env, []string{"C=3"}) {
+		t.Errorf("got %+v and %+v", f, f.Later[0].Request)
 	}
 }
 
 func TestEveryProgramFlagIsKeyOfStage(t *testing.T) {
-	new(RunFlags).stageCommand().Flags().VisitAll(func(flag *pflag.Flag) {
+	stageCommand(new(submit.Request)).Flags().VisitAll(func(flag *pflag.Flag) {
 		values := []string{`true`, `1`, `"1s"`, `[1]`, `["a=b"]`}
 		if !slices.ContainsFunc(values, func(value string) bool {
 			stage := `{"program": "a", "` + flag.Name + `": ` + value + `}`
 			if flag.Name == "chunk-env" { // Later stages refuse it.
 				f, _, err := applyPipelineFile(`{"stages": [` + stage + `]}`)
-				return err == nil && f.Changed(flag.Name)
+				return err == nil && f.IsGiven(flag.Name)
 			}
 			f, _, err := applyPipelineFile(`{"stages": [` + stage + `,` + stage + `]}`)
 			name := strings.Replace(flag.Name, "time-limit", "fuel", 1)
-			return err == nil && f.Changed(name) && f.later[0].flags.Changed(name)
+			return err == nil && f.IsGiven(name) && f.Later[0].Request.IsGiven(name)
 		}) {
 			t.Errorf("%s takes none of %s", flag.Name, values)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -37,7 +38,7 @@ func pipelineRecheck(a *core.App) *cobra.Command {
 			err = recheck(ctx, a, api, pipelines, len(args) > 0)
 		}
 		row := func(p *operatorv1.Pipeline) []any {
-			return []any{p.Id, p.Name, p.Tenant, p.SuspectChunks, statementOf(p)}
+			return []any{p.Id, p.Name, p.Tenant, p.SuspectChunks, submit.StatementOf(p)}
 		}
 		return errors.Join(err, core.PrintList(a, "pipelines", pipelines, "", "ID NAME TENANT SUSPECT STATEMENT", row))
 	})
@@ -79,7 +80,7 @@ func recheck(ctx context.Context, a *core.App, api *core.Client, pipelines []*op
 	errs := make([]error, len(pipelines))
 	for i, p := range pipelines {
 		if p.Deleted != nil && !named { // It stays on the list for ever, so it must not fail every later call.
-			warn(a, "pipeline "+p.Id+" is deleted and cannot be repaired: submit it again if you use its output")
+			a.Workspace().Warn("pipeline " + p.Id + " is deleted and cannot be repaired: submit it again if you use its output")
 			continue
 		}
 		_, errs[i] = api.ResumePipeline(ctx, &operatorv1.ResumePipelineRequest{Id: p.Id, Recheck: true})
@@ -91,8 +92,8 @@ func recheck(ctx context.Context, a *core.App, api *core.Client, pipelines []*op
 		}
 		pipelines[i] = cmp.Or(after, before)
 		if n := int(after.GetSample().GetWrong()) - int(before.Sample.GetWrong()); n > 0 {
-			warn(a, fmt.Sprintf("pipeline %s had %s: repeat its command, or run %s", before.Id,
-				phrase.Count(n, "wrong result"), CommandLine(a, "pipeline output %s -o FILE", before.Id)))
+			a.Workspace().Warn(fmt.Sprintf("pipeline %s had %s: repeat its command, or run %s", before.Id,
+				phrase.Count(n, "wrong result"), a.Workspace().CommandLine("pipeline output %s -o FILE", before.Id)))
 		}
 	}
 	return errors.Join(errs...)

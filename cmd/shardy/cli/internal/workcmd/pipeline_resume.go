@@ -2,19 +2,18 @@ package workcmd
 
 import (
 	"context"
-	"errors"
 
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func pipelineResume(a *core.App) *cobra.Command {
-	var output outputFlags
+	var output submit.OutputOptions
 	var memory uint64
 	var failures uint32
 	var detach bool
@@ -38,7 +37,7 @@ func pipelineResume(a *core.App) *cobra.Command {
 				req.MaxFailures = &failures
 			}
 			if c.Flags().Changed("time-limit") {
-				warnIfResumedWhole(ctx, a, api, req)
+				submit.WarnIfResumedWhole(ctx, a.Workspace(), Remote(a, api), req)
 			}
 			res, err := api.ResumePipeline(ctx, req)
 			if err != nil {
@@ -46,14 +45,14 @@ func pipelineResume(a *core.App) *cobra.Command {
 			}
 			p := res.Pipeline
 			if !detach {
-				p, err = awaitResumed(ctx, outputSource{app: a, api: api, id: id}, output)
+				p, err = submit.AwaitResumed(ctx, a.Workspace(), Remote(a, api), id, output)
 			}
 			if err != nil || !a.JSON {
 				return err
 			}
 			return a.PrintMessage(p)
 		})
-	output.addFlags(c, "", "file to write when the pipeline has completed, - for stdout (default: no download)")
+	addOutputFlags(&output, c, "", "file to write when the pipeline has completed, - for stdout (default: no download)")
 	c.Flags().Uint64Var(&req.FuelLimit, "fuel", 0, "maximum fuel per chunk, for example 2e11 (default: unchanged)")
 	AddTimeLimitFlag(c.Flags())
 	c.Flags().Uint64Var(&memory, "memory", 0, "memory of a WASI program, in MiB (default: unchanged)")
@@ -67,42 +66,14 @@ func pipelineResume(a *core.App) *cobra.Command {
 	return c
 }
 
-func checkResumeFlags(a *core.App, output outputFlags, memory uint64, detach bool) error {
+func checkResumeFlags(a *core.App, output submit.OutputOptions, memory uint64, detach bool) error {
 	switch {
 	case memory > link.MaxMemory>>20:
 		return core.Usagef("--memory %d exceeds the maximum of %d MiB", memory, link.MaxMemory>>20)
-	case detach && output != outputFlags{}:
+	case detach && output != submit.OutputOptions{}:
 		return core.Usagef("--detach downloads nothing: omit the flags for the output, and use shardy pipeline output later")
-	case a.JSON && output.to == "-":
+	case a.JSON && output.To == "-":
 		return core.Usagef("--json uses stdout: specify a file for the output with --output")
 	}
-	return output.check()
-}
-
-// awaitResumed shows a pipeline's progress until it ends, and then downloads its output or reports its failure.
-func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*operatorv1.Pipeline, error) {
-	a := s.app
-	p, err := watchPipeline(ctx, a, s.api, s.id, newProgress(a))
-	if _, ended := errors.AsType[*client.EndedError](err); err != nil && !ended {
-		if core.Reason(err) != reasonRestored {
-			reportStillRunning(a, s.id, "")
-		}
-		return nil, err
-	}
-	defer printStatement(a, p)
-	failureReport{app: a, api: s.api, pipeline: p, output: &output, again: "the original shardy run again"}.print(ctx)
-	switch {
-	case err != nil && output.toDir() && p.Stage+1 == p.Stages:
-		s.partial = true
-		return nil, errors.Join(err, output.write(ctx, s))
-	case err != nil:
-		return nil, err
-	case output.to == "" && p.HasTable:
-		a.Logf("to write the table: %s", tableCommand(a, s.id))
-		return p, nil
-	case output.to == "":
-		a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s -o FILE", s.id))
-		return p, nil
-	}
-	return p, output.write(ctx, s)
+	return output.Check()
 }

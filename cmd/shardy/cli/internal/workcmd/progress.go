@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -9,8 +10,43 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
+
+// Remote returns the orchestrator of api for package submit, whose progress is displayed on stderr.
+func Remote(a *core.App, api *core.Client) *submit.Remote {
+	return &submit.Remote{Client: api.Client, Progress: displays{app: a, api: api}}
+}
+
+// displays implements [submit.Progress].
+type displays struct {
+	app *core.App
+	api *core.Client
+}
+
+func (d displays) Upload(total uint64) submit.UploadProgress {
+	return &uploadProgress{app: d.app, bar: !d.app.JSON && core.IsTerminal(d.app.Err), begin: time.Now(), total: total}
+}
+
+func (d displays) Pipeline(id string, chunks uint32, estimate string) submit.PipelineProgress {
+	bar := newProgress(d.app)
+	bar.chunks = chunks
+	bar.estimate = estimate
+	return pipelineDisplay{api: d.api, id: id, bar: bar}
+}
+
+type pipelineDisplay struct {
+	api *core.Client
+	id  string
+	bar *progress
+}
+
+func (d pipelineDisplay) Wait(ctx context.Context) (*operatorv1.Pipeline, error) {
+	return watchPipeline(ctx, d.bar.app, d.api, d.id, d.bar)
+}
+
+func (d pipelineDisplay) Note(text string) { d.bar.note(text) }
 
 // progress displays the progress of a pipeline. On a terminal it redraws one line; otherwise it
 // prints a line periodically.
@@ -180,11 +216,7 @@ type uploadProgress struct {
 	muted     bool // the pipeline's progress is displayed instead
 }
 
-func newUploadProgress(a *core.App) *uploadProgress {
-	return &uploadProgress{app: a, bar: !a.JSON && core.IsTerminal(a.Err), begin: time.Now()}
-}
-
-func (p *uploadProgress) add(n uint64, skipped bool) {
+func (p *uploadProgress) Add(n uint64, skipped bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if skipped {
@@ -217,14 +249,14 @@ func (p *uploadProgress) add(n uint64, skipped bool) {
 	fmt.Fprintf(p.app.Err, "\r\x1b[K%s", text)
 }
 
-func (p *uploadProgress) mute() {
+func (p *uploadProgress) Mute() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.muted = true
 }
 
-// finish erases the progress line.
-func (p *uploadProgress) finish() {
+// Finish erases the progress line.
+func (p *uploadProgress) Finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.lineOpen {
@@ -244,4 +276,27 @@ func estimateText(took time.Duration, done, left uint64) string {
 		return ", about " + strings.TrimSuffix(estimate.Round(time.Minute).String(), "0s") + " left"
 	}
 	return ", about " + estimate.Round(time.Second).String() + " left"
+}
+
+// refereeProgress returns a suffix for the progress of a stage that has all its results and is still being checked.
+func refereeProgress(p *operatorv1.Pipeline) string {
+	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING || p.Sample == nil || p.Settled < p.Chunks ||
+		p.MoreChunks {
+		return ""
+	}
+	text := fmt.Sprintf(", waiting for the referee: %d checked", p.Sample.Checked)
+	if p.Sample.Recomputed > 0 {
+		text += fmt.Sprintf(", %d recomputed", p.Sample.Recomputed)
+	}
+	return text
+}
+
+// watchPipeline waits for a pipeline to end and returns its last state. It displays the progress and
+// explains long waits.
+func watchPipeline(
+	ctx context.Context, a *core.App, api *core.Client, id string, bar *progress,
+) (*operatorv1.Pipeline, error) {
+	defer bar.finish()
+	defer startExplainingWaits(ctx, a, api, pipelineTarget(api, id, bar.idle, bar.note))()
+	return api.Wait(ctx, id, bar.update)
 }

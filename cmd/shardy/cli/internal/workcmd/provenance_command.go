@@ -1,15 +1,21 @@
 package workcmd
 
 import (
-	"cmp"
+	"context"
+	"encoding/hex"
+	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // isRecorded reports whether a flag of c belongs in a provenance file. The flags for the connection, the owner and the
@@ -22,16 +28,13 @@ func isRecorded(c *cobra.Command, flag, poolFlag string) bool {
 		return false
 	}
 	options := new(cobra.Command)
-	new(Options).AddPipelineFlags(options, poolFlag)
+	AddPipelineFlags(new(submit.Options), options, poolFlag)
 	return options.Flags().Lookup(flag) == nil && c.InheritedFlags().Lookup(flag) == nil
 }
 
-// A CommandRecord is a command line for a provenance file.
-type CommandRecord struct{ words, paths []string }
-
 // typedPaths returns the paths that the command line of c names.
-func (f *RunFlags) typedPaths(c *cobra.Command, program string) []string {
-	paths := append([]string{program}, f.stages.reduce...)
+func typedPaths(c *cobra.Command, program string) []string {
+	paths := append([]string{program}, reduceModules(c)...)
 	c.Flags().Visit(func(flag *pflag.Flag) {
 		for _, value := range flagValues(flag) {
 			paths = append(paths, setting{flag: flag.Name, value: value}.path())
@@ -71,57 +74,35 @@ func (p pipelineFile) paths(overridden func(flag string) bool) (paths []string) 
 	return paths
 }
 
-// checkPaths applies provenance.CheckPath to the paths that are set. In a replay, it also confines them.
-func (f *RunFlags) checkPaths(paths ...string) error {
-	check := provenance.CheckPath
-	if f.Replay != nil {
-		check = f.Replay.Root.CheckPath
-	}
-	for _, path := range paths {
-		if err := check(cmp.Or(path, ".")); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// CheckRecordedOutput refuses an --output that a provenance file cannot describe.
-func (f *RunFlags) CheckRecordedOutput() error {
-	if f.toStdout() {
-		return provenance.Uncheckedf("a provenance file needs an --output with a relative path")
-	}
-	return f.checkPaths(f.Output)
-}
-
 // RecordedCommand returns the command line of c for a provenance file. poolFlag is the name of its flag for the pool of
 // workers. exact has the values of the flags that do not print them exactly.
-func (f *RunFlags) RecordedCommand(c *cobra.Command, args []string, poolFlag string, exact map[string]string) CommandRecord {
+func RecordedCommand(c *cobra.Command, args []string, poolFlag string, exact map[string]string) submit.CommandRecord {
 	words := []string{c.Name(), args[0]}
 	previous := ""
-	for _, typed := range f.typedFlags(c) {
-		value, whole := exact[typed.name]
-		if flag := c.Flags().Lookup(typed.name); flag.Value.Type() == "stringSlice" { // An element may need quotes.
+	for _, typed := range typedFlags(c) {
+		value, whole := exact[typed.Name]
+		if flag := c.Flags().Lookup(typed.Name); flag.Value.Type() == "stringSlice" { // An element may need quotes.
 			value = strings.TrimSuffix(flag.Value.String()[1:], "]")
 			whole = true
 		}
 		switch {
-		case !isRecorded(c, typed.name, poolFlag):
+		case !isRecorded(c, typed.Name, poolFlag):
 		case !whole:
-			words = append(words, typed.words...)
-		case typed.name != previous:
-			words = append(words, "--"+typed.name, value)
+			words = append(words, typed.Words...)
+		case typed.Name != previous:
+			words = append(words, "--"+typed.Name, value)
 		}
-		previous = typed.name
+		previous = typed.Name
 	}
 	if len(args) > 1 {
 		words = slices.Concat(words, []string{"--"}, args[1:])
 	}
-	return CommandRecord{words: words, paths: f.typedPaths(c, args[0])}
+	return submit.CommandRecord{Words: words, Paths: typedPaths(c, args[0])}
 }
 
 // ParseRecorded sets the flags of c from a recorded command, and returns its arguments. It refuses a flag that overrides
 // an earlier one or is never recorded, because that could mislead a person who reads the command.
-func (f *RunFlags) ParseRecorded(c *cobra.Command, command []string, poolFlag string) ([]string, error) {
+func ParseRecorded(f *submit.Request, c *cobra.Command, command []string, poolFlag string) ([]string, error) {
 	cmdline.ReadNumbers(c)
 	flags := c.Flags()
 	flags.Usage = func() {}
@@ -140,5 +121,52 @@ func (f *RunFlags) ParseRecorded(c *cobra.Command, command []string, poolFlag st
 	if err != nil {
 		return nil, provenance.Uncheckedf("this release does not accept the recorded command: %.200s", err)
 	}
-	return flags.Args(), f.checkPaths(f.typedPaths(c, flags.Arg(0))...)
+	return flags.Args(), f.CheckPaths(typedPaths(c, flags.Arg(0))...)
+}
+
+// AddProvenanceFlag adds --provenance.
+func AddProvenanceFlag(f *submit.Request, c *cobra.Command) {
+	core.OutputFlag(c, &f.Provenance, "provenance", "", "",
+		"write the digests of the run to this `FILE`, with which shardy verify checks the output on any machine")
+	cmdline.GroupFlags(c, "Verification", "provenance")
+}
+
+// ReleaseVersions returns the versions of this program.
+func ReleaseVersions() provenance.Versions {
+	return provenance.Versions{Client: cmdline.ReadBuildInfo().Version, Revision: revision(), Rewriter: wasm.RewriterVersion}
+}
+
+// revision distinguishes builds of one version. If no commit describes the build, as after "go run", its digest does.
+var revision = sync.OnceValue(func() string {
+	build := cmdline.ReadBuildInfo()
+	executable, err := os.Executable()
+	if err != nil || build.Version != "(devel)" && !build.Modified {
+		return build.Revision
+	}
+	sum, err := provenance.HashFile(context.Background(), executable)
+	if err != nil {
+		return build.Revision
+	}
+	return hex.EncodeToString(sum[:])
+})
+
+// ReplayRun replays "shardy run".
+func ReplayRun(ctx context.Context, a *core.App, r *submit.Replay) error {
+	f := new(runFlags)
+	f.Replay = r
+	c := f.command()
+	c.SetContext(ctx)
+	args, err := ParseRecorded(&f.Request, c, r.Recorded.Command, "pool")
+	if err != nil {
+		return err
+	}
+	data, err := submit.ReadModule(ctx, a.Workspace(), args[0])
+	if err != nil {
+		return err
+	}
+	file, module, err := f.readStages(a, c, args, data)
+	if err != nil {
+		return err
+	}
+	return r.Run(ctx, a.Workspace(), file, module, &f.Request)
 }

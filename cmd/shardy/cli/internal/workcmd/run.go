@@ -1,9 +1,7 @@
 package workcmd
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -15,39 +13,15 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
-// RunFlags are the flags of "shardy run".
-type RunFlags struct {
-	Options
-	ProgramFlags
-	split                 string
-	recordStart           string
-	csv                   csvFlags
-	sweep                 sweepFlags
-	dryRun                bool
-	typed                 typedRun
-	Hidden                bool
-	Input, Output, canary string
-	chunk                 uint64
-	Name                  string
-	detach                bool
-	headerOnce            bool
-	stages                stageFlags
-	packages              []string
-	credentials           credentialsFlag
-	later                 []*localStage          // the stages after the first
-	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
-
-	words      []string // the flags and arguments that define the work; set by StartRecording
-	provenance string
-	Recorder   *Recorder // set by StartRecording, if there is a provenance file to write
-	Replay     *Replay   // set if the flags come from a provenance file
+// runFlags are the flags of "shardy run".
+type runFlags struct {
+	submit.Request
+	stages stageFlags
 }
-
-// Changed reports whether a flag was set on the command line.
-func (f *RunFlags) Changed(flag string) bool { return f.FlagChanged != nil && f.FlagChanged(flag) }
 
 const runHelp = `Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the
 outputs in order. Computing starts during the upload, and each output is written once those before it are verified.
@@ -78,10 +52,10 @@ line override it.
 
 // RunCommand returns "shardy run".
 func RunCommand(a *core.App) *cobra.Command {
-	f := new(RunFlags)
+	f := new(runFlags)
 	c := f.command()
 	c.RunE = func(c *cobra.Command, args []string) error {
-		data, err := ReadModule(c.Context(), a, args[0])
+		data, err := submit.ReadModule(c.Context(), a.Workspace(), args[0])
 		if err != nil { // Usage errors, which App.RunE finds, take precedence.
 			return a.RunE(func(context.Context, []string) error { return err })(c, args)
 		}
@@ -90,13 +64,13 @@ func RunCommand(a *core.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.RunE(func(ctx context.Context, _ []string) error { return run(ctx, a, file, module, f) })(c, args)
+		return a.RunE(func(ctx context.Context, _ []string) error { return run(ctx, a, file, module, &f.Request) })(c, args)
 	}
 	return c
 }
 
 // command returns "shardy run" with flags that set f, and without an action.
-func (f *RunFlags) command() *cobra.Command {
+func (f *runFlags) command() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run MODULE [-- ARGUMENT...]",
 		Short: "Run a program, Python script, module or GPU kernel over an input split into chunks",
@@ -112,70 +86,57 @@ func (f *RunFlags) command() *cobra.Command {
 	c.Flags().StringVar(&f.Input, "input", "-", "input file, or directory with --split files; - for stdin")
 	core.OutputOrDirFlag(c, &f.Output,
 		"output", "o", "-", "file to write, - for stdout; a directory with --split files or --output-files",
-		f.outputIsDir)
-	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0,
+		f.OutputIsDir)
+	c.Flags().Uint64Var(&f.ChunkSize, "chunk-size", 0,
 		"chunk size in bytes, which is a maximum with --split lines or csv (0 for a single chunk, or for an automatic size with --split)")
-	c.Flags().StringVar(&f.split,
+	c.Flags().StringVar(&f.Split,
 		"split", "", "how to split the input: lines; csv (repeats the header in each chunk); fasta, fastq, sdf or records; any of those with =N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
-	c.Flags().StringVar(&f.recordStart, "record-start", "", "with --split records: the text with which the first line of each record begins")
-	f.csv.addFlags(c)
-	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the number of tasks and the first command lines, and submit nothing")
-	addHeaderOnceFlag(c, &f.headerOnce)
+	c.Flags().StringVar(&f.RecordStart, "record-start", "", "with --split records: the text with which the first line of each record begins")
+	addCSVFlags(&f.CSV, c)
+	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "print the number of tasks and the first command lines, and submit nothing")
+	addHeaderOnceFlag(c, &f.HeaderOnce)
 	f.stages.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
-	c.Flags().StringVar(&f.canary,
+	c.Flags().StringVar(&f.Canary,
 		"canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
-	c.Flags().Uint32Var(&f.failures, "max-failures", 0,
+	c.Flags().Uint32Var(&f.MaxFailures, "max-failures", 0,
 		"maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
-	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
+	c.Flags().BoolVar(&f.Detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
 	cmdline.GroupFlags(c, "Input and Output", "header-line", "delimiter", "no-quotes", "record-start", "header-once", "hidden")
-	f.sweep.addFlags(c)
+	addSweepFlags(&f.Sweep, c)
 	cmdline.GroupFlags(c, "Stage", "then", "reduce")
-	f.addProgramFlags(c)
-	c.Flags().Var(&f.credentials, "credentials", credentialsUsage)
-	f.AddPipelineFlags(c, "pool")
-	f.addSegmentFlag(c)
-	f.AddProvenanceFlag(c)
+	addStageFlags(&f.Request, c)
+	c.Flags().Var((*credentialsFlag)(&f.Credentials), "credentials", credentialsUsage)
+	AddPipelineFlags(&f.Options, c, "pool")
+	addSegmentFlag(&f.Options, c)
+	AddProvenanceFlag(&f.Request, c)
 	fuel := c.Flags().Lookup("fuel")
-	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
+	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(submit.ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "output", "chunk-size", "split", "arg", "detach")
 	cmdline.GroupFlags(c, "Program", "canary", "package", "credentials")
 	cmdline.GroupFlags(c, "Submission", "max-failures", "name", "dry-run")
-	f.FlagChanged = c.Flags().Changed
+	f.Given = c.Flags().Changed
 	return c
 }
 
-// addProgramFlags adds the flags that configure a program or a script.
-func (f *RunFlags) addProgramFlags(c *cobra.Command) {
-	f.ProgramFlags.AddFlags(c)
-	c.Flags().StringArrayVar(&f.packages, "package", nil,
+// addStageFlags adds the flags that configure a program or a script.
+func addStageFlags(f *submit.Request, c *cobra.Command) {
+	AddProgramFlags(&f.ProgramOptions, c)
+	c.Flags().StringArrayVar(&f.Packages, "package", nil,
 		"pure-Python package for a script: the name of an installed one, a directory, a .py file or a wheel (repeatable)")
-}
-
-// again describes the command that would do the same work for a changed input or limit, without repeating
-// the verified chunks.
-func (f *RunFlags) again() string {
-	text := "the command again"
-	if f.requestID != "" {
-		text += ", with another --request-id"
-	}
-	if f.NoReuse && f.Changed("no-reuse") {
-		text += ", without --no-reuse"
-	}
-	return text
 }
 
 // readStages completes f, whose command is c, with the stages of its flags or of a pipeline file.
 // args are the command's arguments, and data is the content of the first. It returns the file and the module of
 // the first stage.
-func (f *RunFlags) readStages(
+func (f *runFlags) readStages(
 	a *core.App, c *cobra.Command, args []string, data []byte,
 ) (file string, module []byte, err error) {
 	name := args[0]
-	f.typed = typedRun{file: name, flags: f.typedFlags(c), args: args[1:]}
-	f.typed.recorded = f.RecordedCommand(c, args, "pool", nil)
+	f.Typed = submit.TypedRun{File: name, Flags: typedFlags(c), Args: args[1:]}
+	f.Typed.Recorded = RecordedCommand(c, args, "pool", nil)
 	if err := f.setArguments(c.Flags(), args[1:]); err != nil {
 		return "", nil, err
 	}
@@ -188,10 +149,10 @@ func (f *RunFlags) readStages(
 	if err != nil {
 		return "", nil, err
 	}
-	return file, module, cmp.Or(f.checkInputIsFile(a), f.checkSweepFlags())
+	return file, module, f.Validate(a.Workspace())
 }
 
-func (f *RunFlags) readPipelineFile(
+func (f *runFlags) readPipelineFile(
 	a *core.App, c *cobra.Command, name string, data []byte,
 ) (file string, module []byte, err error) {
 	if len(f.stages.then)+len(f.stages.reduce) > 0 {
@@ -199,13 +160,13 @@ func (f *RunFlags) readPipelineFile(
 	}
 	dir, base := filepath.Split(name)
 	p, err := parsePipelineFile(data, dir)
-	if !f.Changed("param") {
-		f.sweep.paramDir = dir
+	if !f.IsGiven("param") {
+		f.Sweep.ParamDir = dir
 	} else if slices.ContainsFunc(p.settings, func(s setting) bool { return s.flag == "param" }) {
-		a.AddNotes("--param replaces all parameters of the key \"param\" in " + name)
+		a.Workspace().AddNotes("--param replaces all parameters of the key \"param\" in " + name)
 	}
 	if err == nil && f.Replay != nil {
-		err = f.checkPaths(p.paths(f.Changed)...)
+		err = f.CheckPaths(p.paths(f.IsGiven)...)
 	}
 	if err == nil {
 		file, err = p.apply(f, c.Flags())
@@ -216,163 +177,72 @@ func (f *RunFlags) readPipelineFile(
 	if f.Name == "" && name != "-" {
 		f.Name = base
 	}
-	module, err = ReadModule(c.Context(), a, file)
+	module, err = submit.ReadModule(c.Context(), a.Workspace(), file)
 	return file, module, err
 }
 
-// RunResult is the output of "shardy run --json".
-type RunResult struct {
-	ID          string   `json:"id"`
-	Module      string   `json:"module"`
-	Chunks      int      `json:"chunks"`
-	Failed      uint32   `json:"failed"`
-	InputBytes  int      `json:"input_bytes"`
-	OutputBytes uint64   `json:"output_bytes"`
-	Output      string   `json:"output"`
-	Reused      uint32   `json:"reused"`             // chunks of all stages that took an earlier verdict
-	Notes       []string `json:"notes,omitempty"`    // messages about input that was skipped, changed or has failed
-	Estimate    string   `json:"estimate,omitempty"` // the cost of --max-wrong-per-million, in words
-	Checks
-}
-
-// outputFlags returns the form of the output. The last stage decides whether its outputs are archives.
-func (f *RunFlags) outputFlags() outputFlags {
-	last := f.lastStage()
-	return outputFlags{
-		to:         f.Output,
-		headerOnce: f.headerOnce,
-		files:      f.split == "files" && !f.joinsOutputs(),
-		archives:   last.outputFiles || last.keepStderr,
-	}
-}
-
 // run runs the module, which was read from file, and the later stages of f.
-func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFlags) error {
+func run(ctx context.Context, a *core.App, file string, module []byte, f *submit.Request) error {
 	switch {
-	case a.JSON && !f.detach && !f.dryRun && f.toStdout():
+	case a.JSON && !f.Detach && !f.DryRun && f.ToStdout():
 		return core.Usagef("--json uses stdout: specify a file for the output with --output")
-	case f.Input == "-" && f.canary == "-":
+	case f.Input == "-" && f.Canary == "-":
 		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
 	}
-	if err := f.StartRecording(a, f.typed.recorded); err != nil {
+	if err := f.StartRecording(a.Workspace(), f.Typed.Recorded, ReleaseVersions); err != nil {
 		return err
 	}
-	if f.Recorder != nil && toolchain.LanguageOf(file) != "" {
-		return needsCompiler(file)
-	}
-	if f.Recorder != nil && file == "-" {
-		return errUnrecordedStdin
+	if err := f.CheckRecordedProgram(file); err != nil {
+		return err
 	}
 	api, err := a.Dial()
 	if err != nil {
 		return err
 	}
-	defer f.sweep.close()
-	b, table, err := readRun(ctx, a, api, file, module, f)
+	defer f.Close()
+	prepared, err := submit.Prepare(ctx, a.Workspace(), Remote(a, api), file, module, f)
 	if err != nil {
 		return err
 	}
-	if err := b.examine(ctx, a, api, f); err != nil {
-		return err
-	}
-	if f.dryRun {
-		return printDryRun(a, &b, f)
+	if f.DryRun {
+		return printDryRun(a, prepared)
 	}
 	// With this handler, a write to a closed stdout fails instead of killing the process, which can then
 	// cancel the pipeline or say that it continues.
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
-	c := &computation{app: a, api: api, batch: b, flags: f}
-	if table != nil {
-		err = c.runToTable(ctx, table)
-	} else {
-		err = c.runToOutput(ctx, f.outputFlags())
-	}
-	if err == nil && f.Recorder != nil {
-		err = f.Recorder.Finish(ctx, a, api, c.result.ID, b.converter(f, table))
-	}
-	if err != nil || !a.JSON && !f.detach {
+	result, err := prepared.Execute(ctx)
+	if err != nil || !a.JSON && !f.Detach {
 		return err
 	}
-	return printRun(a, c.result)
+	return printRun(a, result)
 }
 
-// readRun returns the batch of a run, and its output if that is a table. A replay needs no api.
-func readRun(
-	ctx context.Context, a *core.App, api *core.Client, file string, module []byte, f *RunFlags,
-) (b Batch, table *sweepOutput, err error) {
-	b, err = readBatch(ctx, a, api, file, module, f)
-	if err != nil {
-		return b, nil, err
-	}
-	a.AddNotes(b.notes...)
-	if f.hasTable() {
-		table, err = newSweepOutput(a, f, b.tasks.All(), b.tasks.Sent())
-	}
-	return b, table, err
-}
-
-// runToOutput is computation.run for outputs that are written as they are.
-func (c *computation) runToOutput(ctx context.Context, output outputFlags) error {
-	a, f := c.app, c.flags
-	c.output = &output
-	if output.files && !f.toStdout() {
-		if err := a.DeclareOutputFiles(f.Output, c.batch.Names, f.Input); err != nil {
-			return err
-		}
-	}
-	if f.detach {
-		err := c.run(ctx)
-		if err == nil && (f.headerOnce || output.toDir()) {
-			a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s --follow%s", c.result.ID, output.arguments()))
-		}
-		return err
-	}
-	if err := output.check(); err != nil {
-		return err
-	}
-	if output.toDir() {
-		return c.runToDir(ctx)
-	}
-	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
-		s.headerOnce = f.headerOnce
-		return s.toFile(ctx, f.Output)
-	}
-	return c.run(ctx)
-}
-
-// checkOutputSpace writes and removes a 64 KiB file where the output will go, so that a full or
-// read-only file system is reported before any work is submitted.
-func checkOutputSpace(name string, isDir bool) error {
-	dir := name
-	if isDir {
-		if err := CheckOutputDir(name); err != nil {
-			return err
-		}
-	} else {
-		if name == "-" || name == "" {
-			return nil
-		}
-		to, err := core.FindDestination(name)
-		if err != nil || to.Direct {
-			return err
-		}
-		dir = core.DirOf(to.Name)
-	}
-	f, err := os.CreateTemp(dir, ".shardy-*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(make([]byte, 64<<10))
-	return errors.Join(err, f.Close(), os.Remove(f.Name()))
-}
-
-func printRun(a *core.App, r RunResult) error {
+func printRun(a *core.App, r submit.RunResult) error {
 	if a.JSON {
 		return a.PrintJSON(r)
 	}
 	return a.PrintLine("%s", r.ID)
 }
 
-func (f *RunFlags) toStdout() bool { return f.Output == "-" || f.Output == "" }
+func printDryRun(a *core.App, prepared *submit.Run) error {
+	r, err := prepared.Describe()
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSON(r)
+	}
+	lines := append([]string{phrase.Count(r.Tasks, "task")}, r.Commands...)
+	if more := r.Tasks - len(r.Commands); more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
+	}
+	return a.PrintLines(lines...)
+}
+
+func addCSVFlags(f *submit.CSVOptions, c *cobra.Command) {
+	c.Flags().Uint32Var(&f.HeaderLine, "header-line", 0, "with --split csv: line number of the header; the lines above it are skipped (0 for the first line)")
+	c.Flags().StringVar(&f.Delimiter, "delimiter", "", "with --split csv: field separator, either one character or \"tab\" (default: inferred)")
+	c.Flags().BoolVar(&f.NoQuotes, "no-quotes", false, "with --split csv: treat quotes as ordinary characters, so that every line is a record")
+}

@@ -13,7 +13,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -139,31 +138,6 @@ func startExplainingWaits(ctx context.Context, a *core.App, api *core.Client, w 
 	}
 }
 
-// warnIfNoWorkerFits warns, before the upload, if the work would have to wait because no connected
-// worker has enough memory or accepts the largest chunk.
-func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work *eventv1.JobSpec, b *Batch) {
-	largest := b.largest()
-	memory, input := uint64(0), uint64(0)
-	for _, t := range status.Workers {
-		if t.MaxMemoryBytes == 0 {
-			return
-		}
-		if t.Tier >= work.MinTier {
-			memory = max(memory, t.MaxMemoryBytes)
-			input = max(input, t.MaxInputBytes)
-		}
-	}
-	switch {
-	case memory == 0: // No eligible worker is connected; explainWaits reports that shortly.
-	case memory < work.MinMemoryBytes:
-		a.Logf("a chunk needs %s of memory, but no connected worker has more than %s: the work will wait for a larger worker",
-			core.FormatBytes(work.MinMemoryBytes), core.FormatBytes(memory))
-	case input < uint64(largest):
-		a.Logf("a chunk is %s, but no connected worker accepts more than %s: the work will wait for a larger worker%s",
-			core.FormatBytes(uint64(largest)), core.FormatBytes(input), cmp.Or(b.SizeAdvice, " unless you use smaller chunks"))
-	}
-}
-
 // findOpenJob returns the ID of an open job of the pipeline, or "" if it finds none.
 func findOpenJob(ctx context.Context, c *core.Client, pipeline string) string {
 	res, err := c.ListJobs(ctx, &operatorv1.ListJobsRequest{
@@ -201,26 +175,4 @@ func waitLine(lines []string) string {
 		return "waiting for a job: " + state
 	}
 	return ""
-}
-
-// reasonRestored is the orchestrator's reason for refusing the calls of a command that began before a restore.
-const reasonRestored = "RESTORED"
-
-// reportRestored tells the user how to continue after a restore has ended the wait for a pipeline. joins says that
-// the same command would continue that pipeline.
-func reportRestored(a *core.App, id string, joins bool) {
-	a.Logf("the backup may lack pipeline %s or a part of its input: repeat the command, which reuses the verified chunks", id)
-	if !joins {
-		a.Logf("  first run:  %s", CommandLine(a, "pipeline cancel %s", id))
-	}
-}
-
-// reportStillRunning tells a user who stopped waiting that the pipeline continues, and how to
-// manage it.
-// download, if not empty, replaces the usual command for the output.
-func reportStillRunning(a *core.App, id, download string) {
-	a.Logf("the pipeline continues to run on the orchestrator")
-	a.Logf("  follow it:       %s", CommandLine(a, "pipeline watch %s", id))
-	a.Logf("  get its output:  %s", cmp.Or(download, CommandLine(a, "pipeline output %s --follow -o FILE", id)))
-	a.Logf("  cancel it:       %s", CommandLine(a, "pipeline cancel %s", id))
 }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"path/filepath"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/prepare"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -44,13 +44,13 @@ func runtimeAdd(a *core.App) *cobra.Command {
 			}
 			// This call finds an orchestrator that is unreachable or has no runtimes before the slow steps do.
 			if _, err := api.ListRuntimes(ctx, &operatorv1.ListRuntimesRequest{}); err != nil {
-				return explainNoRuntimes(err)
+				return submit.ExplainNoRuntimes(err)
 			}
 			a.Logf("compiling and testing the interpreter, which may take a minute")
 			defer a.Waiting("this machine to compile and initialise the interpreter")()
 			r, err := built.Register(ctx, api, sandbox.Config{CacheDir: cmdline.CacheDir("", "compiled")})
 			if refusal, ok := errors.AsType[*prepare.Refusal](err); ok {
-				PrintStderr(a, refusal.Stderr)
+				submit.LogStderr(a.Workspace(), refusal.Stderr)
 				return core.Exitf(core.ExitRefused, "%w", err)
 			} else if err != nil {
 				return err
@@ -97,7 +97,7 @@ func runtimeList(a *core.App) *cobra.Command {
 			}
 			res, err := api.ListRuntimes(ctx, &operatorv1.ListRuntimesRequest{})
 			if err != nil {
-				return explainNoRuntimes(err)
+				return submit.ExplainNoRuntimes(err)
 			}
 			return core.PrintList(a, "runtimes", res.Runtimes, "", "NAME VERSION MODULE MEMORY FUEL ADDED-BY",
 				func(r *eventv1.Runtime) []any {
@@ -105,12 +105,4 @@ func runtimeList(a *core.App) *cobra.Command {
 				})
 		}),
 	}
-}
-
-// explainNoRuntimes replaces the error of an orchestrator that lacks RuntimeService.
-func explainNoRuntimes(err error) error {
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return core.Exitf(core.ExitRefused, "this orchestrator's release has no runtimes for scripts: upgrade it")
-	}
-	return err
 }

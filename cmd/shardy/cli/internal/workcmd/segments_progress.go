@@ -49,7 +49,7 @@ func printLongChunks(a *core.App, p *operatorv1.Pipeline) error {
 func warnOfUnsavedWork(ctx context.Context, a *core.App, api *core.Client, id string) {
 	res, _ := api.GetJob(ctx, &operatorv1.GetJobRequest{Id: id}) // The command's own calls report errors.
 	if warning := res.GetJob().GetProgress().GetWarning(); warning != "" {
-		warn(a, warning)
+		a.Workspace().Warn(warning)
 	}
 }
 

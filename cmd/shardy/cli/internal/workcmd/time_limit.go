@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -62,9 +61,4 @@ func (f *fuelValue) Set(text string) error {
 		return errTwoLimits
 	}
 	return f.Value.Set(text)
-}
-
-// fuelAsTime returns the value of --time-limit for an amount of fuel.
-func fuelAsTime(fuel uint64) string {
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m", "µ", "u").Replace(time.Duration(fuel / fuelPerNanosecond).String())
 }

@@ -1,0 +1,56 @@
+package submit
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func TestAdviceKeepsProgress(t *testing.T) {
+	const omit = "shardy pipeline resume p --max-failures 8 --detach && ATTACH"
+	for name, c := range map[string]struct {
+		limit                raisedLimit
+		settled, resumptions uint32
+		want                 string
+	}{
+		"a crash":                           {want: omit},
+		"memory, while long tasks are open": {limit: raisedLimit{flag: "--memory", value: "256", segmented: true}, want: omit},
+		"memory, after the others": {
+			limit: raisedLimit{flag: "--memory", value: "256", segmented: true}, settled: 8, want: "resume p --memory 256",
+		},
+		"time, in segments": {
+			limit: raisedLimit{flag: "--time-limit", value: "10h", long: true, segmented: true}, want: "resume p --time-limit 10h",
+		},
+		"time that needs segments": {limit: raisedLimit{flag: "--time-limit", value: "10m", long: true}, want: "run a --time-limit 10m\n"},
+		"the same after a resumption": {
+			limit: raisedLimit{flag: "--time-limit", value: "10m", long: true}, resumptions: 1, want: "resume p --time-limit 10m",
+		},
+	} {
+		var messages strings.Builder
+		r := failureReport{
+			ws: &Workspace{Console: lineConsole{to: &messages}},
+			pipeline: &operatorv1.Pipeline{
+				Id: "p", Resumable: true, HasTable: true, Stages: 1, Failed: 1, Chunks: 8, Settled: c.settled, Resumptions: c.resumptions,
+			},
+			impliesSegments: true,
+			typed:           &TypedRun{File: "a"},
+			tasks:           8,
+			attach:          "ATTACH",
+		}
+		r.printRemedy(&operatorv1.FailedChunk{InputChunk: new(uint32)}, c.limit, true)
+		if !strings.Contains(messages.String(), c.want) {
+			t.Errorf("%s: got %q", name, &messages)
+		}
+	}
+}
+
+// A lineConsole writes the status messages, and expects no other call.
+type lineConsole struct {
+	Console
+	to io.Writer
+}
+
+func (c lineConsole) Logf(format string, args ...any) { fmt.Fprintf(c.to, format+"\n", args...) }

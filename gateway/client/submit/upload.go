@@ -1,0 +1,41 @@
+package submit
+
+import (
+	"context"
+	"iter"
+
+	"github.com/shardy-network/orchestrator/gateway/client"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// maxInlineChunk is the size up to which chunks are read in blocks instead of one by one.
+const maxInlineChunk = 16 << 10
+
+// Upload stores the chunks on the orchestrator and returns their references in order.
+func Upload(ctx context.Context, api *Remote, p *Chunks) ([]*eventv1.BlobRef, error) {
+	progress := p.newProgress(api)
+	defer progress.Finish()
+	return api.Upload(ctx, p.forClient(), progress.Add)
+}
+
+// newProgress returns a display for the upload of the chunks.
+func (p *Chunks) newProgress(api *Remote) UploadProgress {
+	total := uint64(0)
+	for i := range p.Count() {
+		total += uint64(p.Size(i))
+	}
+	return api.Progress.Upload(total)
+}
+
+// forClient yields the chunks with their origins.
+func (p *Chunks) forClient() iter.Seq[client.Chunk] {
+	return func(yield func(client.Chunk) bool) {
+		i := 0
+		for size, read := range p.all() {
+			if !yield(client.Chunk{Size: size, Origin: p.origin(i), Read: read}) {
+				return
+			}
+			i++
+		}
+	}
+}
