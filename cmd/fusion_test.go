@@ -21,7 +21,7 @@ func TestUploadsDoNotDependOnFusedArithmetic(t *testing.T) {
 	for _, name := range []string{"onnx", "plan", "shader"} {
 		args = append(args, "../actors/workload/inference/"+name)
 	}
-	for _, name := range []string{"inference/dataset", "inference/modelconfig", "inference/raster", "inference/textmodel", "submit/split"} {
+	for _, name := range []string{"inference/dataset", "inference/internal/modelconfig", "inference/raster", "inference/internal/textmodel", "submit/split"} {
 		args = append(args, "../gateway/client/"+name)
 	}
 	build := exec.CommandContext(t.Context(), "go", args...)

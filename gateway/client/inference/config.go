@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/textmodel"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/textmodel"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/textmodel"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/textmodel"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/gateway/client"
-	"github.com/shardy-network/orchestrator/gateway/client/submit/credential"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/internal/credential"
 )
 
 // A CredentialAction says what happens if a run would send what looks like a credential. The zero value means

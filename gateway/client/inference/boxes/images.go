@@ -1,7 +1,7 @@
 package boxes
 
 import (
-	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/raster"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/raster"
 )
 

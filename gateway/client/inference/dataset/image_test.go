@@ -15,7 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/raster"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/gateway/client/submit/credential"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/internal/credential"
 )
 
 // Code may read a file that it does not name if it lists a directory, finds its own one, or passes anything but

@@ -10,7 +10,7 @@ import (
 )
 
 func TestCredentialsAreRecognisedAsInThePythonClient(t *testing.T) {
-	examples, err := os.ReadFile("../../python/tests/credentials.txt")
+	examples, err := os.ReadFile("../../../python/tests/credentials.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

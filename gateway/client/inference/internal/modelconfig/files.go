@@ -1,7 +1,5 @@
 // Package modelconfig reads the files in which Hugging Face's libraries record how a model's inputs are prepared and
 // how its outputs are pooled. It reports the settings that it cannot express, so that none is dropped silently.
-//
-// This package is not offered to other programs, and may change in any release.
 package modelconfig
 
 import (

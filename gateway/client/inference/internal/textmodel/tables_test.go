@@ -26,7 +26,7 @@ func TestTablesOfRealExportsAreFoundWithoutTheirNames(t *testing.T) {
 		"bert": 32, "bert-dynamo": 32, "bert-int8": 32, "xlm-roberta": 30, "mpnet": 30, "gpt2": 32,
 		"deberta": 0, "modernbert": 0, "llama": 0, "t5-encoder": 0,
 	} {
-		archive, err := zip.OpenReader("../testdata/families/" + family + ".zip")
+		archive, err := zip.OpenReader("../../testdata/families/" + family + ".zip")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,7 +1,5 @@
 // Package credential finds what looks like a key or a password in the things that a run sends to workers. Its results
 // name a credential and its place, and never have its value.
-//
-// This package is not offered to other programs, and may change in any release.
 package credential
 
 import (

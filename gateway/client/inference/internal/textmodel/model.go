@@ -3,8 +3,6 @@
 // that fits its length.
 //
 // Texts are padded on the right, to a length that depends on no other text.
-//
-// This package is not offered to other programs, and may change in any release.
 package textmodel
 
 import (
@@ -15,7 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/modelconfig"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/modelconfig"
 )
 
 // A role is the meaning of a network's input.
