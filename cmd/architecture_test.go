@@ -213,6 +213,7 @@ var clockFuncs = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep"
 
 // pureElsewhere lists the decision code outside actors, as directories or files.
 var pureElsewhere = []string{
+	"gateway/internal/tasktable",
 	"gateway/agent/sharing/fairshare.go",
 	"gateway/agent/sharing/plan.go",
 }

@@ -56,7 +56,7 @@ type sessionBudget struct {
 	limit   uint64
 	gateway *budget
 
-	mu      sync.Mutex // guards the fields below; may be acquired with workState.mu held
+	mu      sync.Mutex // guards the fields below; may be acquired with the session's lock held
 	used    uint64
 	stopped bool       // the session has ended
 	freed   *sync.Cond // signalled when used or stopped changes; nil until first needed

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -29,7 +30,7 @@ func refuseResult(why eventv1.RejectReason, format string, args ...any) checkOut
 // signature. The payload's length and digest must already have been verified. checkResult has no
 // side effects and reads the payload at most once.
 func checkResult(
-	t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte,
+	t *actors.Task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte,
 	attested proof.Attested,
 ) checkOutcome {
 	spec := t.Spec
@@ -119,7 +120,7 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutc
 // checkAttestation verifies the worker's signature over a result. The signature may be absent
 // unless the job's policy requires it.
 func checkAttestation(
-	t *task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested,
+	t *actors.Task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested,
 ) checkOutcome {
 	if len(m.GetAttestation()) == 0 {
 		if t.Policy.GetRequireAttestation() {

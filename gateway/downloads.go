@@ -10,10 +10,11 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/download"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 )
 
 // downloadInterval is the time between two checks of the downloads. Each visits all sessions.
-const downloadInterval = time.Second
+const downloadInterval = tasktable.DownloadInterval
 
 // WatchDownloads wraps the handler of /blob/{sha256}. It queues large downloads while the link is full,
 // and extends the deadlines of the workers whose downloads wait or make progress. A request does not
@@ -63,7 +64,7 @@ func (d *blobResponse) join() bool {
 		return true
 	}
 	size, err := strconv.ParseUint(d.Header().Get("Content-Length"), 10, 32)
-	if err != nil || transferTime(size) <= extension {
+	if err != nil || tasktable.TransferTime(size) <= tasktable.Extension {
 		return false
 	}
 	download.LimitBuffer(d.ctx)
@@ -164,9 +165,9 @@ func (g *Gateway) checkDownloads() {
 	now := time.Now()
 	delays, schedule := g.downloads.delays(now)
 	if len(delays) > 0 {
-		g.sessions.each(func(s *session) {
+		g.workers.eachSession(func(s *session) {
 			if blobs := delays[hostPrefix(s.ip)]; blobs != nil {
-				s.watch.allowForDownloads(blobs, now)
+				s.watch.allowForDownloads(blobs)
 			}
 		})
 	}

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events"
@@ -52,15 +51,12 @@ type Gateway struct {
 	invitations invitations
 	benchmarks  benchmarkBudget
 
-	sessions        sessionTable
-	disconnected    disconnectedWorkers
-	lapsed          lapsedTasks
+	workers         workerDirectory
 	offlineReceipts offlineReceipts
 	partials        partialResults
 	downloads       downloadTable
 	limiter         *connLimiter
 	budget          *budget
-	taskAcks        *ackDelayer
 	networks        *networkTable
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
 	draining        atomic.Bool
@@ -97,7 +93,6 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		deps:        deps,
 		log:         deps.Log,
 		publicKey:   cfg.Key.Public().(ed25519.PublicKey),
-		lapsed:      newLapsedTasks(),
 		limiter:     newConnLimiter(cfg),
 		budget:      newBudget(cfg.MaxBytesInFlight),
 		verifySlots: make(chan struct{}, 4),
@@ -143,7 +138,6 @@ func (g *Gateway) buildParts() {
 	}
 	g.benchmarks.fullBenchmarks = rate.NewLimiter(fullBenchmarksPerSecond, g.cfg.Benchmark.Parallel)
 	g.networks = newNetworkTable(g)
-	g.taskAcks = newAckDelayer(g.commands.recordTaskAck)
 }
 
 // spawn runs f in a goroutine that Close waits for.
@@ -211,72 +205,17 @@ func writeHTTPError(w http.ResponseWriter, err *wire.Error) {
 	http.Error(w, err.Detail, status)
 }
 
-// Deliver passes an attempt to its worker's session. If restored is set, the attempt was delivered
-// before a restart, and it is kept until the worker reconnects and reports whether it still holds
-// it. Deliver does not block.
-func (g *Gateway) Deliver(t actors.Task, restored bool) {
-	if len(t.Worker) != ed25519.PublicKeySize {
-		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker's key is malformed")
-		return
-	}
-	if restored && g.sessions.get(t.Worker) == nil {
-		g.awaitReconnect([32]byte(t.Worker), g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED,
-			&task{Task: t, acked: t.Acked})
-		// If the worker has connected since the lookup above, its session may have collected the waiting tasks before
-		// this one was added. The task is then still there, and is delivered below.
-		if g.sessions.get(t.Worker) == nil || g.disconnected.deleteTask(t.Worker, t.Token) == nil {
-			return
-		}
-	}
-	s := g.sessions.get(t.Worker)
-	if s == nil {
-		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is not connected")
-		return
-	}
-	s.deliver(t)
-}
-
-// Recall tells a worker to drop an attempt. It does not block.
-func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
-	if len(worker) != ed25519.PublicKeySize {
-		return
-	}
-	lapses := assignment.AcceptsLateResult(reason)
-	if !lapses {
-		g.lapsed.take([32]byte(worker), token)
-	}
-	// A task moves between its worker's session and g.disconnected, and no lock covers both. If it is in neither and
-	// the session has changed meanwhile, a new session may have taken it, so the search is repeated.
-	for {
-		s := g.sessions.get(worker)
-		here := s != nil && s.recall(token, reason)
-		t := g.disconnected.deleteTask(worker, token)
-		if t != nil && lapses {
-			g.lapsed.add(t.Task)
-		}
-		if t != nil || here || g.sessions.get(worker) == s {
-			return
-		}
-	}
-}
-
 // Drain refuses new sessions and new tasks, notifies all workers, and waits until no worker has a
 // task or ctx is done. Tasks that are still in flight at that point stay assigned, so their workers
 // can resume them after a restart.
 func (g *Gateway) Drain(ctx context.Context) error {
 	g.draining.Store(true)
 	addresses := g.peerAddresses()
-	g.sessions.each(func(s *session) { s.work.requestDrain("the orchestrator is closing", addresses) })
+	g.workers.eachSession(func(s *session) { s.work.requestDrain("the orchestrator is closing", addresses) })
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		busy := g.sessions.taskCount()
-		// In a cluster, also wait for disconnected workers: the gateway that they move to will ask
-		// this one for their tasks.
-		if g.deps.Elsewhere != nil {
-			busy += g.disconnected.awaitedTasks(time.Now())
-		}
-		if busy == 0 {
+		if !g.hasTasksToDrain() {
 			return nil
 		}
 		select {
@@ -285,6 +224,21 @@ func (g *Gateway) Drain(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
+}
+
+// hasTasksToDrain reports whether a connected worker has a task. In a cluster, absent workers count too: the gateway that
+// they move to will ask this one for their tasks.
+func (g *Gateway) hasTasksToDrain() bool {
+	n := 0
+	g.workers.eachLocked(func(w *workerEntry) {
+		if w.session.Load() != nil {
+			n += w.table.Busy()
+		}
+		if g.deps.Elsewhere != nil {
+			n += w.table.AwaitedAt(time.Now())
+		}
+	})
+	return n > 0
 }
 
 // Close ends every session with DRAINING and waits for the gateway's goroutines. Tasks in flight
@@ -296,14 +250,13 @@ func (g *Gateway) Close() error {
 
 func (g *Gateway) shutdown() {
 	g.draining.Store(true)
-	g.taskAcks.close()
 	g.stopObserving()
 	err := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
 	g.spawnMu.Lock()
 	g.closed = true
 	g.spawnMu.Unlock()
 	g.cancel() // This aborts handshakes in progress.
-	g.sessions.each(func(s *session) { s.close(err) })
+	g.workers.eachSession(func(s *session) { s.close(err) })
 	g.goroutines.Wait()
 	g.pool.Close()
 	g.poller.Close()
@@ -351,7 +304,7 @@ func (g *Gateway) sessionOf(to actors.Address) *session {
 	if !ok {
 		return nil
 	}
-	return g.sessions.get(key)
+	return g.workers.session(key)
 }
 
 // withSession runs f in a new goroutine if the worker has a session.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -46,15 +47,15 @@ func (s *session) handshake() error {
 	if err := s.join(proof); err != nil {
 		return err
 	}
-	// The worker has authenticated, so any further delay is the gateway's and must not cost the
-	// worker its tasks.
-	s.gw.disconnected.extendDeadline(s.key, time.Now().Add(s.gw.cfg.CommandTimeout))
-	s.gw.fetchRemoteTasks(s.key, s.id, proof.GetHeld())
+	s.gw.expectWorker(s.key, s.id, proof.GetHeld())
 	if err := s.recordConnection(); err != nil {
 		return err
 	}
 	s.phase.Store(uint32(wire.PhaseProfile))
-	s.register(proof)
+	s.peers = s.gw.peerAddresses()
+	if !s.register(proof) {
+		return errSessionEnded
+	}
 	// Suspend and ReviewMemberships close only the sessions that are registered. If either ran earlier in this
 	// handshake, it has missed this session, so both conditions are checked again.
 	if why := s.gw.suspended.Load(); why != nil {
@@ -63,7 +64,6 @@ func (s *session) handshake() error {
 	if why := s.whyUnwelcome(); why != nil {
 		return why
 	}
-	s.sendWelcome(proof.GetHeld())
 	for s.profile == nil { // The worker may send results of resumed tasks before its profile.
 		binary, body, err := s.conn.Next()
 		if err == nil {
@@ -177,39 +177,21 @@ func (s *session) recordConnection() error {
 	return nil
 }
 
-// sendWelcome sends Welcome. held lists the tokens of the tasks that the worker says it still has,
-// and Welcome lists those that it may resume. It is sent under work.mu, so that this list cannot change
-// before the message is queued.
-func (s *session) sendWelcome(held []uint64) {
+// sendWelcome sends Welcome with the tokens of the tasks that the worker may resume. The caller holds the session's lock.
+func (s *session) sendWelcome(resume []uint64) {
 	cfg := s.gw.cfg
 	s.in.maxFrame.Store(cfg.MaxFrame)
 	m := &workerv1.Welcome{
 		Session: s.id,
+		Resume:  resume,
 		Limits: &workerv1.Limits{
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true, HandBack: true,
 		},
-		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
+		Doors: s.peers, PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
 		OperatorName: cfg.OperatorName, OperatorDescription: cfg.OperatorDescription, OfferedRelease: cfg.OfferedRelease,
 	}
-	buf := getBuffer(metaBuffer)
-	defer releaseBuffer(buf)
-	s.work.mu.Lock()
-	m.Resume = s.work.resumableTokens(held)
-	b, err := wire.AppendFromOrchestrator(buf.b[:0], &workerv1.FromOrchestrator{
-		Kind: &workerv1.FromOrchestrator_Welcome{Welcome: m},
-	})
-	if err == nil {
-		err = s.conn.Send(b)
-	}
-	s.work.welcomed = true
-	s.replies.start()
-	s.receipts.start()
-	s.work.mu.Unlock()
-	if err != nil {
-		s.handleSendError(err)
-	}
-	s.conn.Kick()
+	s.sendLocked(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Welcome{Welcome: m}})
 }
 
 // recordProfile records the capabilities that the worker claims, and starts its admission in the
@@ -237,11 +219,10 @@ func (s *session) recordProfile() error {
 		return why
 	}
 	s.phase.Store(uint32(wire.PhaseTest))
-	s.work.mu.Lock()
-	s.work.status.benchmarking = true
-	s.work.tasks.cores = int(s.claimedCores())
-	s.work.tasks.startQueued()
-	s.work.mu.Unlock()
+	s.work.withTable(func(w *workerEntry) {
+		s.work.status.benchmarking = true
+		w.step(tasktable.Profiled{Cores: int(s.claimedCores())})
+	})
 	s.gw.spawn(func() {
 		s.standing.check()
 		s.qualifier.qualify(s.hasValidProof)

@@ -6,11 +6,13 @@ func (g *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	if len(key) != 32 {
 		return 0, 0, false
 	}
-	s := g.sessions.get(key)
+	s := g.workers.session(key)
 	if s == nil {
 		return 0, 0, false
 	}
-	s.work.mu.Lock()
-	defer s.work.mu.Unlock()
-	return s.work.status.credits, uint32(len(s.work.tasks.inFlight)), true
+	s.work.withTable(func(w *workerEntry) {
+		credits = s.work.status.credits
+		held = uint32(w.table.InFlight())
+	})
+	return credits, held, true
 }

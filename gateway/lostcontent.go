@@ -15,10 +15,11 @@ func isLost(err error) bool {
 	return errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob)
 }
 
-// stripLost fails a task's slot without blaming its worker. content names what is damaged or missing.
-func (cs *commandSender) stripLost(t actors.Task, content string) {
+// logLost logs that a task's content is damaged or missing, and returns the explanation for its slot. The slot then
+// fails without blaming the worker.
+func (cs *commandSender) logLost(t actors.Task, content string) (detail string) {
 	cs.log.Error("a task's content is damaged or missing in the blob store", "job", t.Job, "content", content)
-	cs.strip(t, eventv1.StripReason_STRIP_REASON_CONTENT_LOST, content+" is damaged or missing")
+	return content + " is damaged or missing"
 }
 
 // stripFailed gives back a task that its worker could not run. The worker is blamed unless the store has lost content
@@ -33,7 +34,7 @@ func (g *Gateway) stripFailed(t actors.Task, detail string) {
 	// credits until it is stripped, so a worker cannot start more of them than it has credits.
 	g.pool.Go(func() {
 		if content := g.content.lostDownload(store, t.Spec); content != "" {
-			g.commands.stripLost(t, content)
+			g.commands.strip(t, eventv1.StripReason_STRIP_REASON_CONTENT_LOST, g.commands.logLost(t, content))
 			return
 		}
 		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, detail)

@@ -3,9 +3,8 @@ package gateway
 import (
 	"cmp"
 
-	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -64,17 +63,15 @@ func (c *workerConn) whyUnwelcome() *wire.Error {
 // tasks of a pool away from its former members. The gateway calls it itself when a pool changes. It does not block.
 func (g *Gateway) ReviewMemberships() {
 	g.trySpawn(func() {
-		g.sessions.each(func(s *session) {
+		g.workers.eachSession(func(s *session) {
 			if why := cmp.Or(s.whyUnwelcome(), s.whyOutdated()); why != nil {
 				s.close(why)
 			}
 		})
-		for _, t := range g.disconnected.removeTasks(func(t *task) bool {
-			name := t.Spec.GetPool()
-			return name != "" && !g.deps.Pools.Has(name, t.Worker)
-		}) {
-			g.commands.stripForbidden(t.Task)
-		}
+		g.workers.eachLocked(func(w *workerEntry) {
+			isMember := func(name string) bool { return name == "" || g.deps.Pools.Has(name, w.key[:]) }
+			w.step(tasktable.PoolsChanged{MayRun: isMember})
+		})
 	})
 }
 
@@ -87,19 +84,12 @@ func (c *workerConn) mayRun(name string) bool {
 	return name == c.membership.Pool && c.gw.deps.Pools.Has(name, c.key[:])
 }
 
-// stripForbidden takes away a task that its worker may not compute. The attempt does not count.
-func (cs *commandSender) stripForbidden(t actors.Task) {
-	cs.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, forbiddenDetail)
-}
-
-const forbiddenDetail = "the worker's membership of a pool has changed"
-
 // Serves reports whether a worker is connected to this gateway, and may compute jobs that are restricted to the named
 // pool. The empty name stands for unrestricted jobs.
 func (g *Gateway) Serves(key []byte, pool string) bool {
 	if len(key) != 32 {
 		return false
 	}
-	s := g.sessions.get(key)
+	s := g.workers.session(key)
 	return s != nil && s.mayRun(pool)
 }

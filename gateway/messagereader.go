@@ -23,8 +23,7 @@ type messageReader struct {
 	worker       *[32]byte   // the key that Hello has claimed
 	hashed       events.Blob // the payload that the decoder has just hashed
 	window       messageWindow
-	totalUpload  time.Duration // the sum of the upload times of all payloads so far
-	lastResult   time.Time     // when the last expected result arrived
+	lastUpload   time.Duration // the upload time of the last payload
 
 	// maxFrame is the payload limit of the worker's tier, in bytes.
 	maxFrame atomic.Uint64
@@ -143,7 +142,7 @@ func (r *messageReader) readPayload(body io.Reader, size int) ([]byte, *buffer, 
 	if err != nil && !errors.Is(err, socket.ErrTooLong) {
 		return nil, nil, err // The upload keeps the buffer, so that it can be resumed.
 	}
-	r.totalUpload += r.upload.finish()
+	r.lastUpload = r.upload.finish()
 	if err != nil && size < wire.MaxMeta { // This may be a message in place of the payload.
 		return r.readLonger(body, buf, offset+n, next)
 	}

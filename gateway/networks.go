@@ -31,7 +31,7 @@ type networkTable struct {
 	gw     *Gateway
 	budget *rate.Limiter
 
-	mu      sync.Mutex // guards the following fields and all networks; may be acquired with a session's work.mu held
+	mu      sync.Mutex // guards the following fields and all networks; may be acquired with a session's lock held
 	present map[string]*network
 	absent  *simplelru.LRU[string, *network]
 }

@@ -14,12 +14,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/version"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// errSessionEnded aborts a benchmark whose session has ended.
+// errSessionEnded aborts a handshake or benchmark whose session has ended.
 var errSessionEnded = errors.New("gateway: session ended")
 
 // qualifier decides when a worker is benchmarked, and requests its admission with the results. At most one goroutine,
@@ -30,7 +31,7 @@ type qualifier struct {
 	outcome admissionOutcome
 
 	bench    benchmarker
-	rechecks recheckSchedule // guarded by work.mu
+	rechecks recheckSchedule // guarded by the session's lock
 }
 
 // admissionOutcome receives the outcome of a request for admission, on the benchmark goroutine and with no lock held.
@@ -192,14 +193,11 @@ func (s *session) startWork(v worker.AdmitReply) {
 			d.Throughput = s.gw.networks.join(s)
 		}
 		w.admit(d)
+		s.work.entry.Load().step(tasktable.Admitted{PartialInput: s.sends.partial.GetSha256()})
 		draining = w.draining
 		reason = w.drainReason()
 	})
-	if !live {
-		return
-	}
-	s.sends.sendUnsentTasks()
-	if draining {
+	if live && draining {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: reason}}})
 	}
 }
@@ -237,9 +235,9 @@ func (q *qualifier) finishTasks(n int) bool {
 	if !q.work.pause() {
 		return false
 	}
-	q.work.mu.Lock()
-	limit := q.work.tasks.timeToFinish(time.Now()) + q.gw.cfg.SettleTimeout
-	q.work.mu.Unlock()
+	q.work.lock()
+	limit := q.work.tableLocked().TimeToFinish(time.Now()) + q.gw.cfg.SettleTimeout
+	q.work.unlock()
 	return q.waitForTasks(n, time.After(limit))
 }
 

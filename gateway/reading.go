@@ -3,9 +3,8 @@ package gateway
 import (
 	"io"
 
-	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -22,10 +21,10 @@ func (s *session) readUntilParked() error {
 			if err != nil {
 				return err
 			}
-		} else if s.work.tasks.active.Load() {
+		} else if s.work.active.Load() {
 			s.deactivateIfIdle()
 		}
-		if !s.work.tasks.active.Load() && s.conn.Rest(s.readLoop) {
+		if !s.work.active.Load() && s.conn.Rest(s.readLoop) {
 			return errParked
 		}
 	}
@@ -38,12 +37,12 @@ func (s *session) deactivateIfIdle() {
 	if s.in.secondsSinceMessage() < idleSeconds {
 		return
 	}
-	s.work.mu.Lock()
-	defer s.work.mu.Unlock()
-	s.work.tasks.deactivateIfEmpty()
-	if !s.work.tasks.active.Load() {
-		s.watch.recalls = nil // The worker is silent, so it has no results queued.
-	}
+	s.work.withTable(func(w *workerEntry) {
+		if w.table.Busy() == 0 {
+			s.work.active.Store(false)
+			s.watch.inputs = nil
+		}
+	})
 }
 
 // processFrame handles one WebSocket message.
@@ -77,7 +76,7 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 	case *workerv1.FromWorker_TaskResult:
 		return s.handleResult(m.TaskResult, in, buf)
 	case *workerv1.FromWorker_TaskAck:
-		s.work.handleAck(m.TaskAck.GetTokens())
+		s.work.step(tasktable.Acked{Tokens: m.TaskAck.GetTokens()})
 	case *workerv1.FromWorker_TaskProgress:
 		s.handleProgress(m.TaskProgress)
 	case *workerv1.FromWorker_TaskFailed:
@@ -94,21 +93,16 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 	return nil
 }
 
-// handleCredits stores the worker's credits, and gives back the waiting tasks that exceed them. A
-// worker with many credits lowers them when its inputs turn out to be large.
+// handleCredits stores the worker's credits. The dispatcher learns of them before any task is given back.
 func (s *session) handleCredits(m *workerv1.Credits) {
-	var excess []actors.Task
-	s.work.updateStatus(func(w *workStatus) {
-		earlier := w.credits
+	s.work.withTable(func(entry *workerEntry) {
+		w := &s.work.status
 		w.credits = min(m.GetCredits(), s.gw.cfg.MaxCredits)
 		if m.GetCpuShare() != w.cpuShare {
 			w.cpuShare = m.GetCpuShare()
 			w.published.worker = false
 		}
-		excess = s.sends.removeWaitingLocked(func(*task) bool { return len(s.work.tasks.inFlight) > int(w.credits) })
-		s.takeBack.watchQueueLocked(earlier)
+		s.work.publishLocked()
+		entry.step(tasktable.Credits{Credits: int(w.credits)})
 	})
-	for _, t := range excess {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has lowered its credits")
-	}
 }

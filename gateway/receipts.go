@@ -55,7 +55,7 @@ func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrch
 type receiptQueue struct {
 	*workerConn
 
-	mu      sync.Mutex      // guards the fields below; may be acquired with workState.mu held
+	mu      sync.Mutex      // guards the fields below; may be acquired with the session's lock held
 	started bool            // Welcome has been sent, which no receipt may precede
 	stopped bool            // the session has ended
 	batches []*receiptBatch // results are added to the last batch
@@ -84,14 +84,11 @@ func (q *receiptQueue) stopTimerLocked() {
 	}
 }
 
-// add queues a result, and reports false if the queue has stopped. Unless urgent is set or a batch is full, the
-// receipt waits for further results for Config.ReceiptInterval.
-func (q *receiptQueue) add(r proof.Recorded, urgent bool) bool {
+// add queues a result. The queue MUST NOT have stopped. Unless a batch is full, the receipt waits for further results for
+// Config.ReceiptInterval.
+func (q *receiptQueue) add(r proof.Recorded) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.stopped {
-		return false
-	}
 	first := len(q.batches) == 0
 	if first || q.batches[len(q.batches)-1].n >= proof.MaxRecorded {
 		q.batches = append(q.batches, &receiptBatch{})
@@ -99,14 +96,13 @@ func (q *receiptQueue) add(r proof.Recorded, urgent bool) bool {
 	last := q.batches[len(q.batches)-1]
 	last.add(r)
 	switch {
-	case urgent || last.n >= proof.MaxRecorded:
+	case last.n >= proof.MaxRecorded:
 		q.flushLocked()
 	case first && q.timer == nil:
 		q.timer = time.AfterFunc(q.gw.cfg.ReceiptInterval, q.flush)
 	case first:
 		q.timer.Reset(q.gw.cfg.ReceiptInterval)
 	}
-	return true
 }
 
 // flush signs and sends the receipts for all queued results. It does nothing before start or after stop.
@@ -179,21 +175,15 @@ func (q *receiptQueue) signRemaining() (encoded [][]byte) {
 // it has one. A session collects these entries when it registers, so this covers those that are
 // added later.
 func (g *Gateway) deliverOfflineReceipts(worker [32]byte) {
-	if now := g.sessions.get(worker[:]); now != nil && !now.work.hasEnded() {
+	if now := g.workers.session(worker[:]); now != nil && !now.work.hasEnded() {
 		now.receipts.inherit(g.offlineReceipts.remove(worker))
 	}
 }
 
-// addToReceipt queues a recorded result for the worker's next receipt. It reports false if the session has ended.
-func (ws *workState) addToReceipt(r proof.Recorded) bool {
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	return ws.receipts.add(r, ws.needsReceiptsNow())
-}
-
-// needsReceiptsNow reports whether receipts should be signed without delay, because the worker is
-// draining and either has no tasks left or may move to another gateway at any moment. The caller
-// holds mu.
-func (ws *workState) needsReceiptsNow() bool {
-	return ws.status.draining && (ws.tasks.len() == 0 || ws.gw.deps.Elsewhere != nil && ws.gw.draining.Load())
+// flushReceiptsIfLeavingLocked signs the receipts without delay if the worker is draining, and either has no tasks left or
+// may move to another gateway at any moment. The caller holds the session's lock.
+func (ws *workState) flushReceiptsIfLeavingLocked() {
+	if ws.status.draining && (ws.tableLocked().Busy() == 0 || ws.gw.deps.Elsewhere != nil && ws.gw.draining.Load()) {
+		ws.receipts.flush()
+	}
 }

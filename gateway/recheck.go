@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -39,7 +40,7 @@ func (q *qualifier) pauseUntilIdle() error {
 	return nil
 }
 
-// recheckSchedule times the rechecks of a worker. The session's work.mu guards all fields.
+// recheckSchedule times the rechecks of a worker. The session's lock guards all fields.
 type recheckSchedule struct {
 	wanted bool        // the worker was below its claims at its last admission
 	since  time.Time   // the first admission in this session
@@ -88,8 +89,8 @@ func minRest(d dispatch.Demand, took time.Duration) time.Duration {
 
 // noteBenchmark records the end of a benchmark that began at the given time.
 func (q *qualifier) noteBenchmark(begin time.Time) {
-	q.work.mu.Lock()
-	defer q.work.mu.Unlock()
+	q.work.lock()
+	defer q.work.unlock()
 	q.rechecks.ended = time.Now()
 	q.rechecks.took = time.Since(begin)
 }
@@ -100,10 +101,10 @@ func (q *qualifier) hasRested(start time.Time) bool {
 	if !ok {
 		return true
 	}
-	q.work.mu.Lock()
+	q.work.lock()
 	w := q.work.status.worker
 	last := q.rechecks
-	q.work.mu.Unlock()
+	q.work.unlock()
 	demand, err := source.DemandFor(q.gw.ctx, w)
 	if err != nil { // The orchestrator is stopping.
 		return false
@@ -148,8 +149,8 @@ func (r *recheckSchedule) stop() {
 // may have been busy. The growing delay bounds the cost of an exaggerated claim.
 func (q *qualifier) scheduleRecheck() {
 	cfg := q.gw.cfg.Benchmark
-	q.work.mu.Lock()
-	defer q.work.mu.Unlock()
+	q.work.lock()
+	defer q.work.unlock()
 	if !q.work.ended && q.rechecks.wanted {
 		q.rechecks.schedule(cfg, func() { q.gw.trySpawn(q.recheck) })
 	}
@@ -158,8 +159,8 @@ func (q *qualifier) scheduleRecheck() {
 // setRechecksWanted records whether the worker is below its claims. If it is not, the rechecks end,
 // and after a later demotion they begin with the shortest delay again.
 func (q *qualifier) setRechecksWanted(wanted bool) {
-	q.work.mu.Lock()
-	defer q.work.mu.Unlock()
+	q.work.lock()
+	defer q.work.unlock()
 	if q.rechecks.since.IsZero() {
 		q.rechecks.since = time.Now()
 		q.rechecks.ended = q.rechecks.since // The worker may have been admitted with earlier results.
@@ -201,17 +202,17 @@ func (q *qualifier) recheck() {
 // first placement token, and a pause would make it start again. The dispatcher grants one token after a second, but
 // only to a network that it has never seen, and the first recheck may pause the worker before it has used that token.
 func (q *qualifier) awaitsFirstTask() bool {
-	q.work.mu.Lock()
+	q.work.lock()
 	since := q.rechecks.since
-	q.work.mu.Unlock()
+	q.work.unlock()
 	return q.gw.usesWeights() && time.Since(since) < firstTaskTime && q.work.taskCount() == 0
 }
 
 // beginRecheck reports whether a recheck is wanted and within the budget, and the worker is not being benchmarked and
-// has no orphaned tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
+// has no unclaimed tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
 func (q *qualifier) beginRecheck() (begun bool) {
 	q.work.updateStatus(func(w *workStatus) {
-		due := q.rechecks.wanted && q.work.orphans.len() == 0 && !w.benchmarking
+		due := q.rechecks.wanted && q.work.tableLocked().Count(tasktable.Unclaimed) == 0 && !w.benchmarking
 		// Asking the budget also charges it, so it is asked only for a recheck that is due.
 		begun = due && q.gw.benchmarks.allowFullBenchmark() && w.beginBenchmark()
 		if begun {

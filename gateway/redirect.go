@@ -15,9 +15,9 @@ func (g *Gateway) Suspend(reason string) {
 	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "%s", reason)
 	g.suspended.Store(why)
 	addresses := g.peerAddresses()
-	g.sessions.each(func(s *session) {
+	g.workers.eachSession(func(s *session) {
 		// Send the current addresses, because members may have joined since the worker connected.
-		if len(addresses) > 0 && s.work.isWelcomed() {
+		if len(addresses) > 0 {
 			s.work.requestDrain(reason, addresses)
 		}
 		s.close(why)
@@ -41,7 +41,7 @@ func (g *Gateway) refusal() *wire.Error {
 // their server.
 func (g *Gateway) Redirect(n int, url string) (asked int) {
 	g.unmovable.expire(time.Now())
-	g.sessions.each(func(s *session) {
+	g.workers.eachSession(func(s *session) {
 		if asked < n && !s.browser && !g.unmovable.has(s.key) && s.redirect(url) {
 			asked++
 		}
@@ -52,9 +52,9 @@ func (g *Gateway) Redirect(n int, url string) (asked int) {
 // redirect asks the worker to move, unless it is being benchmarked or is already draining. It
 // reports whether it asked.
 func (s *session) redirect(url string) bool {
-	s.work.mu.Lock()
+	s.work.lock()
 	working := !s.work.ended && s.work.status.admitted() && !s.work.status.benchmarking && !s.work.status.draining
-	s.work.mu.Unlock()
+	s.work.unlock()
 	if !working {
 		return false
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/diskspace"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -26,7 +27,9 @@ var errUnverifiable = errors.New("proof cannot be checked")
 // its slot.
 type pendingResult struct {
 	session    *session
-	task       *task
+	fate       resultFate
+	task       actors.Task
+	timing     tasktable.Timing // up to receivedAt
 	meta       *workerv1.TaskResult
 	output     []byte
 	sum        [32]byte // SHA-256 of output
@@ -34,80 +37,73 @@ type pendingResult struct {
 	reserved   uint64 // bytes reserved in the sessionBudget
 	outcome    checkOutcome
 	receivedAt time.Time
-	// upload is the time that the worker spent uploading between acknowledging the task and
-	// delivering this result. It includes the results of other tasks that were sent in between.
-	upload time.Duration
-	queued time.Duration // see queueTime
-	// time from the task's acknowledgement to the result, if the acknowledgement was not recorded
-	// as an event (see ackDelay); otherwise 0
-	sinceAck time.Duration
-	command  *eventv1.Command // set once the output is stored
-	tries    int
+	command    *eventv1.Command // set once the output is stored
+	tries      int
+}
+
+// resultFate is what the task table has decided about a result that has just arrived.
+type resultFate uint8
+
+const (
+	resultDropped  resultFate = iota
+	resultParked              // it belongs to parkedResults
+	resultAccepted            // it must be recorded
+)
+
+func (p *pendingResult) accept(t actors.Task, timing tasktable.Timing) {
+	p.fate = resultAccepted
+	p.task = t
+	p.timing = timing
+}
+
+// offerResult tells the table of a result. It returns an error if the worker does not read its replies.
+func (s *session) offerResult(p *pendingResult, malformed bool) (fate resultFate, err error) {
+	e := tasktable.Result{
+		Token:     p.meta.GetToken(),
+		Upload:    s.in.lastUpload,
+		Queued:    time.Duration(p.meta.GetQueuedMs()) * time.Millisecond,
+		Malformed: malformed,
+		MayRun:    s.mayRun,
+	}
+	s.in.lastUpload = 0
+	s.work.withTable(func(w *workerEntry) {
+		w.stepWith(e, attachment{result: p})
+		fate = p.fate
+		err = s.replies.checkBacklog()
+	})
+	return fate, err
 }
 
 // handleResult handles a complete TaskResult. It runs the quick checks on the reader goroutine and
 // leaves all I/O to the pool.
 func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
-	if s.gw.deps.Elsewhere != nil && s.holdOrphanResult(m, in, buf) {
-		return nil
-	}
-	t, outcome := s.work.startRecording(m.GetToken())
-	if outcome == workerv1.TaskOutcome_TASK_OUTCOME_STALE {
-		t = s.work.startLateRecording(m.GetToken())
-	}
-	if t == nil {
+	p := &pendingResult{session: s, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now()}
+	fate, err := s.offerResult(p, false)
+	if fate == resultDropped {
 		releaseBuffer(buf)
-		s.gw.count.stale.Add(1)
-		s.replies.addNotRecorded(&workerv1.TaskSettled{
-			Tokens:  []uint64{m.GetToken()},
-			Outcome: outcome,
-			AtUs:    time.Now().UnixMicro(),
-		})
-		return s.replies.checkBacklog()
+	}
+	if fate != resultAccepted {
+		return err
 	}
 	// A result and its payload have counted as two messages towards the rate limit. The orchestrator sets the rate of
 	// expected results by sending tasks, so the worker is not to blame for them.
 	s.in.window.refund(2)
-	a := &pendingResult{
-		session:    s,
-		task:       t,
-		meta:       m,
-		output:     in.Payload,
-		sum:        in.Sum,
-		buf:        buf,
-		receivedAt: time.Now(),
-		upload:     s.in.totalUpload - t.uploadAtAck,
-	}
-	a.queued = queueTime(m, t.ackedAt, s.in.lastResult)
-	s.in.lastResult = a.receivedAt
-	if at := s.gw.taskAcks.cancel(m.GetToken()); !at.IsZero() {
-		a.sinceAck = max(a.receivedAt.Sub(at), time.Millisecond)
-	}
-	a.check()
-	a.reserved = uint64(len(in.Payload))
-	s.bytes.acquire(a.reserved)
-	if t.Spec.GetProof() != nil || s.gw.content.packer() != nil {
+	p.check()
+	p.reserved = uint64(len(in.Payload))
+	s.bytes.acquire(p.reserved)
+	if p.task.Spec.GetProof() != nil || s.gw.content.packer() != nil {
 		// Verifying a proof or waiting for a pack takes milliseconds. That would hold up the queue that small blobs
 		// share, so each such result gets its own goroutine.
-		s.gw.pool.Go(a.Run)
+		s.gw.pool.Go(p.Run)
 	} else {
-		s.gw.content.runBlobJob(a.reserved, a)
+		s.gw.content.runBlobJob(p.reserved, p)
 	}
 	return nil
 }
 
-// queueTime returns how long a task waited at its worker for earlier tasks. The worker's claim is
-// accepted only up to its previous result, so it cannot disguise a slow run as a wait for nothing.
-func queueTime(m *workerv1.TaskResult, ackedAt, previousResult time.Time) time.Duration {
-	if ackedAt.IsZero() || previousResult.Before(ackedAt) {
-		return 0
-	}
-	return min(time.Duration(m.GetQueuedMs())*time.Millisecond, previousResult.Sub(ackedAt))
-}
-
 func (p *pendingResult) check() {
 	g := p.session.gw
-	p.outcome = checkResult(p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, p.output, p.sum, g.deps.Attested)
+	p.outcome = checkResult(&p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, p.output, p.sum, g.deps.Attested)
 }
 
 // rejectBadPayload reports a result whose payload violated the protocol to its slot, so that the
@@ -127,13 +123,10 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 	default:
 		why = eventv1.RejectReason_REJECT_REASON_LENGTH
 	}
-	t, _ := s.work.startRecording(m.GetToken())
-	if t == nil {
-		s.gw.count.stale.Add(1)
-		return
+	p := &pendingResult{session: s, meta: m, outcome: refuseResult(why, "%s", err), receivedAt: time.Now()}
+	if fate, _ := s.offerResult(p, true); fate == resultAccepted { // The session ends with err in any case.
+		s.gw.pool.Go(p.Run)
 	}
-	a := &pendingResult{session: s, task: t, meta: m, outcome: refuseResult(why, "%s", err), receivedAt: time.Now()}
-	s.gw.pool.Go(a.Run)
 }
 
 // Run verifies any additional proof, writes the output to the blob store, and submits the result to
@@ -175,10 +168,10 @@ func (p *pendingResult) Run() {
 		r.Diagnosis = quorum.NewDiagnosis(r.Status, d.GetCause(), d.GetStderr())
 	}
 	// The slot sees only the total time of the attempt, and needs the part in which the task was not running.
-	notRunning := p.upload + p.queued + time.Since(p.receivedAt)
+	notRunning := p.timing.NotRunning + time.Since(p.receivedAt)
 	r.TransferMs = uint32(min(notRunning.Milliseconds(), 1<<31))
-	if p.sinceAck > 0 {
-		r.SinceAckMs = uint32(min((p.sinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
+	if p.timing.SinceAck > 0 {
+		r.SinceAckMs = uint32(min((p.timing.SinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}
 	p.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
 	p.output = nil // The output is stored, and its buffer is about to be released.
@@ -189,28 +182,21 @@ func (p *pendingResult) Run() {
 // Retries would outlast the task's deadline, for which the worker would be blamed.
 func (p *pendingResult) giveBack(err error) bool {
 	g := p.session.gw
+	e := tasktable.Settled{Token: p.task.Token, Reason: eventv1.StripReason_STRIP_REASON_UNDELIVERED}
 	switch {
 	case errors.Is(err, errUnverifiable):
 		g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
-		p.session.work.endRecording(p.task.Token)
-		g.commands.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
+		e.Detail = clip(err.Error())
 	case errors.Is(err, diskspace.ErrFull): // The dispatcher holds the slot back until there is space.
-		p.replyStale()
-		g.commands.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, diskspace.ErrFull.Error())
+		e.Detail = diskspace.ErrFull.Error()
 	case isLost(err):
-		p.replyStale()
-		g.commands.stripLost(p.task.Task, "the input or the verification key")
+		e.Reason = eventv1.StripReason_STRIP_REASON_CONTENT_LOST
+		e.Detail = g.commands.logLost(p.task, "the input or the verification key")
 	default:
 		return false
 	}
+	p.settle(e, newReply(p.task.Token, workerv1.TaskOutcome_TASK_OUTCOME_STALE))
 	return true
-}
-
-// replyStale tells the worker to drop the result.
-func (p *pendingResult) replyStale() {
-	p.detach().replies.addNotRecorded(&workerv1.TaskSettled{
-		Tokens: []uint64{p.task.Token}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_STALE, AtUs: time.Now().UnixMicro(),
-	})
 }
 
 // stage verifies any additional proof, and stores the output and the proof. An error is never the
@@ -326,93 +312,69 @@ func (p *pendingResult) submit() {
 // durable.
 func (p *pendingResult) finish(err error) {
 	g := p.session.gw
-	if err == nil && p.outcome.reject == 0 {
-		g.count.recorded.Add(1)
-		s := p.detach()
-		// Queue the receipt before the acknowledgement, so that every acknowledged result gets a
-		// receipt however the session ends.
-		p.addToReceipt(s)
-		s.replies.addRecorded(p.task.Token)
-		return
-	}
-	m := &workerv1.TaskSettled{Tokens: []uint64{p.task.Token}, AtUs: time.Now().UnixMicro()}
+	settled := tasktable.Settled{Token: p.task.Token}
 	switch {
+	case err == nil && p.outcome.reject == 0:
+		g.count.recorded.Add(1)
+		p.settle(settled, nil)
 	case err == nil:
-		refuse := func() { p.replyRejected(m) }
+		refuse := func() { p.settle(settled, p.signRejection()) }
 		// Signing the rejection is too slow for the entity's goroutine, on which finish runs. It is
 		// done inline only if the gateway is closed.
 		if !g.trySpawn(refuse) {
 			refuse()
 		}
-		return
 	case errors.Is(err, assignment.ErrDuplicate):
-		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE
+		p.settle(settled, newReply(p.task.Token, workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE))
 	case temporary(err):
 		p.postpone(err)
-		return
 	default:
-		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_STALE
 		g.count.stale.Add(1)
+		p.settle(settled, newReply(p.task.Token, workerv1.TaskOutcome_TASK_OUTCOME_STALE))
 	}
-	p.detach().replies.addNotRecorded(m)
 }
 
 // postpone gives up on a result that cannot be stored now. A worker keeps a result until it
-// receives TaskSettled, and resends it after reconnecting. postpone therefore marks the task as in
-// flight again and asks the worker to reconnect.
+// receives TaskSettled, and resends it after reconnecting.
 func (p *pendingResult) postpone(cause error) {
 	g := p.session.gw
 	g.log.Error("result cannot be stored; its worker will send it again",
 		"job", p.task.Job, "slot", p.task.Slot, "error", cause)
-	s := p.detach()
-	t := &task{Task: p.task.Task, acked: true}
-	s.work.mu.Lock()
-	ended := s.work.ended
-	if !ended {
-		s.work.addTaskLocked(t)
-	}
-	s.work.mu.Unlock()
-	if ended {
-		g.awaitReconnect(s.key, g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, t)
-		return
-	}
-	g.trySpawn(func() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
-			"the result cannot be stored now; reconnect and send it again"))
-	})
+	g.stepWorker(p.session.key, tasktable.Postponed{Token: p.task.Token, Grace: g.restartGrace()})
 }
 
-// replyRejected signs the rejection of a result and queues the reply.
-func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
+// signRejection returns the signed reply to a result that has failed the gateway's checks.
+func (p *pendingResult) signRejection() *workerv1.TaskSettled {
 	s := p.session
-	m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED
+	m := newReply(p.task.Token, workerv1.TaskOutcome_TASK_OUTCOME_REJECTED)
 	m.Reason = uint32(p.outcome.reject)
 	m.Detail = clip(p.outcome.detail)
 	m.Receipt = ed25519.Sign(s.gw.cfg.Key, wire.RefusedText(s.key[:], p.task.Token, m.Reason, m.AtUs))
-	p.detach().replies.addNotRecorded(m)
+	return m
 }
 
-// detach stops tracking the task and returns the session that should receive the reply. This is the
-// worker's current session, which may be newer than the one that received the result.
-func (p *pendingResult) detach() *session {
-	p.session.work.endRecording(p.task.Token)
-	s := p.session
-	if current := s.gw.sessions.get(s.key[:]); current != nil && current != s {
-		current.work.endRecording(p.task.Token)
-		s = current
+// settle ends the task, and replies in the worker's current session, which may be newer than the one that received the
+// result. reply is nil if the result was recorded.
+func (p *pendingResult) settle(e tasktable.Settled, reply *workerv1.TaskSettled) {
+	w := p.session.work.lock() // The entry is still the worker's, because the task has kept it from being dropped.
+	defer w.unlock()
+	if reply == nil {
+		p.addToReceipt(w.session.Load())
 	}
-	return s
+	w.stepWith(e, attachment{reply: reply})
 }
 
-// addToReceipt queues the recorded result for the worker's next receipt.
+// addToReceipt queues the recorded result for the worker's next receipt. s is the worker's session, or nil. The caller
+// holds the worker's lock.
 func (p *pendingResult) addToReceipt(s *session) {
 	m := p.meta
 	r := proof.Recorded{
 		Job: p.task.Job, Slot: p.task.Slot, Token: p.task.Token, Attested: len(m.GetAttestation()) > 0,
 		Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256())),
 	}
-	if !s.work.addToReceipt(r) {
-		s.gw.offlineReceipts.addResult(s.key, r, time.Now().Add(offlineReceiptTTL))
-		s.gw.deliverOfflineReceipts(s.key)
+	if s == nil {
+		p.session.gw.offlineReceipts.addResult(p.session.key, r, time.Now().Add(offlineReceiptTTL))
+		return
 	}
+	s.receipts.add(r)
 }

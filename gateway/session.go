@@ -3,12 +3,11 @@ package gateway
 import (
 	"context"
 	"errors"
-	"maps"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -20,24 +19,26 @@ import (
 // them. One goroutine at a time reads from the connection. Methods that do not handle incoming messages may be called
 // from any goroutine.
 //
-// The lock order is standing.applying, then work.mu, then the lock of replies, receipts or bytes.
+// The session's lock is that of its worker's entry; see workState.lock. The lock order is standing.applying, then the
+// session's lock, then the lock of receipts or bytes.
 type session struct {
 	workerConn
 	work workState
 
 	// These parts act on work, and share its lock.
-	sends     sendQueue
+	sends     taskSender
+	replies   replyQueue
+	parked    parkedResults
 	watch     transferWatch
-	takeBack  takeBack
 	qualifier qualifier
 	standing  standingWatch
 
 	// These parts are independent of work, and have locks of their own.
-	replies  replyQueue
 	receipts receiptQueue
 	bytes    sessionBudget
 
-	weighed bool // the session is in Gateway.networks; guarded by work.mu
+	peers   []string // the addresses of the other gateways, for Welcome
+	weighed bool     // the session is in Gateway.networks; guarded by the session's lock
 }
 
 // newSession returns a session without a connection. The caller must call attach before start.
@@ -51,9 +52,10 @@ func newSession(g *Gateway, ip netip.Addr, browser bool) *session {
 	}
 	c := &s.workerConn
 	s.work = workState{workerConn: c, receipts: &s.receipts}
-	s.sends = sendQueue{workerConn: c, work: &s.work, watch: &s.watch}
-	s.watch = transferWatch{workerConn: c, work: &s.work, sends: &s.sends}
-	s.takeBack = takeBack{commands: &g.commands, work: &s.work}
+	s.work.entry.Store(&workerEntry{gw: g})
+	s.sends = taskSender{workerConn: c, work: &s.work, watch: &s.watch}
+	s.watch = transferWatch{workerConn: c, work: &s.work}
+	s.parked = parkedResults{gw: g}
 	s.qualifier = qualifier{workerConn: c, work: &s.work, outcome: s, bench: benchmarker{workerConn: c}}
 	s.standing = standingWatch{workerConn: c, work: &s.work, reinstate: s.reinstate}
 	s.replies = replyQueue{workerConn: c}
@@ -212,67 +214,29 @@ func (s *session) handleDisconnect(err error, grace time.Duration) {
 // keepTasks is used in place of a strip reason when the tasks should stay assigned.
 const keepTasks = eventv1.StripReason_STRIP_REASON_UNSPECIFIED
 
-// unregister ends the session and removes it from the session table. If grace is positive, the
-// worker keeps its tasks for that long, in case it reconnects. Otherwise they are taken from it at
-// once, unless reason is keepTasks. unregister reports false if the session had already ended.
-func (s *session) unregister(reason eventv1.StripReason, why string, grace time.Duration) bool {
-	tasks, awaited, ok := s.markEnded(grace)
-	if !ok {
-		return false
+// unregister ends the session. If grace is positive, the worker keeps its tasks for that long, in case it reconnects.
+// Otherwise they are taken from it at once, unless reason is keepTasks. unregister reports false if the session had
+// already ended.
+func (s *session) unregister(reason eventv1.StripReason, why string, grace time.Duration) (ok bool) {
+	e := tasktable.Disconnected{Reason: reason, Detail: clip(why)}
+	if grace > 0 {
+		e.Grace = s.gw.grace(grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	}
-	gone := func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) }
-	if awaited { // The worker's tasks count against its credits until it reconnects or the grace period expires.
-		gone = func() { s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0) }
-	}
-	in := s.gw.sessions.remove(s, gone)
-	if reason != keepTasks {
-		// Take the tasks away even if a new session has just replaced s, because that session found
-		// s ended and took none of them over.
-		for _, t := range tasks {
-			s.gw.stripAbsent(t, reason, why)
+	s.work.withTable(func(w *workerEntry) {
+		ok = true
+		if !s.endLocked(w) { // The session has not registered.
+			return
 		}
-	}
-	if in { // Otherwise s was never registered, or a newer session now represents the worker.
+		e.Leaving = s.work.status.leaving
+		w.step(e)
+		if w.table.Count(tasktable.Awaited) > 0 {
+			s.gw.partials.keep(s.key, &s.in.upload)
+		}
 		s.gw.commands.send(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
-			DisconnectWorker: &eventv1.DisconnectWorker{Session: s.id, Why: clip(why)},
+			DisconnectWorker: &eventv1.DisconnectWorker{Session: s.id, Why: e.Detail},
 		}}, 0)
-	}
-	return true
-}
-
-// markEnded marks the session as ended and returns its in-flight tasks. If grace is positive and
-// the worker has not announced that it is leaving, it moves the tasks to Gateway.disconnected
-// instead and sets awaited. This happens under work.mu, so that a session that replaces s finds the
-// tasks in one place or the other. ok is false if the session had already ended.
-func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaited, ok bool) {
-	s.work.mu.Lock()
-	defer s.work.mu.Unlock()
-	if s.work.ended {
-		return nil, false, false
-	}
-	s.work.ended = true
-	tasks = s.work.tasks.takeInFlight()
-	for _, t := range tasks {
-		t.departure = s.departure(t)
-		t.crossedDrain = s.work.status.leaving && !t.acked
-	}
-	s.work.orphans.discardAll(s.gw.budget)
-	s.receipts.stop()
-	s.replies.stop()
-	s.qualifier.rechecks.stop()
-	if s.weighed {
-		s.gw.networks.leave(s)
-	}
-	s.work.status.trial.set(false)
-	s.standing.stopLocked()
-	s.bytes.stop()
-	if grace > 0 && len(tasks) > 0 && !s.work.status.leaving {
-		s.gw.partials.keep(s.key, &s.in.upload)
-		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
-			slices.Collect(maps.Values(tasks))...)
-		return nil, true, true
-	}
-	return tasks, false, true
+	})
+	return ok
 }
 
 // handleSendError ends the session after a message could not be queued.
@@ -285,10 +249,4 @@ func (s *session) handleSendError(err error) {
 	case !s.work.hasEnded():
 		s.handleBrokenConn(err)
 	}
-}
-
-// gather queues replies and waiting tasks. The connection calls it before each write.
-func (s *session) gather() {
-	s.sendReplies()
-	s.sends.sendWaiting()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -20,10 +21,10 @@ type standingWatch struct {
 	work      *workState
 	reinstate func() // makes a drained worker reconnect
 
-	// A standing is stored under work.mu, but is acted on after that lock is released. applying is held for both
+	// A standing is stored under the session's lock, but is acted on after that lock is released. applying is held for both
 	// steps, so that overlapping checks cannot act on an older standing last.
 	applying sync.Mutex
-	timer    *time.Timer // calls check; nil until first needed; guarded by work.mu
+	timer    *time.Timer // calls check; nil until first needed; guarded by the session's lock
 }
 
 // check asks the worker's entity for its standing and applies it. It is called after the
@@ -43,7 +44,7 @@ func (sw *standingWatch) check() {
 	}
 }
 
-// scheduleLocked replaces the pending call of check, if any. The caller holds work.mu.
+// scheduleLocked replaces the pending call of check, if any. The caller holds the session's lock.
 func (sw *standingWatch) scheduleLocked(after time.Duration) {
 	sw.stopLocked()
 	sw.timer = time.AfterFunc(after, func() { sw.gw.trySpawn(sw.check) })
@@ -103,22 +104,16 @@ func (w *workStatus) drainReason() string {
 // quarantine stops dispatching to the worker and takes its tasks back. Their attempts do not count.
 func (sw *standingWatch) quarantine(reason string) {
 	sw.work.requestDrain(reason, nil)
-	var tasks []actors.Task
 	sw.work.updateStatus(func(w *workStatus) {
 		// The dispatcher learns of the quarantine with the worker's description, which is sent only
 		// while the worker has credits.
 		w.trial.set(false)
 		w.published.worker = false
-		for _, t := range sw.work.tasks.inFlight {
-			tasks = append(tasks, t.Task)
-		}
 	})
-	for _, t := range tasks {
-		sw.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, "the worker is quarantined")
-	}
+	sw.work.step(tasktable.Quarantined{})
 }
 
-// stopLocked cancels the pending check, if any. The caller holds work.mu.
+// stopLocked cancels the pending check, if any. The caller holds the session's lock.
 func (sw *standingWatch) stopLocked() {
 	if sw.timer != nil {
 		sw.timer.Stop()

@@ -35,8 +35,8 @@ type Stats struct {
 func (g *Gateway) Stats() Stats {
 	s := Stats{
 		Connections: g.limiter.connections(),
-		Sessions:    g.sessions.len(),
-		Waiting:     g.disconnected.taskCount(),
+		Sessions:    int(g.workers.sessions.Load()),
+		Waiting:     int(g.workers.awaited.Load()),
 		Refused:     g.count.refused.Load(),
 		Delivered:   g.count.delivered.Load(),
 		Stripped:    g.commands.stripped.Load(),

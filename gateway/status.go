@@ -11,7 +11,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// workStatus holds the state that determines whether a worker may receive new tasks. The session's work.mu guards all
+// workStatus holds the state that determines whether a worker may receive new tasks. The session's lock guards all
 // fields except the atomic ones.
 type workStatus struct {
 	// worker is the description of the worker for the dispatcher, without its credits and drain state. Its Tier is 0
@@ -31,7 +31,7 @@ type workStatus struct {
 	published     publishedStatus
 
 	// ackDeadline is the socket.Clock time by which the worker must acknowledge the first task that was sent after its
-	// last message. It is 0 if there is no such task. It is cleared only under mu, and is never 0 while unresponsive
+	// last message. It is 0 if there is no such task. It is cleared only under the lock, and is never 0 while unresponsive
 	// is set.
 	ackDeadline atomic.Int64
 	redirected  atomic.Bool // the worker was asked to move to another member
@@ -130,58 +130,58 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	w.published.draining = w.draining
 }
 
-// expectAck sets ackDeadline, unless it is already set. The caller need not hold work.mu.
+// expectAck sets ackDeadline, unless it is already set. The caller need not hold the session's lock.
 func (w *workStatus) expectAck(timeout time.Duration) {
 	w.ackDeadline.CompareAndSwap(0, socket.Clock()+int64(timeout))
 }
 
-// postponeAck moves ackDeadline, if it is set, to timeout from now. The caller holds work.mu.
+// postponeAck moves ackDeadline, if it is set, to timeout from now. The caller holds the session's lock.
 func (w *workStatus) postponeAck(timeout time.Duration) {
 	if w.ackDeadline.Load() != 0 && !w.unresponsive {
 		w.ackDeadline.Store(socket.Clock() + int64(timeout))
 	}
 }
 
-// ackOverdue reports whether ackDeadline has passed. The caller need not hold work.mu.
+// ackOverdue reports whether ackDeadline has passed. The caller need not hold the session's lock.
 func (w *workStatus) ackOverdue() bool {
 	due := w.ackDeadline.Load()
 	return due != 0 && socket.Clock() >= due
 }
 
-// updateStatus calls change with mu held and then notifies the dispatcher. If the session has ended,
+// updateStatus calls change with the session's lock held and then notifies the dispatcher. If the session has ended,
 // it does neither and reports false.
 //
-// The dispatcher is notified before mu is released, so it receives concurrent changes in the order
+// The dispatcher is notified before the lock is released, so it receives concurrent changes in the order
 // in which they were made, and none after the session has ended. Nothing would correct a stale
 // notification, because an idle worker sends no messages.
 func (ws *workState) updateStatus(change func(*workStatus)) bool {
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
+	ws.lock()
+	defer ws.unlock()
 	if ws.ended {
 		return false
 	}
 	change(&ws.status)
-	ws.status.publish(ws.gw.deps.Orchestrator, ws.key[:])
+	ws.publishLocked()
 	return true
 }
 
-// checkUnresponsive reports whether the worker has failed to acknowledge a task in time, for example
-// because its laptop was closed or its page is frozen. If so, it stops dispatching to the worker.
-// Pongs do not undo this, because a browser also answers pings for frozen pages.
-func (ws *workState) checkUnresponsive() (overdue bool) {
+// publishLocked notifies the dispatcher of changes to the status. The caller holds the lock of a session that has not
+// ended.
+func (ws *workState) publishLocked() { ws.status.publish(ws.gw.deps.Orchestrator, ws.key[:]) }
+
+// checkUnresponsiveLocked reports whether the worker has failed to acknowledge a task in time, for example because its
+// laptop was closed or its page is frozen. If so, it stops dispatching to the worker. Pongs do not undo this, because a
+// browser also answers pings for frozen pages. The caller holds the lock of a session that has not ended.
+func (ws *workState) checkUnresponsiveLocked() bool {
 	if !ws.status.ackOverdue() {
 		return false
 	}
-	var first bool
-	ws.updateStatus(func(w *workStatus) {
-		overdue = w.ackOverdue() // A message may have arrived since the check above.
-		first = overdue && !w.unresponsive
-		w.unresponsive = overdue
-	})
-	if first {
-		ws.gw.log.Debug("worker is unresponsive", "worker", ws.shortKey())
+	if !ws.status.unresponsive {
+		ws.status.unresponsive = true
+		ws.publishLocked()
+		ws.entry.Load().afterUnlock(func() { ws.gw.log.Debug("worker is unresponsive", "worker", ws.shortKey()) })
 	}
-	return overdue
+	return true
 }
 
 // markResponsive is called when the worker sends a message. It resumes dispatching if the worker
@@ -197,12 +197,10 @@ func (ws *workState) markResponsive() {
 // receives no new ones.
 func (ws *workState) handleDrain() {
 	ws.startDraining()
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
+	ws.lock()
+	defer ws.unlock()
 	ws.status.leaving = true
-	if ws.needsReceiptsNow() {
-		ws.receipts.flush()
-	}
+	ws.flushReceiptsIfLeavingLocked()
 }
 
 // requestDrain asks the worker to finish its tasks, or to continue them at one of the given gateway
@@ -232,9 +230,9 @@ func (ws *workState) startDraining() (changed bool) {
 // reinstate lets a drained worker work again. The protocol cannot revoke a Drain message, so the
 // worker has to reconnect.
 func (s *session) reinstate() {
-	s.work.mu.Lock()
+	s.work.lock()
 	drained := s.work.status.draining
-	s.work.mu.Unlock()
+	s.work.unlock()
 	if drained && !s.gw.draining.Load() {
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING,
 			"the worker is no longer drained or quarantined; reconnect to receive tasks"))

@@ -9,11 +9,11 @@ import (
 )
 
 // sweep runs the periodic checks for all sessions from one ticker. It visits each shard of the
-// session table once per ping interval.
+// worker directory once per ping interval.
 func (g *Gateway) sweep() {
 	tick := time.NewTicker(max(g.cfg.PingInterval/tableShards, time.Millisecond))
 	defer tick.Stop()
-	var scratch []*session
+	var scratch []*workerEntry
 	renewed := time.Now()
 	for shard := 0; ; shard = (shard + 1) % tableShards {
 		select {
@@ -21,11 +21,13 @@ func (g *Gateway) sweep() {
 			return
 		case now := <-tick.C:
 			resumedAt, _ := g.lastPause()
-			scratch = g.sessions.eachInShard(shard, scratch, func(s *session) {
-				s.checkLiveness(resumedAt)
-				s.recallOverdueTasks(now, resumedAt)
-				s.work.updateChunkLimit()
+			scratch = g.workers.eachInShard(shard, scratch, func(w *workerEntry) {
+				if s := w.session.Load(); s != nil {
+					s.checkLiveness(resumedAt)
+					s.work.updateChunkLimit()
+				}
 			})
+			g.workers.trimLapsed(maxLapsedTasks)
 			if now.Sub(renewed) >= g.cfg.CommandTimeout {
 				renewed = now
 				g.content.renewSharedDeadline()
@@ -46,7 +48,7 @@ func (s *session) checkLiveness(resumedAt time.Time) {
 	cfg := s.gw.cfg
 	sinceResume := time.Since(resumedAt)
 	silent := min(time.Since(s.conn.Heard()), sinceResume)
-	_, uploading, lag := s.in.upload.status(time.Now())
+	uploading, lag := s.in.upload.status(time.Now())
 	switch {
 	case silent > cfg.Silence:
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the worker sent nothing for %s",

@@ -1,110 +1,79 @@
 package gateway
 
 import (
+	"crypto/ed25519"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// deliver sends a task unless the worker already holds it. If the session cannot accept the task,
-// deliver gives it back to its slot for reassignment. It does not block.
-func (s *session) deliver(t actors.Task) {
-	if s.matchKnownTask(t) {
+// Deliver passes an attempt to its worker's session. If restored is set, the attempt was delivered
+// before a restart, and it is kept until the worker reconnects and reports whether it still holds
+// it. Deliver does not block.
+func (g *Gateway) Deliver(t actors.Task, restored bool) {
+	if len(t.Worker) != ed25519.PublicKeySize {
+		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker's key is malformed")
 		return
 	}
-	if !t.Acked && s.work.checkUnresponsive() {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED,
-			"the worker has not acknowledged its previous task")
+	e := tasktable.Deliver{Task: t}
+	if restored {
+		e = g.restoredTask(t)
+	}
+	w := g.lockWorker([32]byte(t.Worker))
+	defer w.unlock()
+	w.deliverLocked(e)
+}
+
+func (g *Gateway) restoredTask(t actors.Task) tasktable.Deliver {
+	return tasktable.Deliver{Task: t, Origin: tasktable.Restored, Grace: g.restartGrace()}
+}
+
+// deliverLocked adds the status of the worker's session to e, and applies it. The caller holds mu.
+func (w *workerEntry) deliverLocked(e tasktable.Deliver) {
+	if s := w.session.Load(); s != nil {
+		e.Forbidden = !s.mayRun(e.Task.Spec.GetPool())
+		e.Draining = s.work.status.draining
+		e.Unresponsive = s.work.checkUnresponsiveLocked()
+	}
+	w.step(e)
+}
+
+// grace returns a grace period that begins now. If this process was recently paused, or cannot accept workers because
+// the log is unavailable, the period is extended and the worker is not blamed.
+func (g *Gateway) grace(d time.Duration, why eventv1.StripReason) tasktable.Grace {
+	until := time.Now().Add(d)
+	if _, graceEnd := g.lastPause(); graceEnd.After(until) {
+		return tasktable.Grace{Until: graceEnd, Reason: eventv1.StripReason_STRIP_REASON_NOT_RESUMED}
+	}
+	return tasktable.Grace{Until: until, Reason: why}
+}
+
+// restartGrace returns the grace period for a worker whose absence is the orchestrator's fault.
+func (g *Gateway) restartGrace() tasktable.Grace {
+	return g.grace(g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
+}
+
+// Recall tells a worker to drop an attempt. It does not block.
+func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
+	if len(worker) != ed25519.PublicKeySize {
 		return
 	}
-	fresh, why := s.work.addNewTask(t)
+	g.stepWorker([32]byte(worker), tasktable.Recall{Token: token, Reason: parseRecall(reason), Detail: clip(reason)})
+}
+
+// parseRecall classifies the text of a recall, which is all that slots and other members send.
+func parseRecall(text string) tasktable.RecallReason {
 	switch {
-	case why != "":
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, why)
-	case fresh:
-		s.sends.sendTask(t)
+	case assignment.RecalledForAbsence(text):
+		return tasktable.Absent
+	case assignment.AcceptsLateResult(text):
+		return tasktable.TimedOut
 	}
-}
-
-// recall tells the worker to drop a task that is no longer needed. It reports false if the session
-// has ended, in which case the task may have moved to Gateway.disconnected. If the task lapses, a result
-// that the worker sends before it learns of this may still count. A recall for the worker's absence is ignored if
-// task.cameWithWorker is true.
-func (s *session) recall(token uint64, reason string) (here bool) {
-	s.work.mu.Lock()
-	if s.work.ended {
-		s.work.mu.Unlock()
-		return false
-	}
-	t := s.work.tasks.get(token)
-	if t != nil && t.cameWithWorker() && assignment.RecalledForAbsence(reason) {
-		// The worker returned while its absence was being recorded. recallOverdueTasks limits the task's time.
-		s.work.mu.Unlock()
-		return true
-	}
-	early := !s.work.welcomed
-	if early {
-		s.work.tasks.recallDuringHandshake(token)
-	}
-	orphaned := s.work.orphans.discard(token, s.gw.budget)
-	if t != nil {
-		s.watch.recalls.add(token, s.outputLimit(t.Task), time.Now())
-		if assignment.AcceptsLateResult(reason) {
-			s.gw.lapsed.add(t.Task)
-		}
-	} else if orphaned && !s.watch.orphanClaimed(token, s.gw.cfg.MaxFrameTier3) {
-		s.watch.recalls.add(token, s.gw.cfg.MaxFrameTier3, time.Now())
-	}
-	s.work.mu.Unlock()
-	if _, ok := s.work.deleteTask(token); early || !ok && !orphaned {
-		// No message is needed: Welcome will omit the task, or its result has arrived, or it was
-		// already taken away.
-		return true
-	}
-	s.work.checkUnresponsive()
-	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
-		TaskCancel: &workerv1.TaskCancel{Tokens: []uint64{token}, Reason: clip(reason)},
-	}})
-	return true
-}
-
-// handleAck forwards the worker's task acknowledgements. An unknown token is counted as stale and
-// otherwise ignored.
-func (ws *workState) handleAck(tokens []uint64) {
-	now := time.Now()
-	for _, token := range tokens {
-		ws.mu.Lock()
-		t := ws.tasks.get(token)
-		fresh := t != nil && !t.acked
-		if fresh {
-			t.acked = true
-			t.ackedAt = now
-			t.uploadAtAck = ws.in.totalUpload
-			ws.tasks.acks++
-			t.ackNumber = ws.tasks.acks
-			t.lastUpload = 0
-			t.setDeadline(now.Add(time.Duration(t.ExecutionTimeoutMs)*time.Millisecond), now)
-		}
-		x := ws.orphans.get(token)
-		if x != nil {
-			x.acked = true
-			x.uploadAtAck = ws.in.totalUpload
-		}
-		ws.mu.Unlock()
-		if x != nil {
-			continue
-		}
-		if t == nil {
-			ws.gw.count.stale.Add(1)
-			continue
-		}
-		if fresh {
-			ws.gw.taskAcks.add(t.Task)
-		}
-	}
+	return tasktable.Final
 }
 
 func (s *session) handleProgress(m *workerv1.TaskProgress) {
@@ -115,10 +84,10 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 	if s.gw.deps.Progress == nil {
 		return
 	}
-	s.work.mu.Lock()
-	t := s.work.tasks.get(m.GetToken())
-	s.work.mu.Unlock()
-	if t == nil {
+	var t actors.Task
+	var held bool
+	s.work.withTable(func(w *workerEntry) { t, held = w.table.Task(m.GetToken()) })
+	if !held {
 		s.gw.count.stale.Add(1)
 		return
 	}
@@ -127,50 +96,27 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 
 // handleTaskFailed gives a task back to its slot because the worker could not run it or is leaving.
 func (ws *workState) handleTaskFailed(m *workerv1.TaskFailed) {
-	if ws.holdOrphanFailure(m) {
-		return
-	}
-	t, ok := ws.deleteTask(m.GetToken())
-	if !ok {
-		ws.gw.count.stale.Add(1)
-		return
-	}
-	departure := ws.departure(t)
-	// The gateway cannot see that a task waits behind those of other operators.
-	departure.Started = departure.Started && !m.GetNotStarted()
-	ws.stripFailedTask(t.Task, m, departure)
+	ws.withTable(func(w *workerEntry) {
+		w.step(tasktable.Failed{
+			Token:      m.GetToken(),
+			Detail:     clip(m.GetDetail()),
+			HandedBack: m.GetHandedBack(),
+			NotStarted: m.GetNotStarted(),
+			Draining:   ws.status.draining,
+		})
+	})
 }
 
 // handBackPause is the time for which a worker gets no tasks after it has handed one back. A hand-back is free of
 // blame, so a worker could otherwise sift through tasks faster than by reconnecting.
 const handBackPause = time.Second
 
-func (ws *workState) pauseAfterHandBack() {
-	ws.updateStatus(func(w *workStatus) {
-		if !w.handedBack {
-			w.handedBack = true
-			time.AfterFunc(handBackPause, func() { ws.updateStatus(func(w *workStatus) { w.handedBack = false }) })
-		}
-	})
-}
-
-// stripFailedTask gives a task back. ifLeaving describes it in case the worker is leaving or hands the task
-// back, and may be nil.
-func (ws *workState) stripFailedTask(t actors.Task, m *workerv1.TaskFailed, ifLeaving *eventv1.Departure) {
-	detail := m.GetDetail()
-	ws.mu.Lock()
-	leaving := ws.status.draining || ws.status.leaving
-	ws.mu.Unlock()
-	if m.GetHandedBack() {
-		ws.pauseAfterHandBack()
-	} else if !leaving {
-		ws.gw.stripFailed(t, clip(detail))
+// pauseAfterHandBackLocked begins that pause. The caller holds the session's lock.
+func (ws *workState) pauseAfterHandBackLocked() {
+	if ws.status.handedBack {
 		return
 	}
-	ws.gw.commands.sendStrip(t, &eventv1.StripSlot{
-		Token:     t.Token,
-		Reason:    eventv1.StripReason_STRIP_REASON_DRAINED,
-		Detail:    clip(detail),
-		Departure: ifLeaving,
-	})
+	ws.status.handedBack = true
+	ws.publishLocked()
+	time.AfterFunc(handBackPause, func() { ws.updateStatus(func(w *workStatus) { w.handedBack = false }) })
 }

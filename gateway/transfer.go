@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -31,38 +32,13 @@ func (g *Gateway) Restore(t actors.Task) (here bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
 		return false
 	}
-	for {
-		s := g.sessions.get(t.Worker)
-		if s != nil && s.restore(t) || g.disconnected.updateTask(t) {
-			return true
-		}
-		if g.sessions.get(t.Worker) == s { // Otherwise the worker connected between the two lookups, so try again.
-			return false
-		}
-	}
-}
-
-// restore matches an attempt with a task that the worker holds, or else sends it to the worker. It
-// reports false if the session has ended.
-func (s *session) restore(t actors.Task) bool {
-	if s.matchKnownTask(t) {
-		return true
-	}
-	s.work.mu.Lock()
-	ended, ready := s.work.ended, s.work.welcomed && s.work.status.admitted()
-	admittedSoon := !ended && !ready && s.hasValidProof && !s.work.status.draining
-	if admittedSoon { // The task is sent once the worker is admitted.
-		s.work.addTaskLocked(&task{Task: t, acked: t.Acked, unsent: true})
-	}
-	s.work.mu.Unlock()
-	switch {
-	case ended:
+	e := g.restoredTask(t)
+	w := g.lockWorker([32]byte(t.Worker))
+	defer w.unlock()
+	if !w.table.Locates(t.Token) {
 		return false
-	case ready:
-		s.deliver(t)
-	case !admittedSoon:
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, "the worker reconnected without the task")
 	}
+	w.deliverLocked(e)
 	return true
 }
 
@@ -75,84 +51,46 @@ func (g *Gateway) Yield(worker, session []byte, held []uint64) []actors.Task {
 	if len(worker) != ed25519.PublicKeySize {
 		return nil
 	}
-	key, has := [32]byte(worker), setOf(held)
-	var transferred []actors.Task
-	s := g.sessions.get(worker)
-	if s != nil {
-		if bytes.Equal(s.id, session) {
-			return nil
-		}
-		transferred = s.yield(has)
-	}
-	if waiting := g.disconnected.remove(key); waiting != nil {
-		transferred = g.appendTransferable(transferred, waiting.tasks, has, waiting.reason)
-		g.sessions.ifAbsent(key, func() { g.deps.Orchestrator.WorkerGone(worker) })
-	}
-	return append(transferred, g.lapsed.take(key, held...)...)
-}
-
-func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
-	tasks, _, ok := s.markEnded(0)
-	// Remove s even if its reader has just ended it. The reader leaves WorkerGone to the end of the
-	// grace period, which Yield cancels.
-	s.gw.sessions.remove(s, func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) })
-	if !ok {
+	w := g.lockWorker([32]byte(worker))
+	s := w.session.Load()
+	if s != nil && bytes.Equal(s.id, session) {
+		w.unlock()
 		return nil
 	}
-	s.work.mu.Lock()
-	// These results are not acknowledged yet. The worker sends them again to the other member,
-	// which replies with the outcome.
-	for token, t := range s.work.tasks.recording {
-		if has[token] {
-			transferred = append(transferred, t.forTransfer())
-		}
+	if s != nil {
+		s.endLocked(w)
 	}
-	s.work.mu.Unlock()
-	transferred = s.gw.appendTransferable(transferred, tasks, has, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	s.closeAsReplaced(s.receipts.signRemaining()...)
-	return transferred
-}
-
-// appendTransferable appends the tasks that move to another gateway with their worker. Those that
-// the worker acknowledged but no longer holds are given back to their slots.
-func (g *Gateway) appendTransferable(
-	transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason,
-) []actors.Task {
-	for token, t := range tasks {
-		if t.acked && !has[token] {
-			g.commands.stripEnded(t, why, "the worker moved to another gateway without the task")
-			continue
-		}
-		transferred = append(transferred, t.forTransfer())
+	var transferred []actors.Task
+	w.stepWith(tasktable.Moved{Held: held}, attachment{transferred: &transferred})
+	w.unlock()
+	if s != nil {
+		s.closeAsReplaced(s.receipts.signRemaining()...)
 	}
 	return transferred
 }
 
-// fetchRemoteTasks asks the other members for the tasks of a worker that has just authenticated
-// here. Until the worker's session is registered, these tasks are kept in g.disconnected, as are
-// any that Restore adds.
-func (g *Gateway) fetchRemoteTasks(worker [32]byte, session []byte, held []uint64) {
-	if g.deps.Elsewhere == nil {
+// expectWorker prepares the table of a worker that has just authenticated. Any further delay of its handshake is the
+// gateway's, and must not cost the worker its tasks. In a cluster, expectWorker asks the other members for those tasks.
+func (g *Gateway) expectWorker(worker [32]byte, session []byte, held []uint64) {
+	clustered := g.deps.Elsewhere != nil
+	g.stepWorker(worker, tasktable.Authenticated{
+		Until:     time.Now().Add(g.cfg.CommandTimeout),
+		Held:      held,
+		Clustered: clustered,
+	})
+	if !clustered {
 		return
-	}
-	const why = eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED
-	until := func() time.Time { return time.Now().Add(g.cfg.CommandTimeout) }
-	onTimeout := func() { g.reconnectTimedOut(worker) }
-	if len(held) > 0 {
-		g.disconnected.add(worker, until(), why, onTimeout)
-		g.disconnected.setReported(worker, held)
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, remoteTasksTimeout)
 	defer cancel()
 	tasks := g.deps.Elsewhere(ctx, worker[:], session, held)
-	if len(tasks) == 0 {
-		return
+	grace := tasktable.Grace{
+		Until:  time.Now().Add(g.cfg.CommandTimeout),
+		Reason: eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
 	}
-	own := make([]*task, len(tasks))
-	for i, t := range tasks {
-		own[i] = &task{Task: t, acked: t.Acked}
+	for _, t := range tasks {
+		g.stepWorker(worker, tasktable.Deliver{Task: t, Origin: tasktable.Transferred, Grace: grace})
 	}
-	g.disconnected.add(worker, until(), why, onTimeout, own...)
 }
 
 // peerAddresses returns the valid gateway addresses of the other members, for sending to workers.

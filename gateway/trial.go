@@ -8,7 +8,7 @@ import (
 
 // A trial limits the work of a worker that is new or was just contradicted, until its results have
 // agreed with those of others. It counts results as well as held tasks, because a fast worker could
-// otherwise return hundreds of wrong ones before the first is compared. The session's work.mu guards it.
+// otherwise return hundreds of wrong ones before the first is compared. The session's lock guards it.
 type trial struct {
 	active bool
 	left   uint32      // the tasks that the worker may still complete, including those that it holds
@@ -46,26 +46,25 @@ func (t *trial) countResult(task *actors.Task) {
 }
 
 // countTrialResultLocked applies a result that has just arrived to the worker's trial, if any. The
-// dispatcher learns of the lower credits before it learns of the result. The caller holds mu.
-func (ws *workState) countTrialResultLocked(t *task) {
-	if ws.status.trial.active && !ws.ended {
-		ws.status.trial.countResult(&t.Task)
-		ws.status.publish(ws.gw.deps.Orchestrator, ws.key[:])
-		ws.watchTrialLocked()
+// dispatcher learns of the lower credits before it learns of the result. The caller holds the session's lock.
+func (ws *workState) countTrialResultLocked(t *actors.Task) {
+	if ws.status.trial.active {
+		ws.status.trial.countResult(t)
+		ws.publishLocked()
 	}
 }
 
 // watchTrialLocked schedules the extension of the worker's trial if it has reached its limit. The
-// caller holds mu.
+// caller holds the session's lock.
 func (ws *workState) watchTrialLocked() {
 	t := &ws.status.trial
-	if !t.active || t.timer != nil || len(ws.tasks.inFlight) < int(t.left) {
+	if !t.active || t.timer != nil || ws.tableLocked().InFlight() < int(t.left) {
 		return
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(trialPause, func() {
 		ws.updateStatus(func(*workStatus) {
-			if t.timer == timer { // Otherwise the trial ended while this call was waiting for mu.
+			if t.timer == timer { // Otherwise the trial ended while this call was waiting for the lock.
 				t.left = min(t.left+t.grant, maxTrial)
 				t.grant = min(2*t.grant, maxTrial)
 				t.timer = nil

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 )
 
 const (
@@ -29,7 +31,6 @@ type upload struct {
 	result    *workerv1.TaskResult // the message that announced the payload; nil if none is pending
 	announced time.Time
 	received  []byte // the start of the payload, in the reader's buffer
-	count     uint64 // the number of payloads announced so far
 	pace      pace
 }
 
@@ -38,7 +39,6 @@ func (u *upload) announce(m *workerv1.TaskResult) {
 	defer u.mu.Unlock()
 	u.result = m
 	u.announced = time.Now()
-	u.count++
 	u.pace.start(u.announced)
 }
 
@@ -69,18 +69,18 @@ func (u *upload) Read(p []byte) (int, error) {
 func (u *upload) finish() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	took := min(time.Since(u.announced), transferTime(uint64(len(u.received))))
+	took := min(time.Since(u.announced), tasktable.TransferTime(uint64(len(u.received))))
 	u.body = nil
 	u.result = nil
 	u.received = nil
 	return took
 }
 
-// status returns the number of payloads so far, whether one is pending, and their pace.lag.
-func (u *upload) status(now time.Time) (count uint64, pending bool, lag time.Duration) {
+// status returns whether a payload is pending, and the pace.lag of all payloads.
+func (u *upload) status(now time.Time) (pending bool, lag time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.count, u.result != nil, u.pace.lag(now)
+	return u.result != nil, u.pace.lag(now)
 }
 
 // partialResult is the start of a payload whose connection broke.

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/socket"
@@ -30,13 +29,14 @@ type workerConn struct {
 	// onSendError ends the session after a message could not be queued. It acquires the locks of the session's parts,
 	// so none of them may be held while it or send is called.
 	onSendError func(error)
+	sendFailed  atomic.Bool // see failLater
 
 	// software is the agent in the worker's profile, or nil until that is recorded.
 	software atomic.Pointer[string]
 }
 
 // workerIdentity describes the worker at the other end of a session. The handshake fills it in: profile before the
-// first benchmark, and the other fields before the session enters the session table. It is read-only afterwards.
+// first benchmark, and the other fields before the session registers. It is read-only afterwards.
 type workerIdentity struct {
 	ip            netip.Addr
 	browser       bool     // the request came from a web page
@@ -61,14 +61,33 @@ func (w *workerIdentity) claimedCores() uint64 { return uint64(max(w.profile.Get
 
 // send queues one message. It ends the session if that fails.
 func (c *workerConn) send(m *workerv1.FromOrchestrator) {
-	buf := getBuffer(metaBuffer)
-	b, err := wire.AppendFromOrchestrator(buf.b[:0], m)
-	if err == nil {
-		err = c.conn.Send(b)
-	}
-	releaseBuffer(buf)
-	if err != nil {
+	if err := c.queue(m); err != nil {
 		c.onSendError(err)
+	}
+}
+
+// sendLocked is like send for a caller that holds the session's lock.
+func (c *workerConn) sendLocked(m *workerv1.FromOrchestrator) {
+	if err := c.queue(m); err != nil {
+		c.failLater(err)
+	}
+}
+
+func (c *workerConn) queue(m *workerv1.FromOrchestrator) error {
+	buf := getBuffer(metaBuffer)
+	defer releaseBuffer(buf)
+	b, err := wire.AppendFromOrchestrator(buf.b[:0], m)
+	if err != nil {
+		return err
+	}
+	return c.conn.Send(b)
+}
+
+// failLater calls onSendError in another goroutine, because the caller holds the session's lock. Later messages will
+// probably fail too, so only the first error counts.
+func (c *workerConn) failLater(err error) {
+	if !c.sendFailed.Swap(true) {
+		c.gw.pool.Go(func() { c.onSendError(err) })
 	}
 }
 
@@ -79,11 +98,6 @@ func (c *workerConn) closeConn(code int, reason string, last ...[]byte) {
 // linkRate returns the measured throughput from the gateway to the worker, in bytes per second. It
 // is 0 until the session has delivered an input of at least 128 KiB.
 func (c *workerConn) linkRate() uint64 { return c.conn.Delivery().Rate }
-
-// outputLimit returns the size of the largest output that a task allows, in bytes.
-func (c *workerConn) outputLimit(t actors.Task) uint64 {
-	return cmp.Or(t.Spec.GetOutput().GetMaxBytes(), c.gw.cfg.MaxOutput)
-}
 
 // setFrameLimit sets the payload limit for the worker's tier. The reader applies it from the next
 // message on.

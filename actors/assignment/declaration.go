@@ -38,7 +38,7 @@ var declaration = &declare.Entity{
 	},
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.DispatchSlot]{Rules: 1},
-		declare.Command[*eventv1.AckTask]{Rules: 1, AddsNoContent: declare.Always[*eventv1.AckTask]},
+		declare.Command[*eventv1.AckTask]{Rules: 1, AddsNoContent: declare.Always[*eventv1.AckTask], KeepsTime: true},
 		declare.Command[*eventv1.ReturnResult]{
 			Rules: 1,
 			Secrets: func(c *eventv1.ReturnResult) declare.Secrets {

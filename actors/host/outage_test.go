@@ -154,7 +154,7 @@ func outages(t *testing.T, hang time.Duration) {
 		t.Errorf("workers were blamed for the log's outages: %v", got)
 	}
 	forEachFact(t, log, func(r events.Record, result *eventv1.ResultReturned) {
-		if result.RunMs > 1500 {
+		if result.RunMs != 1500 {
 			t.Errorf("%s: a task of 1500 ms ran for %d ms", r.Stream, result.RunMs)
 		}
 	})

@@ -79,8 +79,8 @@ type Command[M proto.Message] struct {
 
 	// Role says how the command affects the life of its entity.
 	Role Role
-	// KeepsTime is set if the command's time ends a measurement. Any other command gets a new time when it is retried
-	// after an outage of the log.
+	// KeepsTime is set if the command's time begins or ends a measurement. Any other command gets a new time when it is
+	// retried after an outage of the log.
 	KeepsTime bool
 	// RepeatsNoEffects reports that a finished entity which is loaded for the command need not repeat its effects.
 	RepeatsNoEffects func(M) bool

@@ -1,0 +1,155 @@
+package gateway
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
+	"github.com/shardy-network/orchestrator/gateway/wire"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+)
+
+// inputWindow is the number of bytes, being read or queued for one worker, from which further
+// inputs wait in the blob store.
+const inputWindow = 4 * mebibyte
+
+// taskSender reads the inputs of a session's tasks, and passes the tasks to the connection. The caller of each method
+// holds the lock of w, which is the session's lock.
+type taskSender struct {
+	*workerConn
+	work  *workState
+	watch *transferWatch // started when a task has to wait
+
+	// partial is the start of an input that the worker received before its last connection broke.
+	partial *workerv1.Partial
+}
+
+// sendQueued lets the table send as many tasks as the connection has space for. A full queue ends the session, so
+// inputs wait once half of it is taken, which leaves space for other messages.
+func (q *taskSender) sendQueued(w *workerEntry, now time.Time) {
+	window := min(inputWindow, q.gw.cfg.MaxQueue/2)
+	for w.table.Blocked() {
+		space := max(window-q.conn.Queued(), 0)
+		if !w.apply(tasktable.Writable{Space: uint64(space)}, attachment{}, now) {
+			q.watch.start()
+			return
+		}
+	}
+}
+
+// load answers at once if a task's input is cached, and reads it in the background otherwise.
+func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
+	ref := t.Spec.GetInput()
+	if len(ref.GetSha256()) != 32 || ref.GetSize() > q.in.maxFrame.Load() {
+		w.apply(tasktable.Undeliverable{
+			Token:  t.Token,
+			Reason: eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
+			Detail: "the input is larger than the worker's payload limit",
+		}, attachment{}, now)
+		return
+	}
+	if input, ok := q.gw.content.inputs.get([32]byte(ref.GetSha256())); ok {
+		w.apply(tasktable.Loaded{Token: t.Token}, attachment{input: input}, now)
+		return
+	}
+	later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
+	q.gw.content.runBlobJob(ref.GetSize(), crew.Func(func() {
+		for !q.work.readInput(later) {
+		}
+	}))
+}
+
+// readInput reads a task's input and tells the table the outcome. It reports false if it must be called again, which is
+// the case until shortly before the slot's acknowledgement deadline. If it gave up early, the slot would be reassigned
+// and fail again at once, and a blob store outage of a minute would use up all deliveries that the job is allowed. An
+// input that is damaged or missing fails the slot instead. The caller holds no lock.
+func (ws *workState) readInput(t actors.Task) (done bool) {
+	sum := [32]byte(t.Spec.GetInput().GetSha256())
+	input, err := ws.gw.content.readBlob(sum)
+	failure := tasktable.Undeliverable{Token: t.Token}
+	if isLost(err) {
+		failure.Reason = eventv1.StripReason_STRIP_REASON_CONTENT_LOST
+		failure.Detail = ws.gw.commands.logLost(t, fmt.Sprintf("the input %x", sum))
+	}
+	w := ws.lock()
+	defer w.unlock()
+	switch {
+	case ws.ended: // The worker's next session reads the input itself.
+		return true
+	case err == nil:
+		w.stepWith(tasktable.Loaded{Token: t.Token}, attachment{input: input})
+		return true
+	case w.table.State(t.Token) != tasktable.Loading:
+		return true
+	case isLost(err):
+	case time.Until(time.UnixMicro(t.AckDeadlineUs)) < tasktable.GiveBackMargin || ws.gw.ctx.Err() != nil:
+		w.logTaskError("cannot read the task's input", t.Job, t.Slot, err)
+		failure.Reason = eventv1.StripReason_STRIP_REASON_UNDELIVERED
+		failure.Detail = "the input cannot be read from the blob store"
+	default:
+		return false
+	}
+	w.step(failure)
+	return true
+}
+
+// inputOffset returns the number of bytes of an input that the worker has kept from a broken
+// connection. The worker keeps them for one task only.
+func (q *taskSender) inputOffset(input *eventv1.BlobRef) uint64 {
+	p := q.partial
+	if p == nil || !bytes.Equal(p.GetSha256(), input.GetSha256()) || p.GetSize() > input.GetSize() {
+		return 0
+	}
+	q.partial = nil
+	return p.GetSize()
+}
+
+// assign passes a task and its input to the connection.
+func (q *taskSender) assign(w *workerEntry, t actors.Task, input []byte, now time.Time) {
+	giveBack := func(why eventv1.StripReason, detail string) {
+		w.apply(tasktable.Undeliverable{Token: t.Token, Reason: why, Detail: detail}, attachment{}, now)
+	}
+	spec := t.Spec
+	// The worker may have left its pool while the task was waiting. Every input leaves through this function, so this
+	// check keeps a pool's inputs from former members.
+	if !q.mayRun(spec.GetPool()) {
+		giveBack(eventv1.StripReason_STRIP_REASON_DRAINED, tasktable.ForbiddenDetail)
+		return
+	}
+	ack := max(t.AckDeadlineUs/1000-now.UnixMilli(), 0)
+	offset := q.inputOffset(spec.GetInput())
+	m := workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskAssign{TaskAssign: &workerv1.TaskAssign{
+		Token: t.Token, Job: t.Job, Slot: t.Slot, Attempt: t.Attempt,
+		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
+		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
+		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
+		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset, Title: spec.GetTitle(),
+		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool),
+	}}}
+	q.gw.tickets.offerMirrors(m.GetTaskAssign(), spec, q.membership.Pool)
+	buf := getBuffer(metaBuffer)
+	defer releaseBuffer(buf)
+	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
+	if err != nil || uint64(len(input)) != spec.GetInput().GetSize() {
+		w.logTaskError("cannot encode the task", t.Job, t.Slot, err)
+		giveBack(eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the task cannot be encoded")
+		return
+	}
+	if !t.Acked && ack > 0 {
+		q.work.status.expectAck(time.Duration(ack) * time.Millisecond)
+	}
+	if err := q.conn.Send(b, input[offset:]); err != nil {
+		q.failLater(err)
+		return
+	}
+	q.gw.count.delivered.Add(1)
+	q.watch.inputSentLocked(&w.table, t.Token)
+}
+
+func (w *workerEntry) logTaskError(message, job string, slot uint32, err error) {
+	w.afterUnlock(func() { w.gw.log.Error(message, "job", job, "slot", slot, "error", err) })
+}
