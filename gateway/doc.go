@@ -1,14 +1,14 @@
-// Package gateway is the WebSocket endpoint for workers. It turns each connection into a session, translates the worker's
-// messages into commands, and translates effects into messages to the worker. It makes no decisions about jobs: the
-// entities decide whether a result is correct, a worker is trustworthy or a task is late.
+// Package gateway is the WebSocket endpoint for workers. It turns each connection into a session, translates the
+// worker's messages into commands, and translates effects into messages to the worker. It makes no decisions about
+// jobs: the entities decide whether a result is correct, a worker is trustworthy or a task is late.
 //
 // # Design
 //
 // Each worker key has one entry, with one lock, one timer and one task table. The table outlives the worker's
 // connections, and the entry is dropped when the worker has neither a session nor tasks. Package
-// gateway/internal/tasktable makes all decisions about tasks, and has the diagram of their states. This package tells the
-// table what has happened, and queues the table's messages and commands before it releases the lock. The worker therefore
-// sees the decisions in the order in which they were made.
+// gateway/internal/tasktable makes all decisions about tasks, and has the diagram of their states. This package tells
+// the table what has happened, and queues the table's messages and commands before it releases the lock. The worker
+// therefore sees the decisions in the order in which they were made.
 //
 //	effects (Deliver, Recall) ----+                 +--> messages --> socket.Conn
 //	socket.Conn --> wire.Reader --+--> Table.Step --+--> commands --> Orchestrator.Tell

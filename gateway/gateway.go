@@ -226,8 +226,8 @@ func (g *Gateway) Drain(ctx context.Context) error {
 	}
 }
 
-// hasTasksToDrain reports whether a connected worker has a task. In a cluster, absent workers count too: the gateway that
-// they move to will ask this one for their tasks.
+// hasTasksToDrain reports whether a connected worker has a task. In a cluster, absent workers count too: the gateway
+// that they move to will ask this one for their tasks.
 func (g *Gateway) hasTasksToDrain() bool {
 	n := 0
 	g.workers.eachLocked(func(w *workerEntry) {

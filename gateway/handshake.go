@@ -177,7 +177,8 @@ func (s *session) recordConnection() error {
 	return nil
 }
 
-// sendWelcome sends Welcome with the tokens of the tasks that the worker may resume. The caller holds the session's lock.
+// sendWelcome sends Welcome with the tokens of the tasks that the worker may resume. The caller holds the session's
+// lock.
 func (s *session) sendWelcome(resume []uint64) {
 	cfg := s.gw.cfg
 	s.in.maxFrame.Store(cfg.MaxFrame)

@@ -15,8 +15,8 @@ import (
 const (
 	// measurementsPerSecond limits the orchestrator's CPU time for measuring networks to about a tenth of a core.
 	measurementsPerSecond = 10
-	// maxAbsentNetworks is the number of networks without a session whose measurements are kept, and absentNetworkTTL the
-	// age up to which they are used.
+	// maxAbsentNetworks is the number of networks without a session whose measurements are kept, and absentNetworkTTL
+	// the age up to which they are used.
 	maxAbsentNetworks = 64 << 10
 	absentNetworkTTL  = 24 * time.Hour
 	// measurementPause is the first delay between the measurements of a network, and maxShortfalls how often it

@@ -15,8 +15,8 @@ import (
 
 // Orchestrator is the gateway's interface to the actor host and the dispatcher.
 //
-// Do returns, and Tell calls done, only after the command's events are durable. Tell, the function passed to Observe, and
-// the Worker methods MUST NOT block. The Worker methods are called with a worker's lock held, and MUST NOT call the
+// Do returns, and Tell calls done, only after the command's events are durable. Tell, the function passed to Observe,
+// and the Worker methods MUST NOT block. The Worker methods are called with a worker's lock held, and MUST NOT call the
 // gateway. The same applies to Tell for every command but ReturnResult, except that it may call done. Commands to one
 // entity are decided in the order in which they were sent.
 type Orchestrator interface {

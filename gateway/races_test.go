@@ -100,9 +100,9 @@ func TestReturningWorkerKeepsItsTaskWhileItsAbsenceIsRecorded(t *testing.T) {
 	})
 }
 
-// raceWithHandshake restores many tasks of an absent worker. It then calls act for each of them while the worker connects
-// and reports them all. The two start at the same time, and the tasks spread the calls over the whole handshake. check
-// receives the tokens of the tasks, and those that the worker may resume.
+// raceWithHandshake restores many tasks of an absent worker. It then calls act for each of them while the worker
+// connects and reports them all. The two start at the same time, and the tasks spread the calls over the whole
+// handshake. check receives the tokens of the tasks, and those that the worker may resume.
 func raceWithHandshake(
 	t *testing.T, act func(*rig, actors.Task), check func(w *scriptedWorker, tokens, resumed []uint64),
 ) {
@@ -185,8 +185,8 @@ func TestRecallRacesWithTheHandshake(t *testing.T) {
 	})
 }
 
-// A worker ignores the cancellation of a task that it does not have, so the task must never arrive second. Each input is
-// read in the background, and each recall meets that read at another moment.
+// A worker ignores the cancellation of a task that it does not have, so the task must never arrive second. Each input
+// is read in the background, and each recall meets that read at another moment.
 func TestNoTaskFollowsItsCancellation(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)

@@ -84,8 +84,8 @@ func (q *receiptQueue) stopTimerLocked() {
 	}
 }
 
-// add queues a result. The queue MUST NOT have stopped. Unless a batch is full, the receipt waits for further results for
-// Config.ReceiptInterval.
+// add queues a result. The queue MUST NOT have stopped. Unless a batch is full, the receipt waits for further results
+// for Config.ReceiptInterval.
 func (q *receiptQueue) add(r proof.Recorded) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -180,8 +180,8 @@ func (g *Gateway) deliverOfflineReceipts(worker [32]byte) {
 	}
 }
 
-// flushReceiptsIfLeavingLocked signs the receipts without delay if the worker is draining, and either has no tasks left or
-// may move to another gateway at any moment. The caller holds the session's lock.
+// flushReceiptsIfLeavingLocked signs the receipts without delay if the worker is draining, and either has no tasks
+// left or may move to another gateway at any moment. The caller holds the session's lock.
 func (ws *workState) flushReceiptsIfLeavingLocked() {
 	if ws.status.draining && (ws.tableLocked().Busy() == 0 || ws.gw.deps.Elsewhere != nil && ws.gw.draining.Load()) {
 		ws.receipts.flush()

@@ -53,8 +53,8 @@ type recheckSchedule struct {
 }
 
 const (
-	// fullBenchmarksPerSecond limits the orchestrator's CPU time for challenges beyond the first tier to about a fifth of
-	// a core.
+	// fullBenchmarksPerSecond limits the orchestrator's CPU time for challenges beyond the first tier to about a fifth
+	// of a core.
 	fullBenchmarksPerSecond = 25
 	// maxRecheckDoublings is how often the delay between rechecks doubles.
 	maxRecheckDoublings = 15

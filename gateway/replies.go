@@ -31,7 +31,8 @@ func (q *replyQueue) add(token uint64, m *workerv1.TaskSettled) {
 	q.conn.Kick()
 }
 
-// take empties the queue and returns its replies. Recorded results come last, with up to wire.MaxTokens in each message.
+// take empties the queue and returns its replies. Recorded results come last, with up to wire.MaxTokens in each
+// message.
 func (q *replyQueue) take() []*workerv1.TaskSettled {
 	messages := q.other
 	for tokens := range slices.Chunk(q.recorded, wire.MaxTokens) {

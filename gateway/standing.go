@@ -21,8 +21,8 @@ type standingWatch struct {
 	work      *workState
 	reinstate func() // makes a drained worker reconnect
 
-	// A standing is stored under the session's lock, but is acted on after that lock is released. applying is held for both
-	// steps, so that overlapping checks cannot act on an older standing last.
+	// A standing is stored under the session's lock, but is acted on after that lock is released. applying is held
+	// for both steps, so that overlapping checks cannot act on an older standing last.
 	applying sync.Mutex
 	timer    *time.Timer // calls check; nil until first needed; guarded by the session's lock
 }

@@ -31,8 +31,8 @@ type workStatus struct {
 	published     publishedStatus
 
 	// ackDeadline is the socket.Clock time by which the worker must acknowledge the first task that was sent after its
-	// last message. It is 0 if there is no such task. It is cleared only under the lock, and is never 0 while unresponsive
-	// is set.
+	// last message. It is 0 if there is no such task. It is cleared only under the lock, and is never 0 while
+	// unresponsive is set.
 	ackDeadline atomic.Int64
 	redirected  atomic.Bool // the worker was asked to move to another member
 }

@@ -14,8 +14,8 @@ type workerEntry struct {
 	gw  *Gateway
 	key [32]byte
 
-	// mu guards the fields below, and the workState of each session that has registered here. It is held while the table
-	// takes a step and its actions are queued.
+	// mu guards the fields below, and the workState of each session that has registered here. It is held while the
+	// table takes a step and its actions are queued.
 	mu      sync.Mutex
 	table   tasktable.Table
 	session atomic.Pointer[session] // nil while the worker is absent; may be read without mu
@@ -83,7 +83,8 @@ type workerDirectory struct {
 	sessions, awaited, lapsed atomic.Int64
 }
 
-// find returns a worker's entry. If there is none, it adds the one that create returns, or returns nil if create is nil.
+// find returns a worker's entry. If there is none, it adds the one that create returns, or returns nil if create is
+// nil.
 func (d *workerDirectory) find(key [32]byte, create func([32]byte) *workerEntry) *workerEntry {
 	sh := &d.shards[key[0]%tableShards]
 	sh.mu.Lock()
@@ -184,8 +185,8 @@ func (d *workerDirectory) eachSession(f func(*session)) {
 // maxLapsedTasks limits the lapsed tasks of all workers. The result of a task that has been forgotten is stale.
 const maxLapsedTasks = 1 << 16
 
-// trimLapsed forgets the oldest lapsed tasks if there are more than limit. It visits all workers, so it leaves space for
-// many new ones.
+// trimLapsed forgets the oldest lapsed tasks if there are more than limit. It visits all workers, so it leaves space
+// for many new ones.
 func (d *workerDirectory) trimLapsed(limit int) {
 	if d.lapsed.Load() <= int64(limit) {
 		return

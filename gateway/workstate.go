@@ -20,8 +20,8 @@ type workState struct {
 	// reader goroutine while it waits for data.
 	active atomic.Bool
 
-	// The session's lock guards the fields below, except for their atomic members. A part of the session whose state must
-	// change together with the tasks or the status uses it for that state too.
+	// The session's lock guards the fields below, except for their atomic members. A part of the session whose state
+	// must change together with the tasks or the status uses it for that state too.
 	ended  bool // once set, the session does not touch the table and the status is no longer published
 	status workStatus
 }

@@ -84,7 +84,9 @@ func (tb *Table) resumable(e Connected) (resume []uint64) {
 
 // detach ends the current connection, and returns its tasks. The caller MUST move them out of flight.
 func (tb *Table) detach() []*task {
-	tb.forwardAcks(tb.now)
+	for _, t := range tb.acks {
+		tb.forwardAck(t)
+	}
 	for t := range tb.in(Unclaimed) {
 		tb.move(t, None)
 	}

@@ -33,8 +33,8 @@ func (tb *Table) deliver(e Deliver) {
 		tb.deliverNew(e)
 	case state == Lapsed && e.Origin == Transferred: // The worker resumes it if it holds it.
 	case state == Lapsed || state == Cancelled:
-		// The delivery has probably crossed the end of the attempt, in which case the slot refuses this command. Otherwise
-		// the slot would wait for a task that the worker does not run.
+		// The delivery has probably crossed the end of the attempt, in which case the slot refuses this command.
+		// Otherwise the slot would wait for a task that the worker does not run.
 		tb.refuse(e.Task, notResumed, "the task was already taken from the worker")
 	case state == Recording:
 	case e.Forbidden:
@@ -53,15 +53,15 @@ func (tb *Table) deliverNew(e Deliver) {
 	if t.Acked {
 		t.ack = acked
 	}
-	admittedSoon := tb.link.proven && !e.Draining
+	canSend := tb.link.admitted || tb.link.proven && !e.Draining // A proven worker will be admitted soon.
 	switch {
 	case e.Origin == Transferred, e.Origin == Restored && (!tb.link.connected || tb.handshake.held.has(t.Token)):
 		tb.await(t, e.Grace)
 	case e.Forbidden:
 		tb.refuse(e.Task, drained, ForbiddenDetail)
-	case !tb.link.admitted && e.Origin == Dispatched:
+	case !canSend && e.Origin == Dispatched:
 		tb.refuse(e.Task, undelivered, notConnectedDetail)
-	case !tb.link.admitted && !admittedSoon:
+	case !canSend:
 		tb.refuse(e.Task, notResumed, notHeldDetail)
 	case !t.Acked && e.Unresponsive:
 		tb.refuse(e.Task, undelivered, "the worker has not acknowledged its previous task")
@@ -166,10 +166,20 @@ const (
 	// acknowledgement is not recorded separately. This saves an event, because most tasks of a busy orchestrator finish
 	// within milliseconds and the result carries the same information.
 	ackDelay = 50 * time.Millisecond
-	// ackDeadlineMargin is the minimum time that must remain until the slot's acknowledgement deadline after ackDelay.
-	// With less time, the acknowledgement is forwarded at once.
+	// A worker with tiny tasks holds a long queue of them, so a task may wait for longer than ackDelay although its
+	// result follows soon. Every resultsPerAckDelay results therefore add another ackDelay, up to maxAckDelay in total.
+	resultsPerAckDelay = 8
+	maxAckDelay        = 10 * ackDelay
+	// ackDeadlineMargin is the minimum time that must remain until the slot's acknowledgement deadline after
+	// maxAckDelay. With less time, the acknowledgement is forwarded at once.
 	ackDeadlineMargin = time.Second
 )
+
+// ackDue returns the time until which a task's acknowledgement is held back, unless more results arrive.
+func (tb *Table) ackDue(t *task) time.Time {
+	delays := 1 + (tb.results-t.resultsAtAck)/resultsPerAckDelay
+	return t.ackedAt.Add(min(time.Duration(delays)*ackDelay, maxAckDelay))
+}
 
 func (tb *Table) acked(e Acked) {
 	for _, token := range e.Tokens {
@@ -192,10 +202,11 @@ func (tb *Table) acked(e Acked) {
 func (tb *Table) firstAck(t *task) {
 	t.ack = ackDelayed
 	t.ackedAt = tb.now
+	t.resultsAtAck = tb.results
 	t.uploadAtAck = tb.uploadTime
 	t.deadline.set(tb.now.Add(t.executionTimeout()), tb.now)
 	t.deadline.lastUpload = 0
-	if time.UnixMicro(t.AckDeadlineUs).Sub(tb.now) < ackDelay+ackDeadlineMargin {
+	if time.UnixMicro(t.AckDeadlineUs).Sub(tb.now) < maxAckDelay+ackDeadlineMargin {
 		tb.forwardAck(t)
 		return
 	}
@@ -223,10 +234,10 @@ func (tb *Table) repeatAck(t *task) {
 	tb.emit(Action{Kind: RecordAck, Task: t.Task, At: at})
 }
 
-// forwardAcks forwards the delayed acknowledgements that arrived no later than until.
-func (tb *Table) forwardAcks(until time.Time) {
+// forwardDueAcks forwards the oldest delayed acknowledgements for as long as they are due.
+func (tb *Table) forwardDueAcks() {
 	for _, t := range tb.acks {
-		if t.ackedAt.After(until) {
+		if t.ack == ackDelayed && tb.ackDue(t).After(tb.now) {
 			return
 		}
 		tb.forwardAck(t)

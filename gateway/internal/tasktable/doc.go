@@ -5,10 +5,10 @@
 // commands as a list of [Action] values. The package uses no clock, lock, goroutine or map order, so the same events
 // always give the same actions.
 //
-// The caller MUST hold one lock while it calls Step and queues the actions, and MUST queue them in their order. Work that
-// takes time, such as reading an input or recording a result, starts with an action and ends with another event. The
-// table then decides again, because the task may have been recalled in the meantime. Timeouts need a single timer: the
-// caller sends [Tick] at the time that [Table.Wake] returns.
+// The caller MUST hold one lock while it calls Step and queues the actions, and MUST queue them in their order. Work
+// that takes time, such as reading an input or recording a result, starts with an action and ends with another event.
+// The table then decides again, because the task may have been recalled in the meantime. Timeouts need a single timer:
+// the caller sends [Tick] at the time that [Table.Wake] returns.
 //
 // The table keeps these invariants, which its test checks for all short sequences of events:
 //

@@ -104,8 +104,8 @@ type Disconnected struct {
 	event
 	Grace   Grace
 	Leaving bool // the worker has announced its departure, and gets no grace period
-	// Reason and Detail explain why the tasks are given back if there is no grace period. Without a Reason the tasks stay
-	// assigned, and the table forgets them.
+	// Reason and Detail explain why the tasks are given back if there is no grace period. Without a Reason the tasks
+	// stay assigned, and the table forgets them.
 	Reason eventv1.StripReason
 	Detail string
 }

@@ -13,29 +13,29 @@ import (
 // State is the state of a task. The five states in the box are those of a task in flight, which exist only while the
 // worker is connected. An arrow that starts at the box applies to all five.
 //
-//	       restored,               delivered                          reported by the
-//	    or handed over                 |                            worker, but unknown
-//	           |                  +----|------- in flight -------+           |
-//	           v      back, but   |    v                         |           v
-//	      +---------+  never had  | Queued -> Loading -> Sent    |     +-----------+
-//	      |         |------------>|                       |      |     | Unclaimed |
-//	      | Awaited | disconnect  |                       v      |     +-----------+
-//	      |         |<------------|                    Running   |        |     |
-//	      |         |  back with  |                              | claim  |     | claim,
-//	      |         |------------>| Resumed <--------------------|--------+     | with a
-//	      +---------+  the task   |  ^   ^                       |              | result
-//	           |                  +--|---|-----------------------+              |
-//	   expired |       back with     |   |       |      |      |                |
-//	           v       the task      |   |   timeout  recall  result            |
-//	      +---------+----------------+   |       |      |      |                |
-//	      | Lapsed  |<-------------------|-------+      |      v                |
-//	      +---------+                    |  postponed   |  +-----------+        |
-//	        |     |                      +--------------|--| Recording |<-------+
-//	 recall |     +------------- late result -----------|->|           |
-//	        v                                           |  +-----------+
-//	      +-----------+                                 |      | the slot has answered
-//	      | Cancelled |<--------------------------------+      v
-//	      +-----------+---------- after a minute -----------> None
+//	      restored,               delivered                          reported by the
+//	   or handed over                 |                            worker, but unknown
+//	          |                  +----|------- in flight -------+           |
+//	          v      back, but   |    v                         |           v
+//	     +---------+  never had  | Queued -> Loading -> Sent    |     +-----------+
+//	     |         |------------>|                       |      |     | Unclaimed |
+//	     | Awaited | disconnect  |                       v      |     +-----------+
+//	     |         |<------------|                    Running   |        |     |
+//	     |         |  back with  |                              | claim  |     | claim,
+//	     |         |------------>| Resumed <--------------------|--------+     | with a
+//	     +---------+  the task   |  ^   ^                       |              | result
+//	          |                  +--|---|-----------------------+              |
+//	  expired |       back with     |   |       |      |      |                |
+//	          v       the task      |   |   timeout  recall  result            |
+//	     +---------+----------------+   |       |      |      |                |
+//	     | Lapsed  |<-------------------|-------+      |      v                |
+//	     +---------+                    |  postponed   |  +-----------+        |
+//	       |     |                      +--------------|--| Recording |<-------+
+//	recall |     +------------- late result -----------|->|           |
+//	       v                                           |  +-----------+
+//	     +-----------+                                 |      | the slot has answered
+//	     | Cancelled |<--------------------------------+      v
+//	     +-----------+---------- after a minute -----------> None
 //
 // A returning worker's task is queued again only if the worker has never acknowledged it. The diagram omits these
 // transitions:
@@ -125,9 +125,10 @@ type task struct {
 	absence   eventv1.StripReason
 	departure *eventv1.Departure
 
-	ack         ackState
-	ackedAt     time.Time     // when the acknowledgement arrived; zero if it arrived at another gateway or not at all
-	uploadAtAck time.Duration // Table.uploadTime at that time
+	ack          ackState
+	ackedAt      time.Time     // when the acknowledgement arrived; zero if it arrived at another gateway or not at all
+	uploadAtAck  time.Duration // Table.uploadTime at that time
+	resultsAtAck uint64        // Table.results at that time
 
 	started bool      // see Table.startTasks
 	since   time.Time // when it started or, until then, when it first came into flight

@@ -118,6 +118,24 @@ func TestTaskAcksAreDelayedUntilResultOrTimeout(t *testing.T) {
 	}
 }
 
+// A worker returns a result every millisecond, from a queue of 200 tasks. Task 0 never finishes.
+func TestAcksOfTinyTasksInALongQueueAreNotRecorded(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	const queue = 200
+	for token := range uint64(1000) {
+		s.send(testTask(token, s.now))
+		s.step(ack(token))
+		if token > queue {
+			s.step(result(token-queue), Settled{Token: token - queue})
+			s.sleep(time.Millisecond)
+		}
+	}
+	if got := s.all(RecordAck); len(got) != 1 || got[0].Task.Token != 0 || got[0].at != maxAckDelay {
+		t.Errorf("%d acknowledgements were recorded, want only that of task 0 after %s", len(got), maxAckDelay)
+	}
+}
+
 // A slot that is loaded again after an outage of the log delivers its task again, without the acknowledgement.
 func TestRepeatedAckKeepsItsTime(t *testing.T) {
 	t.Parallel()

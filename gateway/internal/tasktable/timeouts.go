@@ -7,7 +7,7 @@ func (tb *Table) Wake() time.Time {
 	if len(tb.acks) == 0 {
 		return tb.due
 	}
-	return earliest(tb.due, tb.acks[0].ackedAt.Add(ackDelay))
+	return earliest(tb.due, tb.ackDue(tb.acks[0]))
 }
 
 // wakeBy requests a Tick no later than at.
@@ -38,7 +38,7 @@ func latest(a, b time.Time) time.Time {
 }
 
 func (tb *Table) tick(e Tick) {
-	tb.forwardAcks(tb.now.Add(-ackDelay))
+	tb.forwardDueAcks()
 	if tb.due.IsZero() || tb.now.Before(tb.due) {
 		return
 	}

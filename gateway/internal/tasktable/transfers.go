@@ -114,8 +114,8 @@ func (tb *Table) transfers(e Transfers) {
 	})
 }
 
-// downloadTime is the time for which downloads have delayed a task. Without a limit on it, a worker could keep its tasks
-// by repeating a download, or by reporting one that does not exist.
+// downloadTime is the time for which downloads have delayed a task. Without a limit on it, a worker could keep its
+// tasks by repeating a download, or by reporting one that does not exist.
 type downloadTime struct {
 	start    time.Time     // zero until a download has delayed the task
 	size     uint64        // of the largest download, in bytes
@@ -135,8 +135,8 @@ func (d *downloadTime) allow(e Downloading, now time.Time) bool {
 }
 
 // downloading extends the deadlines of the acknowledged tasks. Tasks with other content count too, because they may be
-// queued behind the task that waits. Such a task has yet to run, so it keeps almost all of its time limit. Each extension
-// is an event in the log, so the extensions grow during a long wait.
+// queued behind the task that waits. Such a task has yet to run, so it keeps almost all of its time limit. Each
+// extension is an event in the log, so the extensions grow during a long wait.
 func (tb *Table) downloading(e Downloading) {
 	moving := false
 	for t := range tb.in(flightStates...) {
