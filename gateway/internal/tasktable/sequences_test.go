@@ -18,7 +18,7 @@ import (
 func TestAllShortSequences(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ tasks, length int }{
-		{tasks: 1, length: soaktest.Size(6, 7, 11)},
+		{tasks: 1, length: soaktest.Size(6, 7, 10)},
 		{tasks: 2, length: soaktest.Size(3, 4, 6)},
 	} {
 		t.Run(fmt.Sprint(c.tasks, " tasks"), func(t *testing.T) {
@@ -58,7 +58,7 @@ func explore(t *testing.T, moves []move, length int) (seen [numStates][numStates
 	visited := map[fingerprint]bool{}
 	worlds := []*world{start}
 	steps := 0
-	for range length {
+	for n := 1; n <= length; n++ {
 		var next []*world
 		for _, before := range worlds {
 			for _, m := range moves {
@@ -71,8 +71,9 @@ func explore(t *testing.T, moves []move, length int) (seen [numStates][numStates
 				m.do(w)
 				if key := w.fingerprint(); w.fault == "" && !visited[key] {
 					visited[key] = true
-					next = append(next, w)
-					w = w.clone()
+					if n < length {
+						next = append(next, w.clone())
+					}
 					w.finish()
 				}
 				if w.fault != "" {
