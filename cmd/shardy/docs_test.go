@@ -40,6 +40,7 @@ var wantOutput = map[string][]string{
 	"docs/how-to/deletion.md":     {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
 	"docs/how-to/event-log.md":    {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
 	"docs/how-to/ledger.md":       {"against genesis", "verdict:       good"},
+	"docs/how-to/long-tasks.md":   {"2298025 559\n"},
 	"docs/how-to/pools.md":        {"664,579 primes", "office"},
 	"docs/how-to/tenants.md":      {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
 	"docs/how-to/tokens.md":       {"ci: revoked"},
