@@ -1,9 +1,9 @@
-// Package cmd is the top layer. Its subdirectories hold the binaries, which wire the lower layers
-// together, and its tests enforce the repository's architecture.
+// Package cmd is the top layer. Its subdirectories hold the binaries, which wire the lower layers together, and its
+// tests enforce the repository's architecture.
 //
-// There are three binaries: shardy, the product; shardy-bench, a load generator; and shardy-sim,
-// which simulates attacks on the verification logic in virtual time. The directory python-runtime
-// builds the interpreter for Python jobs, and has no Go code.
+// There are four binaries: shardy, the product; shardy-worker, the worker alone; shardy-bench, a load generator; and
+// shardy-sim, which simulates attacks on the verification logic in virtual time. The directories python-runtime and
+// release hold the scripts that build the interpreter for Python jobs and the packages of a release.
 //
 // The main packages below shardy are:
 //
@@ -15,10 +15,17 @@
 //   - examples: sample programs for jobs.
 //   - e2e: the end-to-end tests.
 //
-// The commands parse flags and produce exit codes, text and JSON; shardy/JSON.md specifies the
-// JSON. Entity decisions, wire formats and queries belong in the lower layers.
+// The main packages below internal are:
 //
-// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
-// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
-// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
+//   - server: the installed service, its certificates and reloaded files, and its part in a cluster.
+//   - storage: the data directory, backups, and moves between logs.
+//   - workercmd: the worker's commands, for both binaries that have them.
+//   - cmdline and daemon: the conventions of the command lines and of the processes.
+//
+// The commands parse flags and produce exit codes, text and JSON; shardy/JSON.md specifies the JSON. Logic that
+// deserves a test of its own belongs in the lower layers, such as gateway/client for preparing work and gateway/agent
+// for the worker.
+//
+// Other programs should use gateway/client, gateway/agent, events and events/kurrent, with the messages below proto.
+// The other packages in cmd/testdata/offered.txt keep their released names, but are not meant for new use.
 package cmd

@@ -19,7 +19,8 @@
 // and blocksync fetches missing blocks. Package node combines these three with the host, and
 // settlement turns verdicts from the event log into transactions. Package transport is independent
 // of them: it carries actor messages between the processes of one operator, which share a secret.
-// Both mesh and transport build their hosts with package endpoint.
+// Both mesh and transport build their hosts with package endpoint. Package verify lets a client
+// check a ledger without joining the mesh. The ledger's rules are in actors/ledger.
 //
 // An incoming gossip message passes through these steps:
 //
@@ -31,7 +32,6 @@
 //  6. The topic's own check runs (check.go).
 //  7. The topic's single reader passes the message to the callback in Ports.
 //
-// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
-// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
-// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
+// Other programs should use gateway/client, gateway/agent, events and events/kurrent, with the messages below proto.
+// The other packages in cmd/testdata/offered.txt keep their released names, but are not meant for new use.
 package mesh

@@ -16,6 +16,7 @@
 //   - readmodel keeps rows in SQLite for lists, counts and the dashboard.
 //   - transparency keeps the Merkle tree over the log, with checkpoints and proofs.
 //   - tenants keeps the usage of tenants, for quotas and billing.
+//   - leaderboard counts each worker's verified work, and serves the public pages.
 //   - metrics exports Prometheus series.
 //   - traces exports OpenTelemetry spans.
 //
@@ -26,7 +27,9 @@
 //   - history checks the invariants that every run must satisfy.
 //   - dashboard serves the web dashboard. It belongs to a higher layer.
 //
-// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
-// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
-// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
+// Package pools is the index of worker pools. The packages longchunk and tasktable describe long tasks and the table
+// of a sweep, in the same way for the CLI and the dashboard.
+//
+// Other programs should use gateway/client, gateway/agent, events and events/kurrent, with the messages below proto.
+// The other packages in cmd/testdata/offered.txt keep their released names, but are not meant for new use.
 package projections

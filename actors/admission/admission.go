@@ -8,7 +8,15 @@
 // its challenges to a fast machine. That is detected later, when its tasks run slowly (see
 // actors/worker).
 //
-// Module validation is in the subpackages wasm, link and kernel.
+// A worker that has not proven its claims is tested again, after a delay that starts at two seconds and doubles. So
+// that tests do not crowd out work, the gateway also leaves a rest between them, which it checks before each challenge:
+//
+//	waiting work                                                   least rest
+//	only jobs that need a higher tier, more memory or the GPU      none
+//	only jobs that the worker can take, or tasks on all its cores  19 times the last test, and at least a minute
+//	both kinds, or none                                            3 times the last test
+//
+// The subpackages challenge and puzzle have the benchmarks. The admission of modules is in actors/workload.
 package admission
 
 import (

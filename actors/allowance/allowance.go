@@ -25,7 +25,8 @@
 //
 // The cap is 40% of the wrong results that one span of the policy allows, and the span's verdicts add the other
 // 60%. It is divided among three accounts, for known workers, other workers and disputed jobs, so that exhausting
-// one does not affect the others.
+// one does not affect the others. A known worker's result is accepted without a second replica only while its
+// account can hold at least 100 wrong results, and is at least 90% full.
 //
 // The draws come from a secret key. Its hash is recorded before its first use, and the key itself a day later or at
 // the next start. From then on, an audit can repeat every draw.

@@ -76,6 +76,15 @@
 // Tokens and draws apply among the workers that a job prefers. A task's length may narrow these to a quarter of the
 // eligible networks, so colluders who choose their connection times can raise f up to fourfold. Priorities and the
 // shares of tenants likewise apply only among the jobs that wait for the same workers.
+//
+// # Departures
+//
+// The matcher estimates from the ages of connections which workers will stay for a task (stays.go). A job that four
+// workers have lost, not counting ordinary departures, waits for one that has been connected for relatively long and
+// returns results. A worker that returns and is drawn for a job again gets its own slot if that is still free.
+//
+// Each spare adds a download, so only four similar tasks that wait for downloads have one at a time, unless finished
+// tasks show that they are late.
 package dispatch
 
 import (

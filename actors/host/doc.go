@@ -92,4 +92,34 @@
 // The host uses the library's actors, supervision and remote addressing. It does not use its persistence, cluster,
 // futures, receive timeouts, stash, bounded mailboxes or exponential backoff strategy: each was measured to lose
 // messages or to race.
+//
+// # Rolling upgrades
+//
+// The members of a cluster decide under the lowest rules version among them. A command that needs a later one is
+// reduced to what that version knows, or refused with ErrUpgrading (upgrade.go). These restrictions add up while a
+// member is old.
+//
+// Below version 8, a deletion that fails is not postponed, so later ones wait for it. A new sweep stores no table, a
+// long task does not reuse the results of a shorter time limit, and a completed pipeline cannot be resumed. A repeated
+// command that reaches an old member starts a second pipeline.
+//
+// Below version 7, claims of fuel are not checked. A lean member reuses verdicts only once it and a full member are
+// upgraded. Long tasks run whole with a warning, and a stated segment length is refused.
+//
+// Below version 6, new pipelines get no sample and cannot have a bound. Each lost connection uses an attempt, and late
+// results are refused.
+//
+// Below version 5, a crash can delay the correction of a verdict, and old members reuse the verdicts of banned workers.
+// A job with damaged content is dispatched again, an interrupted upload is not deleted with its pipeline, and a module
+// that once timed out cannot be admitted.
+//
+// With version 3:
+//
+//   - Pools, backups, deletions, retention, reductions, runtimes and tenants' settings are refused. Old members do not
+//     keep tenants from using each other's content.
+//   - Tokens can be changed only in the file, without an expiry, and old members must then restart.
+//   - A pipeline uploads its whole input first, and has at most 100,000 chunks and 256 open jobs. It never reuses
+//     verdicts, and cannot be resumed.
+//   - There are no spares, deadline extensions, quarantines or packs. A worker's limit on chunks applies once it
+//     reconnects after the upgrade.
 package host

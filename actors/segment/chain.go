@@ -1,15 +1,3 @@
-// Package segment runs a long chunk as a chain of short jobs.
-//
-// The chunk's job has segment_fuel, and no slots. For its pipeline, for reuse and for the sample it is a job like any
-// other. Each segment is an ordinary job too, which workers compute, vote on and are paid for. Its output is the
-// program's state, and the next segment's input; see package trailer. A segment begins only when the previous one has
-// its verdict, so a dispute concerns one segment.
-//
-// One wrong state spoils the chunk. The same workers therefore continue while they can (placement.go), and the referee
-// checks a chunk from its input. It blames only the first segment that differs, because the later workers have computed
-// correctly from a wrong state.
-//
-// This package is not offered to other programs, and may change in any release.
 package segment
 
 import (

@@ -5,6 +5,8 @@
 // state, facts survive encoding, and replaying the facts yields the same state as the live entity
 // has. The package is only for tests, and no production code imports it.
 //
+// It also imitates a resumable module, for tests of segments in virtual time (segmenttest.go).
+//
 // This package is not offered to other programs, and may change in any release.
 package story
 

@@ -1,7 +1,3 @@
-// Package verification marks a pipeline that rests on workers which were caught or banned after its submission. The API
-// and the audit share it, so that they mark the same pipelines in the same words.
-//
-// This package is not offered to other programs, and may change in any release.
 package verification
 
 import (

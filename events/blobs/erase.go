@@ -28,7 +28,7 @@ import (
 // process calls Forget before it next does so. All other calls, including sweeps and erasures, may run concurrently
 // in any process. A later Put stores a blob again.
 //
-// If ctx has a fence (see package fence), the caller need only keep others from putting the blobs until an erasure of
+// If ctx has a fence (see logread.Fence), the caller need only keep others from putting the blobs until an erasure of
 // them has ended and the fence has been passed. A call that is still running then removes nothing that they put.
 //
 // Erase does not reach backups, or the old versions that a versioned bucket keeps.

@@ -1,5 +1,5 @@
-// Package ctxtime provides a sleep that a context can interrupt. It lives in the lowest layer
-// because packages in every layer use it.
+// Package ctxtime has the pauses between attempts: a sleep that a context can interrupt, exponential backoff and
+// jitter. It lives in the lowest layer because packages in every layer use it.
 package ctxtime
 
 import (

@@ -36,4 +36,24 @@
 //     fails it, or writes it again if the stream was deleted again.
 //   - If the $tb of a deleted stream is replaced, and its name begins with $ or an earlier release deleted it, the
 //     deleted events stay hidden. EventStoreDB shows them.
+//
+// # Rules for clients
+//
+//   - A repeated append has the same event IDs and the same expectation. With an expected revision or "no stream", it
+//     is recognised at any age. With "any" or "stream exists", and with "no stream" on a stream that has been deleted,
+//     it is recognised within the last 65,536 events, and after a restart within at most the last 64 MiB of them. A
+//     partial match fails with WrongExpectedVersion.
+//   - A soft delete sets $tb in the stream's metadata and discards the other metadata. It fails with
+//     WrongExpectedVersion if the stream has neither events nor metadata. A later append, delete or tombstone may
+//     expect "any", "no stream" or the last revision; "stream exists" fails with StreamDeleted.
+//   - The next write of events or metadata recreates a soft-deleted stream, and sets $tb to the next revision. Metadata
+//     that later replaces this $tb makes the deleted events readable again, as in an EventStoreDB that has not been
+//     scavenged.
+//   - Tombstones are permanent. Reads, appends, deletes and writes of metadata fail with StreamDeleted.
+//   - Links are resolved on request. If the target is deleted or hidden from the user, only the link is returned.
+//   - An $acl lists users and the groups $all and $admins, and the role cluster counts as $admins. A malformed one
+//     denies access to everyone except $admins. Defaults come from $settings. Reads of the whole log omit the streams
+//     that the user may not read.
+//   - Listing the groups of a stream that has none fails with NotFound. Listing all groups returns an empty list if
+//     there are none.
 package esdbserver

@@ -8,5 +8,8 @@
 // The position from which a read continues belongs to the caller, because it must change together with the state
 // that it describes. Package saved stores both as a checkpoint. It is separate so that a reader need not link Pebble.
 //
+// A [Fence] ties the removal of content to a state of the log, so that a process which was paused and replaced removes
+// nothing when it resumes.
+//
 // This package is not offered to other programs, and may change in any release.
 package logread

@@ -1,8 +1,11 @@
-// Package safetext has the rule for the short texts that one party publishes and strangers read: titles, display
-// names, and an operator's name and description.
+// Package safetext makes untrusted or secret text safe to show.
 //
-// Such a text is one line of visible characters, so it can neither control a terminal, override the direction of the
-// text around it, nor cover other lines. It may contain markup, which a page must still escape.
+//   - A [Limit] is the rule for the short texts that one party publishes and strangers read, such as titles and display
+//     names. Such a text is one line of visible characters, so it can neither control a terminal, override the
+//     direction of the text around it, nor cover other lines. It may contain markup, which a page must still escape.
+//   - [OneLine] escapes any other text for a terminal, [QuoteShell] for a printed command, and [UTF8] for a format that
+//     requires that encoding.
+//   - [RedactURL] and [RedactText] hide the passwords and secret parameters of URLs.
 //
 // This package is not offered to other programs, and may change in any release.
 package safetext

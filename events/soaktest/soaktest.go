@@ -4,7 +4,8 @@
 //   - go test runs every kind of test at a moderate size.
 //   - SOAK_TESTS=1 go test adds the long runs and uses the full sizes.
 //
-// It also decides what happens to a test whose tools are missing; see [Need].
+// It also decides what happens to a test whose tools are missing; see [Need]. leaktest.go checks that the tests of a
+// package leak no goroutines.
 //
 // This package is not offered to other programs, and may change in any release.
 package soaktest

@@ -1,4 +1,5 @@
-// Package version compares the semantic versions of releases.
+// Package version compares the semantic versions of releases. It also recognises the workers of earlier releases whose
+// engine miscompiles some modules; see [Miscompiles].
 //
 // This package is not offered to other programs, and may change in any release.
 package version

@@ -1,10 +1,12 @@
-// Package apischema derives from the schema how clients and the API treat each field of the policy, so that a new
-// field needs no entry in a list. It also keeps a change of policy from resetting the fields that its author does not
-// know.
+// Package apischema has the rules about the API's messages that the server and its clients share.
+// [IdempotentProcedures] names the released procedures that are safe to repeat although the schema does not say so.
 //
-// A change replaces the whole policy. A client or a file of an earlier release lacks the fields that were added
-// since, and a decoded message does not distinguish them from zeros. A change therefore comes with the list of its
-// stated fields: paths such as admission.quarantine, separated by commas.
+// The rest concerns the policy. The package derives from the schema how each field is treated, so that a new field
+// needs no entry in a list, and keeps a change from resetting the fields that its author does not know.
+//
+// A change replaces the whole policy. A client or a file of an earlier release lacks the fields that were added since,
+// and a decoded message does not distinguish them from zeros. A change therefore comes with the list of its stated
+// fields: paths such as admission.quarantine, separated by commas.
 //
 // This package is not offered to other programs, and may change in any release.
 package apischema

@@ -6,7 +6,7 @@ import (
 	"regexp"
 )
 
-// An WorkerOffer describes the worker for one platform to a contributor.
+// A WorkerOffer describes the worker for one platform to a contributor.
 type WorkerOffer struct {
 	Platform string
 	Name     string

@@ -1,9 +1,12 @@
-// Package download shares a server's link among large downloads. While the link is full, the oldest
-// downloads run at full speed and the others wait. A slow or silent reader occupies only as much of the
-// link as it uses.
+// Package download serves large files to workers and contributors.
 //
-// A waiting download receives a few bytes at intervals. Clients and proxies therefore need not know of
-// the queue, and do not time out. The caller limits the number of downloads.
+// A [Queue] shares a server's link among downloads. While the link is full, the oldest downloads run at full speed and
+// the others wait. A slow or silent reader occupies only as much of the link as it uses. A waiting download receives a
+// few bytes at intervals, so clients and proxies need not know of the queue, and do not time out. The caller limits the
+// number of downloads.
+//
+// The package also keeps compressed copies of blobs (gzipcache.go), and a [WorkerRelease] offers the worker program
+// itself.
 //
 // This package is not offered to other programs, and may change in any release.
 package download

@@ -1,8 +1,8 @@
-// Package mirror holds the rules for downloading modules and shared data from mirrors: which URLs are
-// valid, which addresses a worker may contact, and which source it prefers.
+// Package mirror holds the rules for a worker's downloads of modules and shared data: which URLs of mirrors are valid,
+// which addresses a worker may contact, and which source it prefers. It also counts the bytes of a worker's requests,
+// for its monthly data limit (traffic.go).
 //
-// A worker trusts neither a mirror nor the operator who names it. The caller verifies all content by
-// its hash.
+// A worker trusts neither a mirror nor the operator who names it. The caller verifies all content by its hash.
 //
 // This package is not offered to other programs, and may change in any release.
 package mirror

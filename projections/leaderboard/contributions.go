@@ -1,4 +1,5 @@
-// Package leaderboard counts the verified work of each worker, for the public leaderboard.
+// Package leaderboard counts the verified work of each worker, and serves the public pages: the leaderboard and the
+// project's page (fleetpage.go).
 //
 // A result counts when a verdict accepts it, unless nothing was compared with it and no bound covers it. Ringers and
 // recomputations count like other jobs, so that the counts do not identify them. A result stops counting when its job

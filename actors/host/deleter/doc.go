@@ -14,16 +14,22 @@
 //  4. When a new look at the log finds nothing to do for steps 1 to 3, DeletionFinished is recorded.
 //
 // A cleanup is a deletion that the deleter requests by itself, for the states that work in segments no longer needs.
+// A segment holds its states until its outcome is recorded and any review has ended. One that outvoted a worker holds
+// them an hour longer than its chunk's job, so that the referee can confirm a slash. A ringer or a check of a segment
+// holds them for a minute after its end, and such a ringer is cancelled after a day. None of these count towards a
+// quota.
 //
 // # Failures and full disks
 //
-// A command or an erasure that keeps failing is skipped. The deletion does everything else, and ends as incomplete, so
-// that later ones can run. It is then postponed: the deleter repeats its request as a new deletion until one of these
-// retries is complete. At most four cleanups are postponed, and one enforcement of each tenant's retention period. Their
-// retries then take the place of new ones.
+// A command or an erasure that fails for 30 seconds is skipped. The deletion does everything else, and ends as
+// incomplete, so that later ones can run. It is then postponed: the deleter repeats its request as a new deletion until
+// one of these retries is complete. At most four cleanups are postponed, and one enforcement of each tenant's retention
+// period. Their retries then take the place of new ones. The first retry follows after a minute, and the intervals
+// double up to an hour for each 65,536 blobs that remain.
 //
 // If the events of steps 1 and 2 do not fit on the disk, those steps alternate with step 3. A deletion that frees less
-// than its events take is postponed before it reaches the space that erasures need.
+// than its events take is postponed before it reaches the space that erasures need. The last quarter of the
+// disk's reserve is kept for erasures and for the deletions that users request.
 //
 // # Erasing while others write
 //
@@ -44,8 +50,8 @@
 // A process that joins after the members were listed has joined after the announcement, and reads
 // the deletions before its first append. A member that fails is not waited for once it has been
 // declared lost and its shards have been taken, which fences its appends. If it was removing bytes and resumes, it
-// cannot harm content that was stored after the round (see package fence). An append that has timed out keeps its member
-// from acknowledging until the log has answered its repetition.
+// cannot harm content that was stored after the round (see logread.Fence). An append that has timed out keeps its
+// member from acknowledging until the log has answered its repetition.
 //
 // One case remains: a writer has stored a blob before the announcement, and its fact arrives after
 // the completion. The gate therefore remembers erased blobs, and admits a fact that uses one only

@@ -1,5 +1,9 @@
-// Package offer signs the offers in which operators announce their endpoints and prices, and decides which of them a
-// worker can believe.
+// Package offer has the statements of operators to workers that the ledger's own rules do not read.
+//
+// It signs the offers in which operators announce their endpoints and prices, and a [Directory] decides which of them a
+// worker can believe. It trusts only the genesis. Keys cost nothing, so operators are ranked by their [Funds]: a
+// tombstoned account has none, and a jailed one can still pay. A [PaymentFlag] is a statement that the sender adds to a
+// payment.
 //
 // This package is not offered to other programs, and may change in any release.
 package offer

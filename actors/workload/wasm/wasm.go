@@ -1,10 +1,3 @@
-// Package wasm validates and meters WebAssembly modules. Lint checks that a module is deterministic
-// and bounded. Rewrite adds a fuel counter and, optionally, NaN canonicalisation, so that every
-// machine computes the same output and uses the same fuel.
-//
-// The package does not type-check, so a module must also be compiled by an engine: first the
-// original, then the rewritten one. A module with many loops can be within all limits and still
-// take seconds to compile, so engines run under a timeout.
 package wasm
 
 import (
@@ -14,7 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
-// RewriterVersion identifies the combined rules of Lint, Rewrite and the packages link and kernel.
+// RewriterVersion identifies the combined rules of Lint, Rewrite and the packages link and wgsl.
 // It changes whenever the same input may produce different output or be accepted or rejected
 // differently. Modules accepted by an earlier version keep their bytes and their names.
 //

@@ -1,17 +1,3 @@
-// Package wgsl validates and compiles GPU compute shaders, called kernels. It checks source
-// written in a subset of WGSL, bounds its cost, and rewrites it in a canonical form that does not
-// depend on driver-specific behaviour. It also compiles the source to a WebAssembly job module,
-// called the kernel's twin. A GPU that follows the WebGPU standard and a CPU that runs the twin
-// compute the same bits, so every mechanism that verifies modules also verifies kernels.
-//
-// The subset has only integers, and every loop has constant bounds. The index of every store must
-// be linear in the invocation ids and loop variables, so that the package can prove that it is in
-// bounds and that no other invocation accesses the same element. For workgroup memory, the proof
-// applies between each pair of barriers. The proofs use enclosing conditions if those compare
-// linear expressions too.
-//
-// This is not a general WGSL compiler. It rejects everything outside the subset and reports the
-// position.
 package wgsl
 
 import (

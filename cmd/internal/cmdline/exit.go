@@ -1,5 +1,5 @@
-// Package cmdline holds the conventions that the command lines of shardy and shardy-worker share: exit codes, help,
-// the syntax of numbers and addresses, and the escaping of untrusted text.
+// Package cmdline holds the conventions that the command lines of shardy and shardy-worker share: exit codes, help with
+// groups of flags, the syntax of numbers and addresses, the cache directory, and the escaping of untrusted text.
 package cmdline
 
 import (

@@ -1,4 +1,5 @@
-// Package cmdtest checks that a program still has the commands and flags of its releases.
+// Package cmdtest supports the tests of the commands. It checks that a program still has the commands and flags of its
+// releases, and creates certificates.
 package cmdtest
 
 import (

@@ -1,4 +1,5 @@
-// Package daemon sets up the processes of shardy and shardy-worker: their children, signals and diagnostic output.
+// Package daemon sets up the processes of shardy and shardy-worker: their sandbox and GPU children, their diagnostic
+// output, and their signals. [HandleHangup] tells a request to reload from the closing of the terminal.
 package daemon
 
 import (

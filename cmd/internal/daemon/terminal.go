@@ -14,7 +14,7 @@ import (
 //
 // Windows never sends the signal.
 
-// hangups keeps a signal that arrives before Handle is called.
+// hangups keeps a signal that arrives before HandleHangup is called.
 var hangups = make(chan os.Signal, 1)
 
 // detached reports that the process began with SIGHUP ignored, as under nohup. Catching the signal hides that.

@@ -1,4 +1,3 @@
-// Package server configures and starts the orchestrator that the Debian package shardy-server has installed.
 package server
 
 import (

@@ -8,13 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 )
 
-// This file connects the membership list of a cluster with the host and the worker gateway of
-// one process.
-//
-// It derives the placement of shards from the list, redirects workers to other members while the
-// process is isolated from its cluster, and spreads workers evenly over the members. All decisions
-// use only this process's local state. Members that briefly disagree may move a worker more often
-// than necessary, but never lose its tasks.
+// This file connects the membership list of a cluster with the host and the worker gateway of one process.
 
 // MembershipChange is a change of the cluster's membership list, as the process Me observed it.
 type MembershipChange struct {

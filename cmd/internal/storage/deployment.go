@@ -1,22 +1,3 @@
-// Package storage ensures that an event log, its data directories and its blob store (the
-// bucket) are only used together. All three store the deployment's identity, a random ID. The
-// directories and the bucket also store a bookmark, which is a reference to a recent event. A log
-// that has the right identity but lacks that event is an older copy.
-//
-// The log is the authority on the identity. The identity is written in the following order, so that
-// there is exactly one identity and one bucket even after a crash between any two steps, or when
-// many processes start at once:
-//
-//  1. A process generates a random ID and writes a claim, a small file named after that ID, to its
-//     bucket.
-//  2. It appends the ID to the log, unless another process has already appended one.
-//  3. A process whose bucket has the claim for the log's ID writes that ID to the bucket's identity
-//     file and removes the claim.
-//  4. It writes the ID to deployment.json in its data directory.
-//
-// Readers check the stores in the opposite order. The bookmarks lag behind the log by up to a
-// second in a directory and ten seconds in the bucket. After a crash, a log that has lost only
-// events newer than the bookmarks is therefore accepted.
 package storage
 
 import (

@@ -17,7 +17,7 @@ const OpenWorkFile = "openwork"
 // UsageFile is the name of the file in a data directory in which package tenants saves the usage.
 const UsageFile = "usage"
 
-// ContributionsFile is the name of the file in a data directory in which package contributions saves its counts.
+// ContributionsFile is the name of the file in a data directory in which package leaderboard saves its counts.
 const ContributionsFile = "contributions"
 
 // HoldingsDir is the name of the directory in a data directory in which package holdings saves its index.

@@ -1,5 +1,5 @@
-// Package process runs orchestrators and workers as child processes, for the commands and tests
-// that run the whole system on one machine.
+// Package process runs orchestrators, log servers and workers as child processes, for the commands
+// and tests that run the whole system on one machine.
 //
 // [Group.Stop] ends all processes of a group. On Linux they are also killed if the parent process
 // dies. Processes that exit are not restarted.

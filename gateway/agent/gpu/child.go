@@ -25,7 +25,7 @@ type backend interface {
 	isLost() bool // reports whether the device has become unusable
 }
 
-// request asks the child to run a kernel. It holds the encoded kernel.Plan, as stored in the
+// request asks the child to run a kernel. It holds the encoded wgsl.Plan, as stored in the
 // kernel's module, and an input of the required size.
 type request struct{ Kernel, Input []byte }
 

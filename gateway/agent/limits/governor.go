@@ -1,6 +1,3 @@
-// Package limits keeps a worker within the limits that the owner of its machine sets, and reports what it does.
-//
-// This package is not offered to other programs, and may change in any release.
 package limits
 
 import (

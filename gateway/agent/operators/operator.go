@@ -1,6 +1,12 @@
 // Package operators runs one agent for each operator that a worker serves: those that its owner has named, and those
 // that it finds on a ledger.
 //
+// The search asks the bootstrap addresses or else the named operators, and then also those that it has found, whose
+// URLs it stores beside the worker's key. It runs about every 20 seconds, and leaves an operator that has not renewed
+// its offer for two minutes. An operator whose tasks the worker has refused for two minutes because of its pay ranks
+// last for an hour, so that a waiting one replaces it. Package offer decides which offers can be believed, and which
+// operators can pay.
+//
 // This package is not offered to other programs, and may change in any release.
 package operators
 

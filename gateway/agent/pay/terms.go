@@ -7,6 +7,10 @@
 // With a genesis, every value that comes from the ledger is verified against the validators'
 // signatures. Without one, these values are those of the operator's copy of the ledger.
 //
+// Stress jobs and wrong results count as unpaid. While the operator reports a run with a bound, the worker waits 144
+// times its usual timeout. An operator may pay for new work although an old debt remains, so a worker that has stopped
+// tries new tasks after pauses that grow from a minute to an hour.
+//
 // This package is not offered to other programs, and may change in any release.
 package pay
 

@@ -6,16 +6,7 @@ import (
 	"time"
 )
 
-// This file divides a worker's cores and sandboxes between operators. A call is a task, a benchmark or a
-// compilation. It needs a sandbox from its start to its end, and is suspended while it has no core.
-//
-// Whatever the other operators do, these rules hold for a connected one:
-//
-//   - A task that has started keeps its core for MaxTurn. Only urgent calls interrupt it, within a small budget.
-//   - A free core goes to the operator that has used the least time for its share, so the shares hold over several
-//     tasks. An operator without work saves nothing up.
-//   - An operator is asked only for the tasks that can start soon; see Operator.Limit.
-//   - Every operator has a sandbox, and a call that has started never loses its own.
+// This file decides which calls have cores and sandboxes. The package comment states its rules.
 
 const (
 	// MaxShare is the largest share. The smallest is 1.

@@ -1,9 +1,3 @@
-// Package sharing runs the calls of several operators in one set of sandboxes, as package fairshare plans it.
-//
-// A sandbox's process serves only one operator. It keeps modules, shared data and remains of inputs, so a sandbox
-// that moves to another operator gets a new process.
-//
-// This package is not offered to other programs, and may change in any release.
 package sharing
 
 import (

@@ -1,11 +1,3 @@
-// Package provenance describes a finished run as an in-toto Statement, and checks such a description without trusting it.
-//
-// A statement claims that a command, applied to some input files, yields some output files. [Verify] derives the
-// programs, the limits and the chunks from that command, and converts the claimed output of each chunk to the output
-// files again. All of this is fixed before it draws the chunks that it computes. No recorded digest or version can
-// therefore make a check succeed: they only locate a difference, or show that another release may explain it.
-//
-// This package is not offered to other programs, and may change in any release.
 package provenance
 
 import (

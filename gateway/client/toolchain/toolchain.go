@@ -1,10 +1,3 @@
-// Package toolchain compiles C and C++ programs that were written for GCC on Linux to programs for jobs.
-//
-// It takes the command line of GCC, and runs clang and its linker with the sysroot of package sysroot. It calls the
-// linker itself, so the result depends neither on the host's libraries nor on whether wasm-opt is installed.
-// docs/how-to/c-programs.md describes what users see.
-//
-// This package is not offered to other programs, and may change in any release.
 package toolchain
 
 import (

@@ -3,6 +3,8 @@
 //
 // It is only for tests: nothing is durable, and every list query reads the whole log.
 //
+// A test can also write the facts of a pipeline itself, to decide exactly when an output is corrected (scripted.go).
+//
 // This package is not offered to other programs, and may change in any release.
 package operatortest
 

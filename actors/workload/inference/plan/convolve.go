@@ -200,7 +200,7 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 }
 
 // fitsBand reports whether the image rows that a depthwise convolution needs at once fit in its
-// scratch buffer. See convolve_deep in c/depthwise.h of package kernel.
+// scratch buffer. See convolve_deep in c/depthwise.h of package interpreter.
 func fitsBand(w window) bool {
 	wide := ((w.out[1]+3)&^3-1)*w.stride[1] + (w.kernel[1]-1)*w.dilation[1] + 1
 	return wide*((w.kernel[0]-1)*w.dilation[0]+1)*panel <= bandSize

@@ -3,7 +3,7 @@ package plan
 import "github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 
 // Listing is a planned network whose buffers have not been assigned addresses. It is for back ends
-// other than the C program in package kernel. The step codes and arguments are the same as for that
+// other than the C program in package interpreter. The step codes and arguments are the same as for that
 // program.
 type Listing struct {
 	Inputs, Outputs []Listed

@@ -10,7 +10,7 @@ type Options struct {
 	Sizes map[string][]int
 	// Pixels, if not nil, specifies that the only input is an image that is sent as bytes.
 	Pixels *Pixels
-	// Evaluate runs a plan without inputs with the program in package kernel, and returns its output.
+	// Evaluate runs a plan without inputs with the program in package interpreter, and returns its output.
 	// The planner uses it for nodes whose inputs are all constant. If it is nil, only common
 	// arithmetic on shapes is evaluated at planning time.
 	Evaluate func(*Plan) ([]byte, error)

@@ -1,5 +1,5 @@
 // Package plan compiles an ONNX network into a plan, a straight-line list of steps over a single
-// memory for samples of one fixed size. The C program in package kernel executes plans. Translating
+// memory for samples of one fixed size. The C program in package interpreter executes plans. Translating
 // a node into steps is called lowering.
 //
 // A plan computes the results that the operator definitions specify, within the accuracy of their
@@ -50,7 +50,7 @@ func (e *Error) Error() string {
 func fail(format string, args ...any) { panic(&Error{Detail: fmt.Sprintf(format, args...)}) }
 
 // Plan is a network that has been compiled for samples of one size. Bytes is its encoding,
-// including the weights, which the program in package kernel executes.
+// including the weights, which the program in package interpreter executes.
 type Plan struct {
 	Inputs, Outputs []Port
 	Steps           int
@@ -60,7 +60,7 @@ type Plan struct {
 	Bytes           []byte
 	MemoryBytes     int64 // memory that the program needs, including the plan
 	// Nodes describes the nodes that can fail on a sample. The program reports an index in this list;
-	// see kernel.Failure.
+	// see interpreter.Failure.
 	Nodes []string
 	// Variants describes, without Bytes, each input size of a plan from [Options.PrepareVariants].
 	// The ports and the work of the plan itself are then those of its last variant.

@@ -52,7 +52,7 @@ type activation struct {
 
 const actScaled = 256 // flag: scale and shift the function's result by the two words that follow a and b
 
-// Activation codes, as in c/functions.h of package kernel.
+// Activation codes, as in c/functions.h of package interpreter.
 const (
 	actNone = iota
 	actClip

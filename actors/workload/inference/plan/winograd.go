@@ -6,7 +6,7 @@ import (
 )
 
 // A 3x3 convolution with many channels is two to four times faster with Winograd's minimal
-// filtering; see c/winograd.h in package kernel. The plan contains only the ordinary weights. The
+// filtering; see c/winograd.h in package interpreter. The plan contains only the ordinary weights. The
 // program transforms them once, which takes additional memory.
 
 const (

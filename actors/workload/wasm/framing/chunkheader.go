@@ -1,16 +1,3 @@
-// Package framing encodes the variables, arguments and files that travel at the start of a chunk, so that tasks
-// with different command lines can share one module.
-//
-// A header is a sequence of entries in any order, followed by a zero byte. The rest of the chunk is standard input.
-//
-//	NAME=VALUE 0             a variable
-//	=a TEXT 0                an argument, which follows those of the module
-//	=f PATH 0 SIZE CONTENT   a file in the working directory; SIZE has four bytes, little-endian
-//
-// Readers that know only variables refuse the other entries, because their names are empty. The WASI host, the Python
-// runtime and the Python client implement the format too. The clients share testdata/vectors.json.
-//
-// This package is not offered to other programs, and may change in any release.
 package framing
 
 import (

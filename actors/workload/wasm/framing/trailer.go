@@ -5,18 +5,11 @@ import (
 	"slices"
 )
 
-// This file defines the job interface of a resumable module.
-//
-// The input and the output of a segment are a body and a [Trailer]. The module receives the shared data before the
-// body, as usual. It stops at its first opportunity after [Trailer.Length] more fuel, and an output of the kind State
-// is the next segment's input as it is. If an input does not end in a trailer, the module runs the whole chunk, returns
-// the plain result, and uses as much fuel as the last trailer of any chain for that chunk states.
-
 // TrailerMagic ends every trailer.
 const TrailerMagic = "\xf3\x9e\x00shardy/seg1\xc7\x5a"
 
 const (
-	// TrailerSize is the length of an encoded trailer: its fields in order and little-endian, and then Magic.
+	// TrailerSize is the length of an encoded trailer: its fields in order and little-endian, and then TrailerMagic.
 	TrailerSize = 40 + len(TrailerMagic)
 	// MaxOverhead is the most fuel that a segment uses beyond the increase of Used.
 	MaxOverhead = 10_000_000_000

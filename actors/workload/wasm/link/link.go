@@ -8,6 +8,14 @@
 //
 // Linking is the ordered list of passes in passes.go. Time and memory are linear in the size of the
 // program. Programs compiled by Go get special handling that relies on that compiler's calling convention.
+//
+// By default, LLVM's linker puts 64 KiB of stack directly above the global variables, which an overflow would
+// overwrite. The passes recognise the code that LLVM generates, and move such a stack to the end of the memory. It
+// takes only as much as the program can use, unless an array has a variable length or the code is unoptimised.
+//
+// The size of a memory is visible to its program, but the ends of segments are not. Saving a state needs a workspace,
+// so a resumable program reaches its limit earlier, and near that limit compacts growing files earlier, which changes
+// its fuel.
 package link
 
 import (

@@ -41,7 +41,7 @@ type Settings struct {
 	// KeepStderr makes the result such an archive too, and adds standard error as the member "stderr" unless it is
 	// empty. Without OutputFiles, the archive has only the two streams.
 	KeepStderr bool
-	// Resumable gives the module the interface of package trailer, so that a chunk can run in segments.
+	// Resumable gives the module the interface of package framing, so that a chunk can run in segments.
 	Resumable bool
 }
 

@@ -1,5 +1,5 @@
 // Package wasmbin decodes, checks, edits and encodes WebAssembly binaries. It knows WebAssembly 2.0 and both encodings
-// of exceptions, but no rule for jobs.
+// of exceptions, but no rule for jobs. It also recognises the extensions that admission refuses (feature.go).
 //
 // [Decode] reads all sections, and leaves the bodies of functions as bytes. [Module.Code] reads the instructions of a
 // body, a [Checker] follows the types of their operands, and an [Editor] replaces some of them. Code that no pass

@@ -5,6 +5,18 @@
 //
 // The protocol is left to acmez, the library below CertMagic. CertMagic itself has a fixed schedule of retries, which
 // ignores Retry-After, never slows to one a day, and gives up on a first certificate after 30 days.
+//
+// The server asks the authority when to renew (RFC 9773), by default every six hours, and thus also replaces a revoked
+// certificate. Without such advice, it renews after two thirds of the lifetime, or after half of a lifetime below ten
+// days. The pause after a failed order doubles each time:
+//
+//	failure                                first pause   longest pause
+//	the authority is unavailable           1 second      1 hour
+//	it refuses the account or the order    1 second      1 day
+//	a challenge or the issuance fails      15 minutes    1 day
+//
+// The pause is up to 36 hours if the authority asks for that, or if a new certificate is already due by the host's
+// clock.
 package autotls
 
 import (

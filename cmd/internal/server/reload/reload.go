@@ -1,4 +1,5 @@
-// Package reload reads configuration files again while a server runs.
+// Package reload reads configuration files again while a server runs. It also has the formats of two of them: the
+// certificate, and the file that lists API tokens by their hashes (tokenfile.go).
 //
 // It polls their content, because certbot and Kubernetes replace symbolic links, which changes neither
 // the file that was opened nor, reliably, a modification time. A file that cannot be loaded leaves the

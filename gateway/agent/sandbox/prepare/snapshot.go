@@ -1,4 +1,8 @@
-// Package prepare runs a program's initialiser in a local sandbox, and has the linker save the state that it leaves.
+// Package prepare has the slow, deterministic steps that come before a program's first task.
+//
+// It runs a program's initialiser in a local sandbox, and has the linker save the state that it leaves (snapshot.go).
+// It also keeps the results of admission in a sandbox's cache directory, so that a new deployment on the same machine
+// does not repeat them (memo.go).
 //
 // This package is not offered to other programs, and may change in any release.
 package prepare

@@ -1,9 +1,10 @@
 // Package pythonjob encodes Python scripts and packages in the form that the runtime of cmd/python-runtime reads.
+// It also chooses a runtime for a script, and registers a built one with an orchestrator (runtimedir.go).
 //
 // A job's standard input is a sequence of records, followed by the chunk. The records travel as shared data, so
 // that one module serves all scripts. Each has a kind byte, a name and data, the last two preceded by their sizes as
 // 32-bit little-endian numbers. A record of kind F is a file on the import path. The last record, of kind J, says
-// what to do. The package only encodes: it never reads what a job returns.
+// what to do. The package never reads what a job returns.
 //
 // This package is not offered to other programs, and may change in any release.
 package pythonjob

@@ -1,4 +1,4 @@
-// Package resume makes a linked and metered program resumable, with the interface of package trailer.
+// Package resume makes a linked and metered program resumable, with the interface of package framing.
 //
 // The fuel checks at the start of functions and loops compare the counter with a global instead of zero. When one
 // fails, the function saves its live locals as a frame and returns, and so does each caller. The wrapper

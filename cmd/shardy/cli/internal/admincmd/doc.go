@@ -1,3 +1,3 @@
-// Package admincmd implements the commands that inspect and administer a running orchestrator (status, policy, worker,
-// cluster, mesh, event and assignment), and the context and version commands.
+// Package admincmd implements the commands that inspect and administer a running orchestrator (status, policy, token,
+// pool, tenant, usage, worker, cluster, mesh, event and assignment), and the setup, context and version commands.
 package admincmd

@@ -37,7 +37,7 @@ func (a *App) Dial() (*Client, error) {
 }
 
 // DialAt returns a client that fails over between the given addresses and does not report outages.
-// There must be at least one address, and each must have passed [CleanAddress].
+// There must be at least one address, and each must have passed [cmdline.CleanAddress].
 func DialAt(token string, all ...string) *Client {
 	return dial(client.Config{Addresses: all, Token: token})
 }

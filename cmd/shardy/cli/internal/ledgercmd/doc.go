@@ -1,4 +1,4 @@
 // Package ledgercmd implements the ledger and genesis commands, and the subcommands of "shardy worker" that use the ledger.
-// It parses flags, signs and submits transactions, and prints results. Package ledgerverify verifies blocks, proofs and
+// It parses flags, signs and submits transactions, and prints results. Package mesh/verify verifies blocks, proofs and
 // receipts.
 package ledgercmd

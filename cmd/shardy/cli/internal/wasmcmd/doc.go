@@ -1,3 +1,4 @@
-// Package wasmcmd implements the wasm and gpu commands, which validate, run and benchmark WebAssembly modules and GPU
-// kernels on the local machine, without an orchestrator.
+// Package wasmcmd implements the commands that work with programs on the local machine, without an orchestrator. cc,
+// c++ and build compile them with package toolchain. wasm and gpu validate, run and benchmark WebAssembly modules and
+// GPU kernels.
 package wasmcmd

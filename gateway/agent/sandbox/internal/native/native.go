@@ -10,6 +10,10 @@
 //   - A step that produces a NaN is left to the module, because the bits of a NaN depend on the instructions.
 //   - The first step of each shape is computed both ways. If the outputs differ, nothing more is replaced. Otherwise later
 //     steps of that shape are charged the fuel that the module has used, which depends on neither addresses nor values.
+//
+// The worker and the referee log why a model cannot make full use of this package, once for each cause and module. A
+// difference between the two outputs is an error. The other causes have the level info: NaNs, too many shapes, a
+// malformed plan, and, for a model that is shared data, a CPU without AVX2 or the interpreter of another release.
 package native
 
 import (

@@ -1,0 +1,39 @@
+// Package toolchain compiles C and C++ programs that were written for GCC on Linux to programs for jobs.
+// docs/how-to/c-programs.md describes what users see.
+//
+// All workers would agree on a result that differs from the native one, so verification cannot find such a difference.
+// The package therefore reproduces the behaviour of x86-64 Linux where it can, and otherwise prefers an error to a
+// silent difference.
+//
+// # Compilation
+//
+//  1. The command line of GCC is parsed, and the options that only concern a native build are dropped (request.go).
+//  2. clang compiles each file to a listing of unoptimised LLVM code. If it reports a printf or scanf format that is
+//     wrong for 32 bits, a corrected copy is compiled instead (formats.go). The user's files never change.
+//  3. The listing is edited where clang has no option: for conversions of floats, errno, common variables and the
+//     remaining formats (listing.go). clang then compiles it.
+//  4. The linker runs with the libraries of package sysroot (link.go). Each thread then gets its own thread-local
+//     variables, and runs of zeros are removed from the data.
+//
+// The package calls the linker itself, so the result depends neither on the host's libraries nor on whether wasm-opt is
+// installed. The result is an ordinary WASI program, which admission treats like any other.
+//
+// # Builds and comparisons
+//
+// [Toolchain.Build] runs make, configure or CMake with these steps in place of the compilers. A build may run the
+// programs that it links, so they begin with two lines of shell that call [Toolchain.Launch].
+//
+// [RunNative] runs the native build of a program on a task, and [Compare] finds the first difference from the job's
+// result. Launch and RunNative run the user's own programs with the user's rights, and without a sandbox.
+//
+// # OpenMP
+//
+// The threads of a team run in turn, and can pass only one barrier. In a program with barriers, the library therefore
+// keeps teams at one thread where it can, unless omp_get_max_threads has already returned more than 1:
+//
+//   - Until a region calls omp_get_thread_num outside a loop, its first thread takes all iterations. If it reaches a
+//     second barrier like that, the team has only this thread, as OpenMP allows.
+//   - An early call of omp_get_num_threads returns 1, and all teams then have one thread.
+//
+// This package is not offered to other programs, and may change in any release.
+package toolchain
