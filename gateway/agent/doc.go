@@ -24,6 +24,10 @@
 // 10 ms, it queues about ten per runner. A distant worker thus stays busy with tiny tasks, and one with long tasks
 // leaves few behind.
 //
+// Waking a sandbox costs more than a tiny task. A runner therefore takes the tasks that are already waiting for the
+// same module as a batch, whose results share a write. A batch ends after 20 ms, and the task in progress then
+// continues alone, so a long task holds back no other.
+//
 // # Subpackages
 //
 // An agent serves one operator. The worker program combines agents with these packages:
