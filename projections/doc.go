@@ -27,8 +27,8 @@
 //   - history checks the invariants that every run must satisfy.
 //   - dashboard serves the web dashboard. It belongs to a higher layer.
 //
-// Package pools is the index of worker pools. The packages longchunk and tasktable describe long tasks and the table
-// of a sweep, in the same way for the CLI and the dashboard.
+// Package pools is the index of worker pools. Package tasktable writes the table of a sweep, in
+// the same way for the CLI and the dashboard.
 //
 // Other programs should use gateway/client, gateway/agent, events and events/kurrent, with the messages below proto.
 // The other packages in cmd/testdata/offered.txt keep their released names, but are not meant for new use.

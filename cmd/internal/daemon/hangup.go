@@ -8,12 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/hangup"
 )
 
 // HandleHangup keeps SIGHUP from ending the process, and returns the requests to reload. It replaces the
 // command's context with one that also ends when the terminal closes.
 func HandleHangup(cmd *cobra.Command) <-chan os.Signal {
-	ctx, reloads := handleHangup(cmp.Or(cmd.Context(), context.Background()), hasTerminal)
+	ctx, reloads := hangup.Handle(cmp.Or(cmd.Context(), context.Background()), hasTerminal)
 	cmd.SetContext(ctx)
 	return reloads
 }

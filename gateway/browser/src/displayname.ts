@@ -6,7 +6,7 @@ const maxLength = 32;
 
 export const displayName = (): string => localStorage.getItem(storageKey) ?? "";
 
-/** nameError applies the rule of the Go package publictext, so that the orchestrator need not refuse the worker. */
+/** nameError applies the rule of the Go package safetext, so that the orchestrator need not refuse the worker. */
 function nameError(name: string): string {
   if ([...name].length > maxLength) return `A name has at most ${maxLength} characters.`;
   const invalid = /[^\p{L}\p{M}\p{N}\p{P}\p{S} \u3000]|(?!\p{VS})\p{DI}|\u2800|^\p{M}|\p{M}{5}/u;

@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/diagnosis"
+	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -104,7 +104,7 @@ func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) 
 		}
 	}
 	report := &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{s}}
-	report.Diagnosis = diagnosis.Of(c, s, output, ended.Diagnosis())
+	report.Diagnosis = longchunk.Diagnosis(c, s, output, ended.Diagnosis())
 	if err := r.report(ctx, c.Job, report); err != nil || s.Output == nil {
 		return err
 	}

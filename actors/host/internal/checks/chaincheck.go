@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/diagnosis"
+	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -176,7 +176,7 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 func (c *chainCheck) add(a sample.Answer) (result []byte) {
 	run := segment.Run{Status: a.Ruling.Status, Fuel: a.Ruling.Fuel, FuelLimit: c.own.RemainingFuel(), Output: a.Output}
 	s, result := c.own.Read(run, job.Misfit)
-	_, c.own = c.own.Record([]*eventv1.Segment{s}, diagnosis.Of(c.own, s, a.Output, a.Ruling.Diagnosis))
+	_, c.own = c.own.Record([]*eventv1.Segment{s}, longchunk.Diagnosis(c.own, s, a.Output, a.Ruling.Diagnosis))
 	if s.End == segment.State {
 		c.state = a.Output
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
-	"github.com/shardy-network/orchestrator/actors/segment/diagnosis"
+	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -17,7 +17,7 @@ func TestStateBeyondTheLimitShowsBothStreams(t *testing.T) {
 	limit := whole.FuelUsed / 2
 	state := j.Segment(t, Start(limit), j.Chunk, run).Output
 	c := segment.Chain{Spec: &eventv1.JobSpec{FuelLimit: limit}}
-	d := diagnosis.Of(c, &eventv1.Segment{End: segment.State, Used: limit + 1}, state, nil)
+	d := longchunk.Diagnosis(c, &eventv1.Segment{End: segment.State, Used: limit + 1}, state, nil)
 	stderr, stdout := link.SplitErrors(d.GetStderr())
 	if stderr != "begun\n" || stdout == "" || !strings.Contains(string(whole.Output), stdout) {
 		t.Errorf("got %v", d)

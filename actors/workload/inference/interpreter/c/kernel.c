@@ -83,7 +83,7 @@ static void write_output(const Port *out) {
   write_all(1, element(t, 0), elements(t) * width(t));
 }
 
-// take copies bytes from the first data segment, which kernel.Program adds.
+// take copies bytes from the first data segment, which interpreter.Program adds.
 static void take(void *to, u32 at, u32 size) {
   __asm__ volatile("local.get %0\nlocal.get %1\nlocal.get %2\nmemory.init 0, 0" : : "r"(to), "r"(at), "r"(size) : "memory");
 }

@@ -1,4 +1,4 @@
-// This file reads the variables, arguments and files at the start of a chunk. Package chunkheader defines the format.
+// This file reads the variables, arguments and files at the start of a chunk. Package framing defines the format.
 #include "host.h"
 
 enum { TAG = 2, ARGUMENT_TAG = '=' | 'a' << 8, FILE_TAG = '=' | 'f' << 8 };

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/projections/longchunk"
+	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 )
 
 const (

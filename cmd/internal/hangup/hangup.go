@@ -1,4 +1,9 @@
-package daemon
+// Package hangup tells the two meanings of SIGHUP apart for the commands that run until they are stopped.
+// The signal asks for a reload, unless it comes with the closing of the process's terminal. It then
+// stops the command, which would otherwise keep running unnoticed.
+//
+// Windows never sends the signal.
+package hangup
 
 import (
 	"context"
@@ -8,13 +13,7 @@ import (
 	"time"
 )
 
-// This file tells the two meanings of SIGHUP apart for the commands that run until they are stopped.
-// The signal asks for a reload, unless it comes with the closing of the process's terminal. It then
-// stops the command, which would otherwise keep running unnoticed.
-//
-// Windows never sends the signal.
-
-// hangups keeps a signal that arrives before HandleHangup is called.
+// hangups keeps a signal that arrives before Handle is called.
 var hangups = make(chan os.Signal, 1)
 
 // detached reports that the process began with SIGHUP ignored, as under nohup. Catching the signal hides that.
@@ -33,9 +32,9 @@ func isServer(args []string) bool {
 		len(args) > 1 && args[0] == "log" && args[1] == "serve"
 }
 
-// handleHangup catches SIGHUP for the rest of the process's life. It returns a context that ends when the
+// Handle catches SIGHUP for the rest of the process's life. It returns a context that ends when the
 // terminal hangs up, and a channel for the requests to reload, which need not be read.
-func handleHangup(ctx context.Context, hasTerminal func() bool) (context.Context, <-chan os.Signal) {
+func Handle(ctx context.Context, hasTerminal func() bool) (context.Context, <-chan os.Signal) {
 	signal.Notify(hangups, syscall.SIGHUP)
 	ctx, stop := context.WithCancel(ctx)
 	reloads := make(chan os.Signal, 1)

@@ -1,7 +1,4 @@
-// Package diagnosis describes the failure of a chunk that runs in segments, as a worker describes that of a whole one.
-//
-// This package is not offered to other programs, and may change in any release.
-package diagnosis
+package longchunk
 
 import (
 	"bytes"
@@ -14,11 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Of returns the diagnosis to record with a chain's next segment, given its output and the diagnosis of its run.
+// Diagnosis returns the diagnosis to record with a chain's next segment, given its output and the diagnosis of its run.
 //
 // A segment's fuel limit has a margin for saving, so it can succeed although it has passed the limit of the chunk. Its
 // run then has no diagnosis, so the ends of the program's streams are taken from the output.
-func Of(c segment.Chain, s *eventv1.Segment, output []byte, ofRun *eventv1.Diagnosis) *eventv1.Diagnosis {
+func Diagnosis(c segment.Chain, s *eventv1.Segment, output []byte, ofRun *eventv1.Diagnosis) *eventv1.Diagnosis {
 	if s.End == segment.Failure {
 		return ofRun
 	}

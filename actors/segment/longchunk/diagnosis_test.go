@@ -1,4 +1,4 @@
-package diagnosis
+package longchunk
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ func FuzzDiagnosisOfAnyState(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, state []byte) {
 		c := segment.Chain{Spec: &eventv1.JobSpec{FuelLimit: 1}}
-		d := Of(c, &eventv1.Segment{End: segment.State, Used: 2}, framing.Trailer{}.After(state), nil)
+		d := Diagnosis(c, &eventv1.Segment{End: segment.State, Used: 2}, framing.Trailer{}.After(state), nil)
 		if text := d.GetStderr(); len(text) > quorum.MaxStderr || !utf8.ValidString(text) {
 			t.Errorf("got %q", text)
 		}

@@ -1,4 +1,5 @@
 // Package longchunk describes the chunks that run in segments, in the same way for the API, the CLI and the dashboard.
+// [Diagnosis] describes the failure of such a chunk as a worker describes that of a whole one.
 //
 // This package is not offered to other programs, and may change in any release.
 package longchunk

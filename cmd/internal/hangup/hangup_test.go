@@ -1,4 +1,4 @@
-package daemon
+package hangup
 
 import (
 	"os"
