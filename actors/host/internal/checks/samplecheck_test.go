@@ -3,6 +3,7 @@ package checks
 import (
 	"context"
 	"math"
+	"sync"
 	"testing"
 	"time"
 
@@ -53,4 +54,51 @@ func TestOnlyAFirstCheckContinuesAfterAnInterruption(t *testing.T) {
 			}
 		})
 	}
+}
+
+// queuedSamples interrupts every short run at once, and takes half an hour for a long one.
+type queuedSamples struct{ slowSamples }
+
+func (r queuedSamples) RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer {
+	q.Begins()
+	if !q.Long {
+		return sample.Answer{Long: true}
+	}
+	return r.slowSamples.RunSample(ctx, wanted, q)
+}
+
+func TestFirstCheckDoesNotWaitForThoseOfAllOtherPipelines(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		cfg := Config{Referee: queuedSamples{}, RefereeQueue: 1, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}
+		r := New(cfg, &rulingRecorder{}).Referees
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go r.run(ctx)
+		began := time.Now()
+		checks := make([]runningCheck, 10)
+		var pipelines sync.WaitGroup
+		for i := range checks {
+			c := &checks[i]
+			c.First = true
+			c.draw = ctx
+			c.request.Begins = func() { c.begun = true }
+			pipelines.Go(func() {
+				s := &sampler{samples: &Samples{referees: r, ctx: ctx}}
+				s.ask(ctx, c)
+				if took := time.Since(began); c.answer.Ruling == nil && (took != maxRepeatWait || !c.answer.Long) {
+					t.Errorf("got %+v after %s, want a long check to be postponed after %s", c.answer, took, maxRepeatWait)
+				}
+			})
+		}
+		pipelines.Wait()
+		decided := 0
+		for _, c := range checks {
+			if c.answer.Ruling != nil {
+				decided++
+			}
+		}
+		if took := time.Since(began); decided != 1 || took != 30*time.Minute {
+			t.Errorf("decided %d checks in %s, want 1 in half an hour", decided, took)
+		}
+	})
 }
