@@ -216,3 +216,59 @@ func TestNoTaskFollowsItsCancellation(t *testing.T) {
 		}
 	}
 }
+
+// returnWhileStoring returns a worker that has reconnected while its result waits for the blob store.
+func returnWhileStoring(t *testing.T, output []byte) (*rig, *scriptedWorker, *workerv1.TaskAssign) {
+	r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
+		c.MaxFrame = 1 << 20
+		c.SettleTimeout = 5 * time.Second
+	})
+	w, _ := r.join(t, nil)
+	spec := r.spec(t, []byte("a"))
+	spec.Output = &eventv1.OutputSpec{MaxBytes: uint64(len(output))}
+	m, _ := w.assign("job", spec)
+	r.blobs.unavailable.Store(true)
+	w.sendResult(w.result(m, output), output)
+	synctest.Wait()
+	_ = w.conn.Close()
+	synctest.Wait()
+	w, resumed := r.join(t, w.key, m.GetToken())
+	if len(resumed) != 1 {
+		t.Fatalf("the worker resumes %v, want its task", resumed)
+	}
+	return r, w, m
+}
+
+// The result is above the limit of the worker's tier, but its task allows it.
+func TestLargeResultMayBeSentAgainWhileItIsStored(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		output := make([]byte, 2<<20)
+		r, w, m := returnWhileStoring(t, output)
+		w.sendResult(w.result(m, output), output)
+		synctest.Wait()
+		r.blobs.unavailable.Store(false)
+		if got := w.outcome(m.GetToken()).GetOutcome(); got != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
+			t.Errorf("the outcome is %s, want that the result was recorded", got)
+		}
+	})
+}
+
+// A worker drops its result on any reply, so it must get none while the gateway may still lose its own copy.
+func TestReturningWorkerKeepsItsResultUntilItIsStored(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		output := []byte("x")
+		r, w, m := returnWhileStoring(t, output)
+		w.sendResult(w.result(m, output), output)
+		w.await("request to reconnect", func(m *workerv1.FromOrchestrator) bool { return m.GetError() != nil })
+		_ = w.conn.Close()
+		r.blobs.unavailable.Store(false)
+		if len(w.settled) > 0 {
+			t.Fatalf("the worker got the reply %v to a result that was not stored", w.settled)
+		}
+		w, _ = r.join(t, w.key, m.GetToken())
+		w.expectRecorded(m)
+		r.expectStripCount(t, 0)
+	})
+}

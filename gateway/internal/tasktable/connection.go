@@ -78,8 +78,20 @@ func (tb *Table) resumable(e Connected) (resume []uint64) {
 			listed[token] = true
 			resume = append(resume, token)
 		}
+		if t, state := tb.lookUp(token); state == Recording {
+			tb.expectCopy(t)
+		}
 	}
 	return resume
+}
+
+// expectCopy prepares the connection for a result that is being recorded. Its worker has had no reply, so it sends the
+// result again, and its other messages wait behind it.
+func (tb *Table) expectCopy(t *task) {
+	t.copyExpected = true
+	t.crossingEnd = tb.now.Add(cancelledTTL)
+	t.crossingSize = tb.outputLimit(t)
+	tb.link.maxOutput = max(tb.link.maxOutput, t.Spec.GetOutput().GetMaxBytes())
 }
 
 // detach ends the current connection, and returns its tasks. The caller MUST move them out of flight.

@@ -23,6 +23,11 @@ func (tb *Table) result(e Result) {
 		t.parked = true
 		t.failure = nil
 		tb.emit(Action{Kind: Park, Task: token, Timing: Timing{NotRunning: tb.uploadTime - t.uploadAtAck}})
+	case state == Recording && t.copyExpected:
+		// A reply would make the worker drop the result, which is needed if the first copy is postponed. The worker
+		// gets the reply to the first copy instead.
+		t.copyExpected = false
+		tb.emit(Action{Kind: CountStale})
 	case state == Recording:
 		tb.emit(Action{Kind: ReplyDuplicate, Task: token})
 	case (state == Lapsed || state == Awaited) && e.MayRun(t.Spec.GetPool()):

@@ -141,7 +141,10 @@ type task struct {
 	failure *Failed
 	parked  bool
 
-	// Until crossingEnd, one result of at most crossingSize bytes may be on its way although the task was cancelled.
+	// copyExpected is set if the worker has reconnected while its result is being recorded, until it sends that again.
+	copyExpected bool
+
+	// Until crossingEnd, one result of at most crossingSize bytes may be on its way although the task is not in flight.
 	crossingEnd  time.Time
 	crossingSize uint64
 }
@@ -250,6 +253,7 @@ func (tb *Table) move(t *task, to State) {
 		tb.emit(Action{Kind: Discard, Task: t.Task})
 	}
 	t.parked = false
+	t.copyExpected = false
 	switch {
 	case to.InFlight() && !from.InFlight():
 		tb.enterFlight(t)

@@ -48,8 +48,9 @@ func (tb *Table) extend(t *task, timeout time.Duration) {
 }
 
 // upload describes the last large result that the worker has announced. It can extend deadlines only if its task is in
-// flight or has just been cancelled, and allows its size. Otherwise a worker could keep its tasks by sending arbitrary
-// data. A worker can invent an unclaimed task, so its result counts only once a slot has claimed or recalled it.
+// flight, has just been cancelled or was resumed during its recording, and allows its size. Otherwise a worker could
+// keep its tasks by sending arbitrary data. A worker can invent an unclaimed task, so its result counts only once a
+// slot has claimed or recalled it.
 type upload struct {
 	token, size uint64
 	expected    bool
