@@ -18,7 +18,7 @@ const usualDelimiters = ",;\t|"
 const sampleRows = 200
 
 // sepLine matches the "sep=" line with which a file declares its delimiter to Excel.
-var sepLine = regexp.MustCompile(`^(?i)"?sep=([^"\r\n\x{80}-\x{10ffff}])"?[,;\t ]*[\r\n]*$`)
+var sepLine = regexp.MustCompile(`^"?(?i:sep)=([^"\r\n\x{80}-\x{10ffff}])"?[,;\t ]*[\r\n]*$`)
 
 // readHeader skips the lines above the CSV header, infers the delimiters and stores them in
 // s.dialect, and reads the header into s.header.
