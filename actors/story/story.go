@@ -279,5 +279,10 @@ func roundTrip(t TB, f events.Fact) events.Fact {
 }
 
 func diff(want, got any) string {
-	return cmp.Diff(want, got, protocmp.Transform(), emptyIsNil, cmp.Exporter(func(reflect.Type) bool { return true }))
+	exportAll := cmp.Exporter(func(reflect.Type) bool { return true })
+	// Transforming messages takes most of a story's time, and is needed only to describe a difference.
+	if cmp.Equal(want, got, cmp.Comparer(proto.Equal), emptyIsNil, exportAll) {
+		return ""
+	}
+	return cmp.Diff(want, got, protocmp.Transform(), emptyIsNil, exportAll)
 }
