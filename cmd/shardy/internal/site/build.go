@@ -14,13 +14,16 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// Build puts an up-to-date shardy binary, built with the given go build flags, into dir and returns
-// its path.
+// programs are the commands that [Build] builds.
+var programs = []string{"shardy", "shardy-worker"}
+
+// Build puts up-to-date binaries of shardy and shardy-worker, built with the given go build flags, into dir. It returns
+// the path of shardy.
 //
-// Linking the binary takes longer than many tests, and the Go build cache does not keep linked
-// binaries. Build therefore keeps one binary for each checkout and set of flags below the user's
-// cache directory, where go build leaves it alone while it is up to date. A file lock makes
-// concurrent test processes share one build. The caller gets its own hard link or copy. Because go
+// Linking a binary takes longer than many tests, and the Go build cache does not keep linked
+// binaries. Build therefore keeps them for each checkout and set of flags below the user's
+// cache directory, where go build leaves them alone while they are up to date. A file lock makes
+// concurrent test processes share one build. The caller gets its own hard links or copies. Because go
 // build replaces its output file instead of overwriting it, a later build does not affect running
 // tests.
 func Build(dir string, flags ...string) (string, error) {
@@ -28,26 +31,34 @@ func Build(dir string, flags ...string) (string, error) {
 	cache, err := cacheDir(flags)
 	if err != nil {
 		// The cache only saves time, so build without it.
-		return binary, goBuild(binary, flags)
+		return binary, goBuild(dir, flags)
 	}
 	lock, err := awaitLock(filepath.Join(cache, "lock"))
 	if err != nil {
 		return "", err
 	}
 	defer durable.Unlock(lock)
-	cached := filepath.Join(cache, "shardy")
-	if err := goBuild(cached, flags); err != nil {
+	if err := goBuild(cache, flags); err != nil {
 		return "", err
 	}
-	if os.Link(cached, binary) == nil {
-		return binary, nil
+	for _, name := range programs {
+		if err := linkOrCopy(filepath.Join(cache, name), filepath.Join(dir, name)); err != nil {
+			return "", err
+		}
 	}
-	// Linking fails if dir is on another file system.
-	data, err := os.ReadFile(cached)
+	return binary, nil
+}
+
+func linkOrCopy(from, to string) error {
+	if os.Link(from, to) == nil {
+		return nil
+	}
+	// Linking fails across file systems.
+	data, err := os.ReadFile(from)
 	if err != nil {
-		return "", err
+		return err
 	}
-	return binary, os.WriteFile(binary, data, 0o700)
+	return os.WriteFile(to, data, 0o700)
 }
 
 // cacheDir creates and returns the cache directory for this checkout and the given build flags.
@@ -72,11 +83,13 @@ func awaitLock(name string) (*os.File, error) {
 	}
 }
 
-// goBuild builds the shardy command. It omits version control information, which would force a new
+// goBuild builds the programs in dir. It omits version control information, which would force a new
 // link after every commit.
-func goBuild(output string, flags []string) error {
-	args := append([]string{"build", "-buildvcs=false", "-o", output}, flags...)
-	args = append(args, "github.com/shardy-network/orchestrator/cmd/shardy")
+func goBuild(dir string, flags []string) error {
+	args := append([]string{"build", "-buildvcs=false", "-o", dir}, flags...)
+	for _, name := range programs {
+		args = append(args, "github.com/shardy-network/orchestrator/cmd/"+name)
+	}
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("building shardy: %w\n%s", err, out)
 	}

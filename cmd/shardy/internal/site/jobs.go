@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -115,20 +117,8 @@ func (t Task) Chunk() []byte {
 // Answer returns the expected output: the number of primes in [Low, High), the number of twin prime
 // pairs, the largest prime and the sum of the primes.
 func (t Task) Answer() []byte {
-	composite := make([]bool, t.High-t.Low)
-	for d := uint64(2); d*d < t.High; d++ {
-		if d > 2 && d%2 == 0 {
-			continue
-		}
-		for n := max(d*d, (t.Low+d-1)/d*d); n < t.High; n += d {
-			composite[n-t.Low] = true
-		}
-	}
 	var count, twins, last, sum uint64
-	for n := max(t.Low, 2); n < t.High; n++ {
-		if composite[n-t.Low] {
-			continue
-		}
+	for n := range primesIn(t.Low, t.High) {
 		count++
 		sum += n
 		if last != 0 && n-last == 2 {
@@ -141,6 +131,30 @@ func (t Task) Answer() []byte {
 		out = binary.LittleEndian.AppendUint64(out, v)
 	}
 	return out
+}
+
+// primesIn yields the primes in [low, high) in order. It sieves blocks that fit into the CPU's cache.
+func primesIn(low, high uint64) iter.Seq[uint64] {
+	const blockSize = 1 << 17
+	return func(yield func(uint64) bool) {
+		var divisors []uint64
+		if high > 4 {
+			divisors = slices.Collect(primesIn(2, uint64(math.Sqrt(float64(high)))+1))
+		}
+		for from := max(low, 2); from < high; from += blockSize {
+			composite := make([]bool, min(blockSize, high-from))
+			for _, d := range divisors {
+				for i := max(d*d, (from+d-1)/d*d) - from; i < uint64(len(composite)); i += d {
+					composite[i] = true
+				}
+			}
+			for i, is := range composite {
+				if !is && !yield(from+uint64(i)) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // SmallTasks returns n random tasks that each run for a few milliseconds.

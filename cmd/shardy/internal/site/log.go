@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -70,10 +70,12 @@ type History struct {
 	attempts     attemptHistory
 }
 
+func (s *Site) eventLogDir() string { return filepath.Join(s.Dir, "log") }
+
 // ReadHistory reads the log of a stopped orchestrator.
 func (s *Site) ReadHistory() *History {
 	s.Helper()
-	log, err := pebblelog.Open(storage.LogDir(s.Dir), pebblelog.Options{})
+	log, err := pebblelog.Open(s.eventLogDir(), pebblelog.Options{})
 	s.Must(err)
 	defer log.Close()
 	h := &History{

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -14,6 +15,13 @@ import (
 // Binary is the path of the shardy binary under test. It is the value of the environment variable
 // E2E_BINARY if that is set, and otherwise the result of [Build]. It is empty under -short.
 var Binary string
+
+// workerCommand runs a worker. It is shardy-worker, which contributors run, and which starts itself and its sandboxes
+// four times faster than shardy does. With E2E_BINARY, it is that binary's worker command.
+var workerCommand struct {
+	binary string
+	args   []string
+}
 
 // RaceEnabled reports whether the tests run with the race detector, which makes timings
 // unrepresentative.
@@ -32,6 +40,8 @@ func run(m *testing.M) int {
 		return m.Run()
 	}
 	if Binary = os.Getenv("E2E_BINARY"); Binary != "" {
+		workerCommand.binary = Binary
+		workerCommand.args = []string{"worker"}
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "shardy-e2e-")
@@ -48,6 +58,7 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	workerCommand.binary = filepath.Join(dir, "shardy-worker")
 	return m.Run()
 }
 

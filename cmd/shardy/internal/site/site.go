@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -53,6 +52,8 @@ type Site struct {
 	Addr   string
 	Flags  []string
 	Group  *process.Group
+
+	workers *process.Group // the processes of StartWorker
 
 	Server *process.Process
 
@@ -94,7 +95,9 @@ func New(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	s.Must(os.WriteFile(file, text, 0o600))
 	s.Flags = append([]string{"--policy", file, "--log-level", "debug"}, flags...)
 	s.Group = &process.Group{Binary: Binary, LogDir: s.LogDir}
+	s.workers = &process.Group{Binary: workerCommand.binary, LogDir: s.LogDir}
 	t.Cleanup(func() {
+		s.workers.Stop(2 * time.Second)
 		s.Group.Stop(2 * time.Second)
 		if t.Failed() {
 			s.dumpLogs()
@@ -218,11 +221,11 @@ func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	if !strings.Contains(addr, "://") {
 		addr = "http://" + addr
 	}
-	p, err := s.Group.Start(name, append([]string{
-		"worker", "--server", addr, "--key-file", file, "--sandboxes", "1",
+	p, err := s.workers.Start(name, slices.Concat(workerCommand.args, []string{
+		"--server", addr, "--key-file", file, "--sandboxes", "1",
 		// Claiming little speed and memory keeps the worker's benchmark short.
 		"--mflops", "300", "--memory", "64", "--nice", "0", "--log-level", "debug",
-	}, args...)...)
+	}, args)...)
 	s.Must(err)
 	return &Worker{Process: p, Name: name, Key: hex.EncodeToString(key.Public().(ed25519.PublicKey))}
 }
@@ -272,10 +275,14 @@ func (s *Site) AwaitIdle(want uint32) {
 // that no event signals.
 func (s *Site) Poll(condition string, done func() bool) {
 	s.Helper()
-	for end := time.Now().Add(Timeout(30 * time.Second)); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
+	begin := time.Now()
+	for !done() {
+		waited := time.Since(begin)
+		if waited > Timeout(30*time.Second) {
 			s.Fatalf("timed out waiting until %s", condition)
 		}
+		// A call may start a process, so the pauses grow with the wait.
+		time.Sleep(min(10*time.Millisecond+waited/4, 100*time.Millisecond))
 	}
 }
 
@@ -283,7 +290,7 @@ func (s *Site) Poll(condition string, done func() bool) {
 // each command yields the recorded facts.
 func (s *Site) CheckLog() {
 	s.Helper()
-	if _, err := pebblelog.Fsck(storage.LogDir(s.Dir)); err != nil {
+	if _, err := pebblelog.Fsck(s.eventLogDir()); err != nil {
 		s.Errorf("fsck: %v", err)
 	}
 	r := s.Shardy("audit", "replay", "--data-dir", s.Dir, "--json")
