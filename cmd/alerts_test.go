@@ -20,6 +20,7 @@ const deployDir = "../docs/deploy"
 var selector = regexp.MustCompile(`\b(shardy_[a-z_]+)(?:\{([^}]*)\})?`)
 
 func TestAlertsAndPanelsUseExistingMetrics(t *testing.T) {
+	soaktest.SkipShort(t)
 	all, label := definedMetrics(t), regexp.MustCompile(`([a-z]+)=`)
 	for _, file := range []string{"alerts.yml", "alerts_test.yml", "grafana.json", "../how-to/monitoring.md"} {
 		for _, use := range selector.FindAllStringSubmatch(readFile(t, filepath.Join(deployDir, file)), -1) {

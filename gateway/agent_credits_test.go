@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -234,6 +235,7 @@ func (f runnerFunc) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 }
 
 func TestAgentSendsMoreResultsThanItsConnectionQueues(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		r, output := newPipeRig(t, nil), make([]byte, 12<<20)
@@ -269,6 +271,7 @@ func TestAgentReportsTaskThatFailsDuringHandshake(t *testing.T) {
 
 // Tiny tasks raise the credits, and the tasks that fill them have large outputs.
 func TestAgentWaitsWhileItHoldsLargeOutputs(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		r, l, large := newPipeRig(t, withoutTrials), &link{delay: time.Millisecond}, make([]byte, 8<<20)

@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -169,6 +170,7 @@ func TestMemberIsKnownByItsKey(t *testing.T) {
 }
 
 func TestMemberRetriesAFailedChangeOfInvitation(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	r := newPoolRig(t, 64)
 	old, oldID := r.invite(0)

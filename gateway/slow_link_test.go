@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -52,6 +53,7 @@ func (r *rig) expectReversed(t *testing.T, job string, input []byte) {
 // The inputs wait for each other, the results wait for each other, and the acknowledgements wait for
 // the results.
 func TestLargeTasksCrossASlowLink(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ down, up, size int }{
 		"1 Mbit/s":           {megabit, megabit, 2_000_000},

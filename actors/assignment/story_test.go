@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -254,6 +255,7 @@ func TestStripReasonsThatCountAsAttempts(t *testing.T) {
 // TestUncountedAttemptsAreBounded checks that a slot is eventually dead-lettered even if none of
 // its lost attempts would count.
 func TestUncountedAttemptsAreBounded(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := story.Of(t, &assignment.EntityType, slot)
 	for attempt := uint32(1); ; attempt++ {
 		if attempt > 200 {

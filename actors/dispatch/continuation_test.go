@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -125,6 +126,7 @@ func TestSuspendedTenantStartsNoSegment(t *testing.T) {
 
 // One tenant has enough chunks to keep their workers busy for ever, and the other has ordinary jobs.
 func TestSegmentsKeepToTheTenantsShare(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, weights := range [][2]uint32{{1, 3}, {1, 1}, {3, 1}} {
 		m := matcherWith(strings.Split("abcdefghijkl", "")...)
 		m.SetWeight("ada", weights[0])

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -89,7 +90,12 @@ var attacks = map[string]func(*simulation){
 }
 
 func TestATenthOfTheFleetCapturesFewJobs(t *testing.T) {
-	const jobs = 10_000 // in all runs of one case
+	soaktest.SkipShort(t)
+	jobs := soaktest.Size(0, 2000, 10_000) // in all runs of one case
+	limits := map[int]float64{1: 16, 2: 2} // in percent, by the number of replicas
+	if !soaktest.Enabled() {
+		limits[2] += 0.3 // the standard error of such a share of 2,000 jobs
+	}
 	for name, attack := range attacks {
 		for _, size := range []int{20, 100, 1000} {
 			for load, w := range map[string]workload{
@@ -97,7 +103,7 @@ func TestATenthOfTheFleetCapturesFewJobs(t *testing.T) {
 				"long":      {chunks: jobs, replicas: 2},
 				"half idle": {chunks: jobs, replicas: 2, window: size / 2},
 				"in turn":   {chunks: 2000, replicas: 2, inTurn: true},
-				"single":    {chunks: 2500, replicas: 1},
+				"single":    {chunks: min(jobs, 2500), replicas: 1},
 			} {
 				t.Run(fmt.Sprint(name, "/", size, "/", load), func(t *testing.T) {
 					captured := 0
@@ -107,15 +113,15 @@ func TestATenthOfTheFleetCapturesFewJobs(t *testing.T) {
 						s.add(size-size/10, nil)
 						s.onTask = (*simulation).answer
 						attack(s)
-						s.run(jobs * taskUs)
+						s.run(int64(jobs) * taskUs)
 						if s.finished < w.chunks {
 							t.Fatalf("seed %d: only %d jobs have finished", seed, s.finished)
 						}
 						captured += s.captured
 					}
-					percent := 100 * float64(captured) / jobs
+					percent := 100 * float64(captured) / float64(jobs)
 					t.Logf("%.2f%%", percent)
-					if limit := map[int]float64{1: 16, 2: 2}[w.replicas]; percent > limit {
+					if limit := limits[w.replicas]; percent > limit {
 						t.Errorf("the colluders captured more than %v%% of the jobs", limit)
 					}
 				})
@@ -154,6 +160,7 @@ func mixed(ordinary, others int, edit func(*machine)) func(*simulation) {
 
 // The reference is the same fleet with stress jobs, which go to any worker with a free credit.
 func TestHonestFleetsStayBusy(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, populate := range map[string]func(*simulation){
 		"two unequal":      mixed(1, 1, large(16, 2)),
 		"equal":            mixed(200, 0, nil),
@@ -183,7 +190,11 @@ func TestHonestFleetsStayBusy(t *testing.T) {
 				finished := func(kind eventv1.JobKind) float64 {
 					s := newSimulation(1, workload{chunks: math.MaxInt, replicas: replicas, kind: kind})
 					populate(s)
-					s.run(60 * taskUs)
+					tasks := int64(60)
+					if len(s.machines) > 200 { // A large fleet gives a steady ratio sooner.
+						tasks = soaktest.Size[int64](0, 20, 60)
+					}
+					s.run(tasks * taskUs)
 					return float64(s.finished)
 				}
 				ratio := finished(eventv1.JobKind_JOB_KIND_STANDARD) / finished(eventv1.JobKind_JOB_KIND_STRESS)

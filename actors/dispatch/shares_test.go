@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A simTenant keeps a backlog of jobs while it is active.
@@ -129,7 +130,7 @@ func wantShares(t *testing.T, when string, tolerance float64, tenants ...*simTen
 
 // TestSharesFollowWeights varies all that must not matter: priorities, run times, credits, and how long a tenant was idle.
 func TestSharesFollowWeights(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range soaktest.Size[uint64](1, 6, 12) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			f := newSimFleet(seed)
 			f.addWorkers(1+f.IntN(8), 1, 1+f.Uint32N(4))
@@ -150,6 +151,7 @@ func TestSharesFollowWeights(t *testing.T) {
 }
 
 func TestSharesHoldBesideTenantWithOtherWorkers(t *testing.T) {
+	soaktest.SkipShort(t)
 	f := newSimFleet(1)
 	f.addWorkers(12, 1, 2)
 	f.addWorkers(2, 3, 2)

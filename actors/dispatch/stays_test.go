@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const (
@@ -219,6 +220,11 @@ func (c *churn) wastedPercent() float64 {
 
 // runFleet lets a fleet arrive, and then runs a stream for each length. It returns the first stream.
 func runFleet(blind bool, fleet []population, lengthsUs ...int64) (*churn, *stream) {
+	return runFleetFor(soaktest.Size[int64](20, 20, 40), blind, fleet, lengthsUs...)
+}
+
+// runFleetFor is like runFleet, with streams that run for the given number of long tasks.
+func runFleetFor(tasks int64, blind bool, fleet []population, lengthsUs ...int64) (*churn, *stream) {
 	c := newChurn(blind)
 	for _, part := range fleet {
 		c.populate(part.n, part.habit)
@@ -228,7 +234,7 @@ func runFleet(blind bool, fleet []population, lengthsUs ...int64) (*churn, *stre
 	for _, us := range lengthsUs {
 		streams = append(streams, c.startStream(us))
 	}
-	c.pass(40)
+	c.pass(tasks)
 	return c, streams[0]
 }
 
@@ -248,6 +254,7 @@ func halfStay(n int, h habit) []population {
 }
 
 func TestLongTasksGoToWorkersThatStay(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, x := range map[string]struct {
 		fleet []population
 		limit float64
@@ -274,6 +281,7 @@ func TestLongTasksGoToWorkersThatStay(t *testing.T) {
 }
 
 func TestPreferencesLeaveNoWorkerIdle(t *testing.T) {
+	soaktest.SkipShort(t)
 	brief := habit{stayUs: longUs / 2, exponential: true}
 	for name, fleet := range map[string][]population{
 		"half stay":     halfStay(100, habit{exponential: true}),
@@ -296,6 +304,7 @@ func TestPreferencesLeaveNoWorkerIdle(t *testing.T) {
 
 // A tenth of the fleet colludes. Departures raise its share without any preference, because lost slots are drawn again.
 func TestColludersGainLittleByStaying(t *testing.T) {
+	soaktest.SkipShort(t)
 	colluders := volunteers(10, habit{colludes: true})
 	for name, x := range map[string]struct {
 		honest []population
@@ -307,13 +316,16 @@ func TestColludersGainLittleByStaying(t *testing.T) {
 		"exponential": {honest: halfStay(90, habit{exponential: true}), limit: 8},
 		"equal stays": {honest: volunteers(90, habit{stayUs: 3 * longUs}), limit: 8},
 	} {
-		for _, lengths := range [][]int64{{longUs}, {longUs, shortUs}} {
+		for _, lengths := range soaktest.Size(nil, [][]int64{{longUs}}, [][]int64{{longUs}, {longUs, shortUs}}) {
 			percent := func(blind bool) float64 {
-				_, long := runFleet(blind, slices.Concat(colluders, x.honest), lengths...)
+				_, long := runFleetFor(40, blind, slices.Concat(colluders, x.honest), lengths...)
 				return 100 * float64(long.captured) / float64(long.finished)
 			}
 			got := percent(false)
-			t.Logf("%s, %d lengths: %.1f%% instead of %.1f%%", name, len(lengths), got, percent(true))
+			t.Logf("%s, %d lengths: %.1f%%", name, len(lengths), got)
+			if soaktest.Enabled() {
+				t.Logf("without the preference: %.1f%%", percent(true))
+			}
 			if got > x.limit {
 				t.Errorf("%s: the colluders captured more than %v%% of the long jobs", name, x.limit)
 			}
@@ -322,6 +334,7 @@ func TestColludersGainLittleByStaying(t *testing.T) {
 }
 
 func TestNewKeysCannotUseUpAttempts(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, x := range []struct{ honest, attackers int }{{honest: 2, attackers: 3}, {honest: 20, attackers: 20}, {honest: 10, attackers: 200}} {
 		c := newChurn(false)
 		c.populate(x.honest, habit{})
@@ -357,6 +370,7 @@ func TestLostJobWaitsOnlyWhileAWorkerIsEstablished(t *testing.T) {
 }
 
 func TestShortStaysAreReported(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, x := range map[string]struct {
 		habit
 		target  time.Duration

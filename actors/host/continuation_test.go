@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -57,6 +58,7 @@ func (u *testCluster) segmentsOf(id string) []*eventv1.Segment {
 
 // There are more chunks than pairs, so most segments wait for a busy worker of another member.
 func TestSameWorkersContinueAcrossMembers(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		u, ids := startChains(t, 8, 6)
@@ -74,6 +76,7 @@ func TestSameWorkersContinueAcrossMembers(t *testing.T) {
 }
 
 func TestUnavailableWorkerIsReplacedAcrossMembers(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	for name, remove := range map[string]func(*Host, []byte){
 		"gone":     (*Host).WorkerGone,

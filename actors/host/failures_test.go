@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -43,6 +44,7 @@ func (m moduleOfSize) Get(context.Context, [32]byte) ([]byte, error) {
 
 // For five minutes, worker 0 loses every task, and the other workers answer at once.
 func TestOnlyConfirmedFailuresQuarantine(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		failure     string // empty if the tasks time out

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -32,6 +33,7 @@ func (l *recordCounter) Read(ctx context.Context, stream string, span events.Spa
 // TestLoadingAWorkerStartsAtItsSnapshot writes a stream that begins under rules without snapshots,
 // and loads the worker before every command.
 func TestLoadingAWorkerStartsAtItsSnapshot(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	maxAfterSnapshot := worker.EntityType.Declaration.Snapshot.Within
 	oldCommands := maxAfterSnapshot + 10

@@ -7,12 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // TestWorkerWithLongTasksIsNotReloaded checks that a result does not cost a read of the worker's
 // whole history, and that workers without results do not occupy memory.
 func TestWorkerWithLongTasksIsNotReloaded(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	inBubble(t, "job-", func(c *Config) { c.Rooms = rooms.Of }, func(f *fixture, log *heldLog) {
 		do := func(cmd *eventv1.Command) {

@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -44,6 +45,7 @@ func (p *testMember) computeFor(d time.Duration) (lent *atomic.Int64) {
 // A member without workers has a long backlog and has borrowed every credit. Another tenant's job at the lender must not
 // wait for that backlog, whatever its priority.
 func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
@@ -67,6 +69,7 @@ func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 
 // One member borrows while the other is idle. Once both have a steady backlog, each must use its own workers again.
 func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
@@ -102,6 +105,7 @@ func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
 // A fixed number of open jobs is spread over the shards, as a pipeline does it. The workers must stay busy although the
 // members have unequal parts of the shards and of the workers.
 func TestLoansKeepWorkersBusy(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	for _, workers := range [][]int{{8, 8, 8}, {20, 4, 0}} {
 		if busy := measureBusyTime(t, workers); busy < 0.85 {
@@ -151,6 +155,7 @@ func measureBusyTime(t *testing.T, workers []int) (busy float64) {
 
 // One tenant's jobs wait at the member that has the workers, and the other's at a member without any.
 func TestLoansFollowTheTenantsWeights(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	for weights, want := range map[[2]uint32]float64{{1, 3}: 0.75, {3, 1}: 0.25} {
 		bubbletest.Run(t, func(t *testing.T) {

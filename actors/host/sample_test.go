@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -100,6 +101,7 @@ func TestDrawKeyFromBeforeARestoreIsPublished(t *testing.T) {
 }
 
 func TestInventedFuelIsNeverVerified(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	const chunks, actual, invented = 200, 7, 999
 	for name, c := range map[string]struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -132,6 +133,7 @@ func TestStalledWorkerIsBypassedInCluster(t *testing.T) {
 // A borrowed worker stalls once. Its own member does not know of the rest that follows, and keeps offering it as the only
 // second worker that the jobs can get.
 func TestRestOfTheOnlyBorrowedWorkerEndsEarly(t *testing.T) {
+	soaktest.SkipShort(t)
 	withLender(t, defaultConfig, func(u *testCluster, owner, lender *testMember) {
 		t := u.t
 		var stall atomic.Bool
@@ -224,6 +226,7 @@ func TestTasksStayWhileEveryWorkerDownloads(t *testing.T) {
 }
 
 func TestSlowSourceCausesFewSpares(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)

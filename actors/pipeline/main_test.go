@@ -9,6 +9,6 @@ import (
 // TestMain runs fewer cases of each property test outside soak runs, because each case replays a pipeline's
 // history after every command.
 func TestMain(m *testing.M) {
-	soaktest.SetRapidChecks(5, 25, 100)
+	soaktest.SetRapidChecks(5, 10, 100)
 	m.Run()
 }

@@ -283,7 +283,7 @@ func (w *sampledWorld) finish(p *eventv1.PipelineSpec, inputs int) {
 
 func TestNoLieOfACaughtWorkerReachesTheOutput(t *testing.T) {
 	seen := map[string]int{}
-	for seed := range soaktest.Size[uint64](200, 1000, 20_000) {
+	for seed := range soaktest.Size[uint64](100, 300, 20_000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		ok := t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			w := &sampledWorld{

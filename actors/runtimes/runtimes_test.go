@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/runtimes"
 	"github.com/shardy-network/orchestrator/actors/story"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -26,6 +27,7 @@ func TestRuntimeIsAddedOnceAndCanBeReplaced(t *testing.T) {
 }
 
 func TestFullDeploymentOnlyReplacesRuntimes(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := story.Of(t, &runtimes.EntityType, actors.RuntimesAddress.ID)
 	for i := range runtimes.MaxRuntimes {
 		r := runtime(fmt.Sprint("r", i), "1")

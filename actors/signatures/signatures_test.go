@@ -80,6 +80,7 @@ func TestSmallOrdersAsInTheStandardLibrary(t *testing.T) {
 }
 
 func TestChangedSignaturesAsInTheStandardLibrary(t *testing.T) {
+	soaktest.SkipShort(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	seed, text := make([]byte, ed25519.SeedSize), make([]byte, 100)
 	for i := range 300 {

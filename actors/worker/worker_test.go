@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -226,6 +227,7 @@ func TestAbsurdProfileIsRejectedOnce(t *testing.T) {
 }
 
 func TestNameStaysHiddenUntilItIsShown(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := admitted(t)
 	s.When(&eventv1.ModerateName{}).Nothing()
 	s.When(&eventv1.ModerateName{Hidden: true}).ThenTypes("WorkerNameModerated")

@@ -14,6 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -115,6 +116,7 @@ func dial(t *testing.T, c *fakeJobService) *load {
 }
 
 func TestClientBatchesQueuedJobs(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, early := range []bool{true, false} {
 		c := &fakeJobService{early: early, hold: make(chan struct{})}
 		l := dial(t, c)

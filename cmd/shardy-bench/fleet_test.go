@@ -102,6 +102,7 @@ func TestArrivingWorkersAreBenchmarkedAndRunBothPipelines(t *testing.T) {
 
 // TestCountdownResultMatchesModule checks that the referee confirms an honest worker's result.
 func TestCountdownResultMatchesModule(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, w := range []workload{
 		{size: headSize, task: time.Millisecond, fuelScale: 1},
 		{size: maxChunkSize, task: 10 * time.Second, fuelScale: 1},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // delayedVerifier verifies every job after a fixed delay.
@@ -55,6 +56,7 @@ func TestClosedLoopKeepsItsWindow(t *testing.T) {
 }
 
 func TestOpenLoopHoldsItsRateAndCountsFromTheSchedule(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, uniform := range []bool{true, false} {
 		bubbletest.Run(t, func(t *testing.T) {
 			p := &delayedVerifier{after: 50 * time.Millisecond}

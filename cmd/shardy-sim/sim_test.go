@@ -32,7 +32,8 @@ func TestAllowanceBoundsWrongResults(t *testing.T) {
 	soaktest.SkipShort(t)
 	const promised = 20_000
 	chosen := soaktest.Size("", "votes,allowance", "votes,allowance,allowance in turn,known workers")
-	b := simulate(t, "-jobs", "2000", "-workers", "200", "-share", "0.3,1", "-max-wrong-per-million", "20000", "-rules", chosen)
+	jobs := soaktest.Size("", "1000", "2000")
+	b := simulate(t, "-jobs", jobs, "-workers", "200", "-share", "0.3,1", "-max-wrong-per-million", "20000", "-rules", chosen)
 	beaten := 0
 	for _, r := range b.Rows {
 		switch {
@@ -56,7 +57,7 @@ func TestAllowanceBoundsWrongResults(t *testing.T) {
 }
 
 func TestEqualSeedsGiveEqualTables(t *testing.T) {
-	args := []string{"-jobs", soaktest.Size("100", "200", "1500"), "-workers", "50", "-share", "0.2", "-attacks", "always,flapping"}
+	args := []string{"-jobs", soaktest.Size("30", "100", "1500"), "-workers", "50", "-share", "0.2", "-attacks", "always,flapping"}
 	one, two := simulate(t, args...), simulate(t, append(args, "-parallel", "1")...)
 	if !slices.Equal(one.Rows, two.Rows) {
 		t.Errorf("%+v\n%+v", one.Rows, two.Rows)

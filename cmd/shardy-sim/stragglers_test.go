@@ -27,7 +27,7 @@ func TestStalledWorkersHardlyDelayARun(t *testing.T) {
 // Both runs of a pair have the same seed, so they differ only in what the rule changes.
 func TestStragglerRuleGivesColludersNoAdvantage(t *testing.T) {
 	for _, timing := range []timing{ordinary, instant, stalls} {
-		s, jobs := scene{workload: workloads[1], share: 0.3, timing: timing}, soaktest.Size(200, 1000, 20_000)
+		s, jobs := scene{workload: workloads[1], share: 0.3, timing: timing}, soaktest.Size(200, 500, 20_000)
 		off := runScene(t, s, jobs)
 		s.bypass = true
 		on := runScene(t, s, jobs)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -96,6 +97,7 @@ func awaitOperators(t *testing.T, want ...string) limits.Report {
 }
 
 func TestSecondCommandAddsItsOperatorToTheRunningWorker(t *testing.T) {
+	soaktest.SkipShort(t)
 	privateHome(t)
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
@@ -222,6 +224,7 @@ func awaitCode(t *testing.T, args string, code int) {
 }
 
 func TestPauseCoversAllWorkersWithTheSameSettings(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, file := range map[string]string{
 		"after a kill":      "shardy/worker.settings.json.workers/killed.json",
 		"unwritable roster": "shardy/worker.settings.json.workers",

@@ -18,6 +18,7 @@ import (
 // TestSecretsSuitEventStoreDB runs secrets.sh, and checks the files that kurrentdb.yaml gives each
 // node against the conditions without which EventStoreDB 24.10.14 does not form a cluster.
 func TestSecretsSuitEventStoreDB(t *testing.T) {
+	soaktest.SkipShort(t)
 	soaktest.Need(t, soaktest.Programs("openssl"))
 	t.Parallel()
 	docs, err := filepath.Abs(filepath.Join("..", "..", "docs", "cluster"))

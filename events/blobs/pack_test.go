@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/saved"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // plainLog hides the optional interfaces of a log, as EventStoreDB has none of them.
@@ -87,6 +88,7 @@ func onDisk(t *testing.T, dir string, b events.Blob) bool {
 }
 
 func TestSmallBlobsShareObjectsThatOtherProcessesFind(t *testing.T) {
+	soaktest.SkipShort(t)
 	dir, log := t.TempDir(), plainLog{memlog.New()}
 	writer, reader := openPacking(t, dir, Options{Log: log}), openPacking(t, dir, Options{Log: log})
 	tiny, large := numbered(0, 10_000, 16), numbered(0, 200, events.MaxStagedBytes)

@@ -206,6 +206,7 @@ func TestSweep(t *testing.T) {
 }
 
 func TestConcurrentPutsOfSameBlob(t *testing.T) {
+	soaktest.SkipShort(t)
 	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		stop := make(chan struct{})

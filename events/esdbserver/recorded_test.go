@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestRecordedAnswers compares the server's answers with those of EventStoreDB 24.10.14. Each line
@@ -23,6 +24,7 @@ import (
 // answer in each state of a stream. An append names its batch, its number of events and its
 // expectation; appends of the same batch have the same event IDs.
 func TestRecordedAnswers(t *testing.T) {
+	soaktest.SkipShort(t)
 	text, err := os.ReadFile("testdata/recorded.jsonl")
 	if err != nil {
 		t.Fatal(err)

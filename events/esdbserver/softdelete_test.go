@@ -12,11 +12,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestRepeatedAppendIsNeverWrittenTwice mixes appends to one or two streams, their retries, deletes,
 // new metadata and restarts. A retry may be refused, but if it succeeds it has the first result.
 func TestRepeatedAppendIsNeverWrittenTwice(t *testing.T) {
+	soaktest.SkipShort(t)
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			mem, dir := memlog.New(), t.TempDir()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func testAtomic(t *testing.T, l events.Log) {
@@ -152,7 +153,7 @@ func testModel(t *testing.T, l events.Log) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	streams := map[string][]events.Draft{}
-	for range 300 {
+	for range soaktest.Size(50, 100, 300) {
 		name := fmt.Sprintf("m-%d", rng.IntN(6))
 		have := uint64(len(streams[name]))
 		evs := make([]events.Draft, 1+rng.IntN(3))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func testSpans(t *testing.T, l events.Log) {
@@ -109,7 +110,8 @@ func testFilters(t *testing.T, l events.Log) {
 // testTailCatchUp runs several tails during concurrent appends. Each must see every event once and
 // in order.
 func testTailCatchUp(t *testing.T, l events.Log) {
-	const writers, each, tails = 8, 150, 4
+	const writers, tails = 8, 4
+	each := soaktest.Size(20, 50, 150)
 	mustAppend(t, l, "before", events.Absent, Draft("B"))
 	ctx := timeoutCtx(t)
 	start, err := l.Head(ctx)

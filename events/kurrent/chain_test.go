@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -191,6 +192,7 @@ func TestChainsThatAreTooLargeAreRefused(t *testing.T) {
 // TestChainsAcrossBrokenConnections cuts the connection again and again while batches are in
 // flight. Each chain alternates between two streams, and the log must have it in exactly that order.
 func TestChainsAcrossBrokenConnections(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	const batches, chains, perChain = 60, 4, 20
 	s := servePebble(t)

@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestOpenWaitsForANewCluster(t *testing.T) {
@@ -85,6 +86,7 @@ func TestMissingPermissionNamesTheGroup(t *testing.T) {
 }
 
 func TestReadsSeeAppendsWithEveryNodePreference(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, preference := range []string{"follower", "random", "readOnlyReplica"} {
 		for _, way := range []string{"all seeds", "a follower"} {
 			t.Run(preference+"/"+way, func(t *testing.T) {

@@ -10,9 +10,11 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestConflictWithRevisionThatCannotBeReadYet(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, c := range map[string]struct {
 		delay time.Duration
 		own   bool // whether the unreadable events are those of an earlier attempt

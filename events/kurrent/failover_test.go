@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // recovery is the longest time from an election until a Log works again.
@@ -165,6 +166,7 @@ func (ld *load) finish(t *testing.T, c *kurrenttest.Cluster, f *follower) {
 // TestFailoverUnderLoad loses the leader twice, each time with appends that are written but not yet
 // acknowledged.
 func TestFailoverUnderLoad(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, fault := range leaderFaults {
 		for way, uri := range clusterURIs {
 			seed := uint64(len(name) + 16*len(way))
@@ -221,6 +223,7 @@ func TestIdleLogFollowsTheLeader(t *testing.T) {
 // TestFailedGossipCallDoesNotDelayFailover holds so many elections that, after some of them, the
 // only follower fails the gossip call in which it would have named the new leader.
 func TestFailedGossipCallDoesNotDelayFailover(t *testing.T) {
+	soaktest.SkipShort(t)
 	const gossipInterval = 250 * time.Millisecond
 	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})

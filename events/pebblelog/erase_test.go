@@ -21,6 +21,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // randomBlob returns content that does not compress, and can therefore be found in files.
@@ -102,6 +103,7 @@ func archiveAll(t *testing.T, l *Log) {
 }
 
 func TestEraseReachesLinkedArchivesButNotBackups(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	rng, dir, elsewhere, backup := rand.New(rand.NewPCG(1, 1)), t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "copy")
 	secret, kept := randomBlob(rng, 100), randomBlob(rng, 100)

@@ -166,7 +166,7 @@ func (m *erasureModel) fill() {
 
 func TestErasureModel(t *testing.T) {
 	t.Parallel()
-	for seed := range soaktest.Size[uint64](4, 10, 100) {
+	for seed := range soaktest.Size[uint64](2, 6, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newErasureModel(t, seed, seed%2 == 1)
 			for range 40 {
@@ -199,6 +199,7 @@ func TestErasureModel(t *testing.T) {
 }
 
 func TestErasureSurvivesACrashAtEveryWrite(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	step := soaktest.Size[int64](23, 5, 1)
 	for _, legacy := range []bool{false, true} {
@@ -215,6 +216,7 @@ func TestErasureSurvivesACrashAtEveryWrite(t *testing.T) {
 
 // TestErasureReportsEveryFailedWrite checks that an erasure which returns nil is complete, and that any other can be repeated.
 func TestErasureReportsEveryFailedWrite(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	step := soaktest.Size[int64](23, 5, 1)
 	for _, legacy := range []bool{false, true} {

@@ -74,7 +74,7 @@ func appendWithBlobs(ctx context.Context, l *Log, n int) (acked int, err error) 
 func TestEveryWriteMayFail(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	step := soaktest.Size[int64](197, 67, 23)
+	step := soaktest.Size[int64](197, 131, 23)
 	healthy := newFaultyDisk(vfs.NewCrashableMem(), 0, true)
 	fillAndCrash(t, healthy, appendsPerRun)
 	writes := healthy.writes.Load()
@@ -160,7 +160,7 @@ func afterPowerLoss(t *testing.T, fs vfs.FS, acked int) {
 func TestManifestWriteMayFail(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	for at := range soaktest.Size[int64](8, 8, 16) {
+	for at := range soaktest.Size[int64](4, 4, 16) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			t.Parallel()
 			disk := &faultyDisk{mem: vfs.NewCrashableMem(), at: at}

@@ -103,7 +103,7 @@ func TestOpenRejectsLostLastSegment(t *testing.T) {
 func TestMatchesMemlog(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	for seed := range soaktest.Size[uint64](2, 2, 8) {
+	for seed := range soaktest.Size[uint64](1, 1, 8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := &modelTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), fs: vfs.NewCrashableMem(), dir: "log", model: memlog.New()}
 			w.open()

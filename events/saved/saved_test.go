@@ -23,6 +23,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func must(t testing.TB, err error) {
@@ -223,6 +224,7 @@ func TestTableThatIsRemovedWhileOpenIsNotSavedInPart(t *testing.T) {
 
 // The disk becomes full at each write of a save in turn.
 func TestTableAnswersOnFullDisk(t *testing.T) {
+	soaktest.SkipShort(t)
 	for allowed, filled := int64(0), true; filled; allowed++ {
 		var left atomic.Int64
 		left.Store(math.MaxInt64)

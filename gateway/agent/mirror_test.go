@@ -20,6 +20,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A fakeSource serves a blob in virtual time.
@@ -74,6 +75,7 @@ func (b *fakeBody) Read(p []byte) (int, error) {
 }
 
 func TestDownloadFallsBackFromAMirror(t *testing.T) {
+	soaktest.SkipShort(t)
 	const size = 4_000_000
 	data := bytes.Repeat([]byte("0123456789"), size/10)
 	for name, c := range map[string]struct {

@@ -41,7 +41,10 @@ for (const c of cases) {
 }
 `
 
-func TestSharedDebtCases(t *testing.T) { runInNode(t, debtScript) }
+func TestSharedDebtCases(t *testing.T) {
+	soaktest.SkipShort(t)
+	runInNode(t, debtScript)
+}
 
 // payoutScript counts the different transactions that a sequence of payouts submits.
 const payoutScript = `

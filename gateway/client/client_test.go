@@ -20,6 +20,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
@@ -123,6 +124,7 @@ func mustEcho(t *testing.T, c *client.Client, spec *eventv1.PipelineSpec, inputs
 }
 
 func TestSecondRunSendsOnlyTheChangedChunk(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, test := range []struct {
 		chunks, size int
 		earlier      bool
@@ -141,6 +143,7 @@ func TestSecondRunSendsOnlyTheChangedChunk(t *testing.T) {
 }
 
 func TestRepeatedRequestMatchesByContent(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, chunks := range []int{3, 50} { // one part, and several
 		for _, earlier := range []bool{false, true} {
 			l := &link{earlier: earlier}

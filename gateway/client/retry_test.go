@@ -13,6 +13,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -133,6 +134,7 @@ func duringElection(t *testing.T, lasts, timeout time.Duration, check func(t *te
 }
 
 func TestCallsResumePromptlyAfterAnElection(t *testing.T) {
+	soaktest.SkipShort(t)
 	duringElection(t, 5*time.Second, time.Hour, func(t *testing.T, e *election, took time.Duration, err error) {
 		if err != nil || took > e.lasts+250*time.Millisecond || len(e.messages) != 2 ||
 			!strings.Contains(e.messages[0], "no leader") || !strings.Contains(e.messages[1], "available again after 5s") {
@@ -142,6 +144,7 @@ func TestCallsResumePromptlyAfterAnElection(t *testing.T) {
 }
 
 func TestCallsGiveUpAfterThirtySeconds(t *testing.T) {
+	soaktest.SkipShort(t)
 	duringElection(t, time.Hour, 100*time.Second, func(t *testing.T, e *election, took time.Duration, err error) {
 		if connect.CodeOf(err) != connect.CodeUnavailable || took.Truncate(time.Second) != retryTimeout {
 			t.Errorf("%v after %s", err, took)
@@ -194,6 +197,7 @@ func TestSilentMemberIsRetriedIfTheOtherIsDown(t *testing.T) {
 }
 
 func TestTransfersOfAServedClientOutlastALongOutage(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, name := range []string{"upload", "stream"} {
 		bubbletest.Run(t, func(t *testing.T) {
 			e := &election{err: errLogDown}

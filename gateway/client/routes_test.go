@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
@@ -19,6 +20,7 @@ import (
 
 // The API and the dashboard share one mux, on which a route of the former would hide one of the latter.
 func TestOutputIsServedByTheAPIAndByTheDashboard(t *testing.T) {
+	soaktest.SkipShort(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	must := func(err error) {

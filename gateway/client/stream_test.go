@@ -13,6 +13,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -38,6 +39,7 @@ func downloadFrom(t *testing.T, addresses []string, serve func(call int, out *ou
 }
 
 func TestDownloadWithoutProgressBacksOffAndGivesUp(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, addresses := range [][]string{{"http://anna.invalid"}, {"http://anna.invalid", "http://bert.invalid"}} {
 		for _, data := range []string{"", "the same first part"} {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -119,6 +121,7 @@ func resultsFrom(t *testing.T, addresses []string, serve func(call int, out *res
 }
 
 func TestResultsWithoutProgressBackOffAndGiveUp(t *testing.T) {
+	soaktest.SkipShort(t)
 	typed := connect.NewError(connect.CodeUnavailable, errStoreDown.Unwrap())
 	info, err := connect.NewErrorDetail(&errdetails.ErrorInfo{Reason: "UNAVAILABLE"})
 	if err != nil {

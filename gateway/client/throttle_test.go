@@ -9,11 +9,13 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var errRate = serverError(connect.CodeResourceExhausted, "RATE", nil)
 
 func TestRateLimitIsNotAnOutage(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, call := range retriedCalls {
 		for addresses := 1; addresses <= 2; addresses++ {
 			for _, reason := range []string{"RATE", "BUSY", "STREAMS"} {
@@ -32,6 +34,7 @@ func TestRateLimitIsNotAnOutage(t *testing.T) {
 }
 
 func TestWaitForARateLimitEnds(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, call := range retriedCalls {
 		bubbletest.Run(t, func(t *testing.T) {
 			e := &election{err: errRate, lasts: time.Hour}

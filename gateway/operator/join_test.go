@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -62,6 +63,7 @@ func TestJoinBlobsUsesOnlyTheCallersContent(t *testing.T) {
 }
 
 func TestJoinBlobsLimits(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	page := strings.Repeat("x", operator.MaxBlobBytes/operator.MaxInputs)
 	mustPut(t, dial(w, "alice"), page)

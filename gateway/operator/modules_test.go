@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -106,6 +107,7 @@ func TestClientSeesOnlyItsOwnCanaryFuel(t *testing.T) {
 }
 
 func TestOnlyStaffMaySendModuleOfARuntimesSize(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := startWithTrial(t, func(string) (int, error) { return 1, nil })
 	large := &operatorv1.AdmitModuleRequest{Module: make([]byte, 55<<20)}
 	for token, want := range map[string]string{"alice": "must be 1 byte to 32 MiB long", "ops": "wasm: "} {

@@ -6,10 +6,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestOutputCursorKeepsFewOutputsBehindALateChunk(t *testing.T) {
+	soaktest.SkipShort(t)
 	const chunks, perFact = 3*maxEarlyOutputs + 500, 1000
 	log := memlog.New()
 	defer log.Close()

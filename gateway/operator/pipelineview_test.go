@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -153,6 +154,7 @@ func drivePipeline(t *testing.T, log *memlog.Log, seed uint64, seen map[string]i
 
 // The API folds a pipeline's facts for one pipeline, and the read model folds them again for the lists.
 func TestViewAndReadModelAgreeWithThePipeline(t *testing.T) {
+	soaktest.SkipShort(t)
 	log := memlog.New()
 	defer log.Close()
 	model, err := readmodel.Open(t.Context(), "", log, readmodel.Options{Logger: slog.New(slog.DiscardHandler)})

@@ -7,12 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func TestResumptionDiscardsAllOfItsDeadLetters(t *testing.T) {
+	soaktest.SkipShort(t)
 	const chunks = 1030 // exceeds the commands that a pipeline may have in flight
 	w := operatortest.Start(t, configWithTokens())
 	w.Do(operatortest.Trap)

@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
@@ -167,6 +168,7 @@ func TestEventsShowNoTokenHash(t *testing.T) {
 }
 
 func TestSetTokensUnderLoad(t *testing.T) {
+	soaktest.SkipShort(t)
 	w, all := operatortest.Start(t, configWithTokens()), configWithTokens().Tokens
 	kept, removed, changed := openWatch(t, w, "ops"), openWatch(t, w, "bob"), openWatch(t, w, "eye")
 	var wg sync.WaitGroup

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -210,6 +211,7 @@ func TestCorrectionOfPaymentInFlight(t *testing.T) {
 }
 
 func TestLargePipelineIsHeldOnDiskAndPaidOnceAcrossCrashes(t *testing.T) {
+	soaktest.SkipShort(t)
 	const jobs = 3*512 + 10
 	sc := newBoundedScene(t, nil)
 	sc.holdMany(jobs)
@@ -236,6 +238,7 @@ func TestLargePipelineIsHeldOnDiskAndPaidOnceAcrossCrashes(t *testing.T) {
 }
 
 func TestLargePipelineDoesNotDelayOtherPayments(t *testing.T) {
+	soaktest.SkipShort(t)
 	sc := newBoundedScene(t, nil)
 	sc.holdMany(maxWaiting + 10)
 	sc.write("pipeline-p", &eventv1.PipelineCompleted{})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -117,6 +118,7 @@ func answers(t *testing.T, x *Index, r *eventv1.DeletionRequested) (Plan, string
 }
 
 func TestRestartsChangeNoAnswer(t *testing.T) {
+	soaktest.SkipShort(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	x := newFixture(t)
 	dir := filepath.Join(t.TempDir(), "holdings")

@@ -27,6 +27,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/manifest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -204,6 +205,7 @@ func (f *fleet) wantCleanAudit(content audit.Blobs) {
 }
 
 func TestStoredStatesDoNotGrowWithSegments(t *testing.T) {
+	soaktest.SkipShort(t)
 	const chunks, few = 20, 1000
 	runFleet(t, uint64(*manySegments/chunks+2), func(t *testing.T, f *fleet) {
 		f.submitChains(chunks, f.length)

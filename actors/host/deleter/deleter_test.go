@@ -111,6 +111,7 @@ func interleave(t *testing.T, prepare func(*member) func() error, at string, sto
 
 // TestDeletionContinuesAfterCrash stops the process before each of a deletion's commands.
 func TestDeletionContinuesAfterCrash(t *testing.T) {
+	soaktest.SkipShort(t)
 	for crashAt, finished := 0, false; !finished; crashAt++ {
 		bubbletest.Run(t, func(t *testing.T) {
 			w := newWorld(t)
@@ -149,6 +150,7 @@ func TestDeletionContinuesAfterCrash(t *testing.T) {
 
 // TestTruncatedListIsCompleted also covers chunks that never became jobs, which only their manifest names.
 func TestTruncatedListIsCompleted(t *testing.T) {
+	soaktest.SkipShort(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.turns = make(chan struct{})

@@ -7,12 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // TestChoiceIsSecret checks that the requested share of jobs is selected, and that different keys
 // select independently.
 func TestChoiceIsSecret(t *testing.T) {
+	soaktest.SkipShort(t)
 	one, two := NewKey([]byte("one")), NewKey([]byte("two"))
 	const n, share = 100_000, 10_000
 	var byOne, byTwo, both int

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -55,6 +56,7 @@ func (u *unacknowledged) Tell(to actors.Address, cmd *eventv1.Command, done func
 }
 
 func TestSubmissionThatFailedAfterItsWriteRunsOnce(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	host := new(unacknowledged)
 	s := scriptWith(t, func(d *operator.Deps) { host.Orchestrator, d.Orchestrator = d.Orchestrator, host })
@@ -161,6 +163,7 @@ func TestTailAfterAPositionNeedsNoStatus(t *testing.T) {
 }
 
 func TestCommandsWaitForTheLog(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var log *eventstest.Faults
 	s := scriptWith(t, func(d *operator.Deps) {

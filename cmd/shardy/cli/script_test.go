@@ -338,6 +338,7 @@ func returnOutOfFuel(w *operatortest.World, t actors.Task) {
 
 // computeInSandbox returns an Answer that runs each task's module on its input.
 func computeInSandbox(t *testing.T) operatortest.Answer {
+	cache := soaktest.CodeCache(t)
 	var mu sync.Mutex
 	var box *sandbox.Sandbox // The compile timeout is long because the race detector slows compilation many times over.
 	return func(w *operatortest.World, task actors.Task) {
@@ -345,7 +346,7 @@ func computeInSandbox(t *testing.T) operatortest.Answer {
 		defer mu.Unlock()
 		var err error
 		if box == nil {
-			if box, err = sandbox.New(sandbox.Config{CompileTimeout: 2 * time.Minute}); err != nil {
+			if box, err = sandbox.New(sandbox.Config{CompileTimeout: 2 * time.Minute, CacheDir: cache}); err != nil {
 				t.Error(err)
 				return
 			}

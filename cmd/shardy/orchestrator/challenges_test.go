@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -28,6 +29,7 @@ func newTestChallenges(t testing.TB) (*challenges, *blobs.Store) {
 }
 
 func TestModuleGivesTheExpectedAnswerAndFuel(t *testing.T) {
+	soaktest.SkipShort(t)
 	c, bucket := newTestChallenges(t)
 	box, err := sandbox.New(sandbox.Config{MaxModuleMemory: 64 << 20})
 	if err != nil {

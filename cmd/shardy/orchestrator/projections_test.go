@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -41,6 +42,7 @@ func (l *countingLog) ReadAll(
 }
 
 func TestStartReadsOnlyWhatItLacks(t *testing.T) {
+	soaktest.SkipShort(t)
 	const many = 30_000
 	must := func(err error) {
 		t.Helper()

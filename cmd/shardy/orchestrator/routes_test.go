@@ -19,6 +19,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -147,6 +148,7 @@ func (c stalledClient) Write(p []byte) (int, error) {
 }
 
 func TestStalledClientsAffectOnlyTheirOwnAddress(t *testing.T) {
+	soaktest.SkipShort(t)
 	const perAddress = 512
 	handler := newPublicOrchestrator(t).server.Handler
 	request := func(path, address string) *http.Request {

@@ -63,7 +63,8 @@ func TestMeteredProgramsComputeTheSame(t *testing.T) {
 	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
 	diverged := 0
-	for seed := range uint64(60) {
+	seeds := soaktest.Size[uint64](0, 20, 60)
+	for seed := range seeds {
 		module, input := randomProgram(rand.New(rand.NewPCG(seed, 3)))
 		want, err := s.Run(t.Context(), Task{Module: load(t, s, module), Input: input, Unmetered: true})
 		if err != nil || want.Status != OK {
@@ -81,7 +82,7 @@ func TestMeteredProgramsComputeTheSame(t *testing.T) {
 			diverged++
 		}
 	}
-	t.Logf("without canonical NaNs the engines disagree on %d of 60 programs", diverged)
+	t.Logf("without canonical NaNs the engines disagree on %d of %d programs", diverged, seeds)
 	if diverged == 0 && runtime.GOARCH == "amd64" {
 		t.Error("no program diverged without canonical NaNs, so the programs do not exercise them")
 	}

@@ -178,6 +178,7 @@ func (g *thrower) program() (program []byte, cause string) {
 }
 
 func TestLoweredExceptionsTakeThePathOfTheModel(t *testing.T) {
+	soaktest.SkipShort(t)
 	soaktest.SkipRace(t)
 	t.Parallel()
 	s := open(t, Config{})

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
 func TestFallbackIsLoggedOnceForAllSandboxes(t *testing.T) {
+	soaktest.SkipShort(t)
 	known := networkModule(t)
 	other, _, _ := wasm.Reusable(known, wasm.Limits{}) // This adds a function.
 	var text strings.Builder
@@ -32,6 +34,7 @@ func TestFallbackIsLoggedOnceForAllSandboxes(t *testing.T) {
 }
 
 func TestEngineReportsNaNs(t *testing.T) {
+	soaktest.SkipShort(t)
 	c := newComparison(t)
 	const softmax, nan = 5, 0x7fc00000
 	plan := testPlan(softmax, 1, rand.New(rand.NewPCG(1, 1)), func(int, []int) {})

@@ -179,7 +179,7 @@ func TestKernelSamples(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
-	for seed := range soaktest.Size[uint64](3, 40, 150) {
+	for seed := range soaktest.Size[uint64](3, 15, 150) {
 		k, input := wgsl.Sample(seed)
 		checkMeteredTwin(t, s, k, input, runTwin(t, s, k, input))
 	}

@@ -91,7 +91,7 @@ func TestLinkedGo(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	program := goProgram(t, "deep")
-	s := open(t, Config{})
+	s := open(t, Config{CacheDir: soaktest.CodeCache(t)})
 	intervals := []uint32{12}
 	if soaktest.Enabled() { // TestLinkedFuel always runs this program with the default
 		intervals = append(intervals, link.DefaultTurn)
@@ -145,7 +145,7 @@ func TestLinkedFiles(t *testing.T) {
 	for _, f := range long {
 		every.WriteString(f.Name + " 1\n")
 	}
-	s := open(t, Config{})
+	s := open(t, Config{CacheDir: soaktest.CodeCache(t)})
 	for _, c := range []struct {
 		name     string
 		program  func(*testing.T) []byte
@@ -229,7 +229,7 @@ func TestLinkedSharedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, name, loads := open(t, Config{CacheDir: t.TempDir()}), wasm.Name(form.Metered), 0 // the cache saves the second child a compilation
+	s, name, loads := open(t, Config{CacheDir: soaktest.CodeCache(t)}), wasm.Name(form.Metered), 0
 	if err := s.Load(t.Context(), name, form.Metered); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestMain lets the test binary act as a sandbox's child process, as main does in the real binary.
@@ -22,6 +23,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "sandbox-parent" {
 		parent()
 	}
+	soaktest.SetRapidChecks(25, 25, 100)
 	code := 0
 	for _, testEngine = range Engines() {
 		fmt.Println("engine:", testEngine)

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
@@ -139,11 +140,9 @@ func (c *comparison) try(t *testing.T, seed uint64, mode, argument uint8, value 
 }
 
 func TestNativeStepsEqualTheModule(t *testing.T) {
+	soaktest.SkipShort(t)
 	c := newComparison(t)
-	rounds := 60
-	if testing.Short() {
-		rounds = 8
-	}
+	rounds := soaktest.Size(0, 20, 60)
 	runner := c.engines[1].modules[c.name].steps
 	for i, code := range stepCodes {
 		runner.Replaced = 0
@@ -157,10 +156,11 @@ func TestNativeStepsEqualTheModule(t *testing.T) {
 }
 
 func FuzzNativeSteps(f *testing.F) {
+	soaktest.SkipShort(f)
 	c := newComparison(f)
 	values := []uint32{0, 1, 12, planWorkAt - 1, planWords - 17, 1 << 16, 1 << 29, 1 << 30, 1 << 31, 1<<32 - 1, 0x7fc00001}
 	random := rand.New(rand.NewPCG(1, 2))
-	for seed := range uint64(100) {
+	for seed := range soaktest.Size[uint64](0, 30, 100) {
 		f.Add(seed, uint8(1+random.IntN(5)), uint8(random.Uint32()), values[random.IntN(len(values))])
 	}
 	f.Fuzz(func(t *testing.T, seed uint64, mode, argument uint8, value uint32) {

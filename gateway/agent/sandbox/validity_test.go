@@ -58,6 +58,7 @@ func isBeyondAdmission(err error) bool {
 }
 
 func TestAdmissionValidatesAsTheSpecification(t *testing.T) {
+	soaktest.SkipShort(t)
 	soaktest.SkipRace(t)
 	t.Parallel()
 	counts := map[bool]int{}

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // weightReader returns a plan whose result is three of its weights: before, in and after the pages that can be kept.
@@ -56,6 +58,7 @@ func TestKeptWeightsFollowTheSharedData(t *testing.T) {
 
 // This module copies a plan of its own over the shared one.
 func TestTaskThatWritesToKeptWeightsIsRepeated(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := open(t, Config{})
 	name := load(t, s, networkModuleFor(t, weightReader(7)))
 	first := s.child

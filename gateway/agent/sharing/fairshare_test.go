@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const (
@@ -63,6 +65,7 @@ func (p *project) request(cores int, now time.Duration) {
 }
 
 func TestSharesHoldAndTasksStartSoon(t *testing.T) {
+	soaktest.SkipShort(t)
 	const long = 4 * time.Second
 	for name, projects := range map[string][]project{
 		"long":      {{share: 9, length: long}, {share: 1, length: long}},

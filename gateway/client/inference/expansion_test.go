@@ -8,11 +8,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
 // Each network derives a square from constants of one side's length, and returns its last row's element x.
 func TestHugeConstantsAreLeftToWorkers(t *testing.T) {
+	soaktest.SkipShort(t)
 	const side, column = 2100, 7
 	var r Runner
 	defer r.Close()

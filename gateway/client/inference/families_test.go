@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 )
@@ -76,6 +77,7 @@ func readFamilies(t *testing.T) (all []family) {
 
 // TestFamilies takes each family from its input file to the JSON results, without an orchestrator.
 func TestFamilies(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := newFamilyWorker(t)
 	for _, f := range readFamilies(t) {
 		t.Run(f.name, func(t *testing.T) {

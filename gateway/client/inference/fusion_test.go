@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
@@ -23,6 +24,7 @@ func sameFloat(x, y float32) bool {
 // A chain of operations with constants gives the same bits as the operations one by one, whichever
 // of them the planner fuses with each other or with a preceding matrix product.
 func TestFusionKeepsResults(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -75,6 +77,7 @@ func TestFusionKeepsResults(t *testing.T) {
 
 // A factor is not folded into a convolution whose bias cancels a large input.
 func TestStandardizationAfterConvolution(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -92,6 +95,7 @@ func TestStandardizationAfterConvolution(t *testing.T) {
 
 // The error is relative, so it must also be small near the zeros of the sine and cosine.
 func TestFunctionsAreAccurateForAllMagnitudes(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()

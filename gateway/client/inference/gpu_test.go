@@ -79,6 +79,7 @@ func TestKernelMatchesProgram(t *testing.T) {
 
 // Operators that cannot overflow are computed on quantised values by a kernel too.
 func TestKernelClampsAndWidensBytes(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {

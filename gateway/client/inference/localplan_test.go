@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
@@ -54,6 +55,7 @@ var lookUpIfPositive = onnxtest.Graph{
 }
 
 func TestResults(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -105,6 +107,7 @@ func TestResults(t *testing.T) {
 }
 
 func TestFailureNamesSampleAndNode(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -130,6 +133,7 @@ func TestBranchStaysInOneStage(t *testing.T) {
 
 // Programs that call plan.Make send and receive every number as float32.
 func TestMakeKeepsFloat32Ports(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	m, err := onnx.Read(onnxtest.Graph{
 		Inputs: infertest.Ports{int64Port("x", 2)}, Outputs: infertest.Ports{int64Port("y")},

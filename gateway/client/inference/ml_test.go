@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
@@ -110,6 +111,7 @@ func TestTreeBranches(t *testing.T) {
 }
 
 func TestModelsOfTables(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -201,6 +203,7 @@ func TestModelsOfTables(t *testing.T) {
 
 // The body is the one that skl2onnx exports for nearest neighbours.
 func TestScanOverTrainingRowsIsNotUnrolled(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()

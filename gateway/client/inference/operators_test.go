@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
@@ -47,6 +48,7 @@ func intScalar(n int64) onnxtest.Tensor { return onnxtest.Tensor{Ints: []int64{n
 
 // These cases are not among the conformance tests that Debian provides, and need no Python.
 func TestOperatorResults(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -162,6 +164,7 @@ func TestOperatorResults(t *testing.T) {
 
 // A fault in the network is refused at planning time, and one in a sample when that is computed.
 func TestOperatorErrors(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()

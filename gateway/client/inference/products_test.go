@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
@@ -97,6 +98,7 @@ func randomFloats(n int, draw func() float64) []float32 {
 // Each of three samples is convolved as defined. The second has an infinite and a huge input, which
 // must affect only the outputs that depend on them.
 func TestConvolutions(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()
@@ -124,6 +126,7 @@ func TestConvolutions(t *testing.T) {
 }
 
 func TestQuantizedConvolutionsAreExact(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var r Runner
 	defer r.Close()

@@ -118,6 +118,7 @@ func TestEarlierOrchestratorNeedsTwoCopies(t *testing.T) {
 
 // If stages would pass too much data to each other, the refusal names the memory with which the network runs.
 func TestRefusalNamesSufficientMemory(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	const rows, width = 2100, 2100 // 17 MiB for each weight, and for each intermediate result
 	w := onnxtest.Floats([]int{width, width}, make([]float32, width*width)...)

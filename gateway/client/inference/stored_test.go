@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/infertest"
 )
 
@@ -109,6 +110,7 @@ func checkParts(t *testing.T, p *plan.Plan) {
 }
 
 func TestProductsGiveSameBitsWithWeightsInAnyForm(t *testing.T) {
+	soaktest.SkipShort(t)
 	const quantize = "q# unused# z# = DynamicQuantizeLinear x; "
 	const toFloat = "; y# = Cast sums# to=1"
 	matrix := []int{131, 134}
@@ -237,6 +239,7 @@ func TestTablesKeepTheirType(t *testing.T) {
 }
 
 func TestTableExtendsOverStages(t *testing.T) {
+	soaktest.SkipShort(t)
 	const rows, columns = 9 << 10, 1 << 10 // One stage exceeds maxInline.
 	g := tableNetwork(onnx.Float32, rows, columns, "y = Gather w ids")
 	ids := []int64{rows - 1, 0, 1023, 1024, 3071, 3072, 5000, 0}

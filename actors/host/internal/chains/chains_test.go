@@ -1,6 +1,7 @@
 package chains_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"strings"
@@ -47,6 +48,7 @@ func (w *world) wantResult(id, want string) {
 }
 
 func TestOnlyTheFirstWrongSegmentIsBlamed(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, lie := range lies {
 		for _, refereeTime := range []time.Duration{segmentTime / 4, 2 * segmentTime} {
 			t.Run(fmt.Sprint(name, "/", refereeTime), func(t *testing.T) {
@@ -298,7 +300,7 @@ func TestCancellationEndsTheSegment(t *testing.T) {
 	})
 }
 
-var runs = flag.Int("runs", 25, "the number of runs for each attack on the statement")
+var runs = flag.Int("runs", 0, "the number of runs for each attack on the statement; 0 follows soaktest.Size")
 
 // All workers collude, and spoil just enough chunks to make the statement false. The draws follow from the pipelines'
 // names, so the outcome is the same every time.
@@ -306,10 +308,11 @@ func TestStatementHolds(t *testing.T) {
 	soaktest.SkipShort(t)
 	const chunks, spoiled = 12, 6
 	attacks := []string{"wrong state", "false end", "false failure", "poisoned state"}
+	runs := cmp.Or(*runs, soaktest.Size(0, 10, 25))
 	total := 0
 	for _, name := range attacks {
 		worse := 0
-		for seed := range *runs {
+		for seed := range runs {
 			run(t, func(_ *testing.T, w *world) {
 				w.segments = 3
 				w.refereeTime = segmentTime / 4
@@ -324,10 +327,10 @@ func TestStatementHolds(t *testing.T) {
 				}
 			})
 		}
-		t.Logf("%s: %d of %d runs were worse than their statement", name, worse, *runs)
+		t.Logf("%s: %d of %d runs were worse than their statement", name, worse, runs)
 		total += worse
 	}
-	if 20*total > len(attacks)**runs {
+	if 20*total > len(attacks)*runs {
 		t.Error("that is more than 5%")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -141,6 +142,9 @@ var taskTimes = []time.Duration{150 * time.Millisecond, 3 * time.Second}
 // The limits are percentages. They allow for chance, because Loans visits maps in a random order. Each member draws among
 // its own and its borrowed workers, so colluders capture more if they gather at one member.
 func TestColludersCaptureFewJobsInACluster(t *testing.T) {
+	soaktest.SkipShort(t)
+	// A third of the jobs has 1.7 times the standard error, for which the limits must grow by half.
+	jobs, tolerance := soaktest.Size(0, 500, 1500), soaktest.Size(0, 1.5, 1)
 	for l, limit := range map[layout]float64{
 		{honest: [3]int{6, 6, 6}, colluders: [3]int{1, 1, 0}}:     1,
 		{honest: [3]int{30, 30, 30}, colluders: [3]int{4, 3, 3}}:  2.5,
@@ -153,11 +157,11 @@ func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 	} {
 		for _, task := range taskTimes {
 			bubbletest.Run(t, func(t *testing.T) {
-				c := newSimCluster(l, task).run(1500, eventv1.JobKind_JOB_KIND_STANDARD)
+				c := newSimCluster(l, task).run(jobs, eventv1.JobKind_JOB_KIND_STANDARD)
 				percent := 100 * float64(c.captured) / float64(c.finished)
 				t.Logf("%v, tasks of %v: %.2f%%", l, task, percent)
-				if c.finished < 1500 || percent > limit {
-					t.Errorf("the colluders captured %d of %d jobs, want at most %v%%", c.captured, c.finished, limit)
+				if c.finished < jobs || percent > tolerance*limit {
+					t.Errorf("the colluders captured %d of %d jobs, want at most %v%%", c.captured, c.finished, tolerance*limit)
 				}
 			})
 		}
@@ -166,16 +170,19 @@ func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 
 // The reference is the same cluster with stress jobs, which go to any worker with a free credit.
 func TestHonestClusterStaysBusy(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, honest := range [][3]int{{3, 3, 2}, {30, 0, 0}, {40, 15, 5}} {
 		for _, task := range taskTimes {
 			bubbletest.Run(t, func(t *testing.T) {
-				runs := 1
+				runs, jobsPerWorker := 1, soaktest.Size(0, 8, 20)
 				if task < time.Second { // Short runs vary by a tenth, because Loans visits maps in a random order.
 					runs = 4
+					jobsPerWorker = 20
 				}
+				jobs := jobsPerWorker * (honest[0] + honest[1] + honest[2])
 				steps := func(kind eventv1.JobKind) (sum float64) {
 					for range runs {
-						sum += float64(newSimCluster(layout{honest: honest}, task).run(20*(honest[0]+honest[1]+honest[2]), kind).now)
+						sum += float64(newSimCluster(layout{honest: honest}, task).run(jobs, kind).now)
 					}
 					return sum
 				}

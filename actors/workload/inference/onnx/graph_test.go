@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 type (
@@ -162,6 +163,7 @@ func TestClassicalModel(t *testing.T) {
 
 // A forest lists millions of tree nodes in its attributes.
 func TestLongAttributeLists(t *testing.T) {
+	soaktest.SkipShort(t)
 	const n = 1<<20 + 1
 	g := read(t, onnxtest.Graph{Outputs: ports("y"), Nodes: nodes{{Op: "ai.onnx.ml:TreeEnsembleRegressor", Out: "y", Attributes: attributes{
 		"nodes_nodeids": make([]int, n), "nodes_modes": slices.Repeat([]string{"LEAF"}, n),

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func flipBit(name string) error {
@@ -26,6 +28,7 @@ func objectsOf(t *testing.T, dir, kind string) []string {
 }
 
 func TestRunRepairsDamageOrFails(t *testing.T) {
+	soaktest.SkipShort(t)
 	w, intact := newWorld(t), t.TempDir()
 	w.limits.recentCommit = 1
 	w.work(3)

@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -225,6 +226,7 @@ func eachFault(t *testing.T, err error, written, reads bool, test func(x *fixtur
 }
 
 func TestCopyResumesAfterCrashAtEveryAppend(t *testing.T) {
+	soaktest.SkipShort(t)
 	killed := errors.New("killed")
 	for _, written := range []bool{false, true} {
 		eachFault(t, killed, written, false, func(x *fixture, from, to Side, f *fault) {
@@ -249,6 +251,7 @@ func TestCopyResumesAfterCrashAtEveryAppend(t *testing.T) {
 }
 
 func TestCopyWaitsOutAnOutage(t *testing.T) {
+	soaktest.SkipShort(t)
 	test := func(x *fixture, from, to Side, _ *fault) {
 		res, err := x.copy(from, to)
 		if err != nil || res.Events != 9 || res.Copied != 9 || res.Blobs != 4 {

@@ -58,7 +58,7 @@ func (t topology) String() string {
 }
 
 func TestGoesIdleAfterFaults(t *testing.T) {
-	first, n := *firstSeed, cmp.Or(*seeds, soaktest.Size[uint64](2, 20, 40))
+	first, n := *firstSeed, cmp.Or(*seeds, soaktest.Size[uint64](2, 10, 40))
 	if *onlySeed > 0 {
 		first, n = *onlySeed, 1
 	}

@@ -64,6 +64,7 @@ func runner(t *testing.T, program []byte) func(input string) sandbox.Result {
 }
 
 func TestEveryTaskStartsAfterTheInitialiser(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, flags := range map[string][]string{"command": nil, "reactor": reactor} {
 		program := compile(t, flags...)
 		taken := must(take(t, program, ""))
@@ -86,6 +87,7 @@ func TestEveryTaskStartsAfterTheInitialiser(t *testing.T) {
 }
 
 func TestChunksGetTheirOwnRandomNumbers(t *testing.T) {
+	soaktest.SkipShort(t)
 	run := runner(t, must(take(t, compile(t, append(reactor, "-DRESEED")...), "random")).Program)
 	first, other, again := run("seed").Output, run("seed ").Output, run("seed").Output
 	if bytes.Equal(first, other) || !bytes.Equal(first, again) {
@@ -94,6 +96,7 @@ func TestChunksGetTheirOwnRandomNumbers(t *testing.T) {
 }
 
 func TestStateThatCannotBeSavedIsRefused(t *testing.T) {
+	soaktest.SkipShort(t)
 	program := compile(t, reactor...)
 	for action, want := range map[string]string{
 		"random": "export a function shardy_reseed",
@@ -113,6 +116,7 @@ func TestStateThatCannotBeSavedIsRefused(t *testing.T) {
 }
 
 func TestProgramCanUseItsWholeCallDepthWithoutTrapping(t *testing.T) {
+	soaktest.SkipShort(t)
 	got := runner(t, compile(t))("depth").Output
 	if levels, _ := strconv.Atoi(strings.TrimSpace(string(got))); levels < 2500 || levels > 4000 {
 		t.Errorf("got %q levels, want about 3,000", got)
@@ -120,6 +124,7 @@ func TestProgramCanUseItsWholeCallDepthWithoutTrapping(t *testing.T) {
 }
 
 func TestClocksGoOnAfterTheInitialiser(t *testing.T) {
+	soaktest.SkipShort(t)
 	run := runner(t, must(take(t, compile(t, reactor...), "clock")).Program)
 	for spaces := range 20 {
 		if got := run("clock" + strings.Repeat(" ", spaces)).Output; string(got) != "1 0\n" {
@@ -129,12 +134,14 @@ func TestClocksGoOnAfterTheInitialiser(t *testing.T) {
 }
 
 func TestInitialiserMayNotChangeADataFile(t *testing.T) {
+	soaktest.SkipShort(t)
 	if _, err := take(t, compile(t), "change"); err == nil || !strings.Contains(err.Error(), "changes one") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestReadingTheDateDrawsAWarning(t *testing.T) {
+	soaktest.SkipShort(t)
 	program := compile(t, reactor...)
 	for action, want := range map[string]bool{"clock": true, "": false} {
 		if got := must(take(t, program, action)).Stderr; strings.Contains(got, "the same in every task") != want {

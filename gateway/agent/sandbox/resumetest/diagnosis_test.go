@@ -7,10 +7,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestStateBeyondTheLimitShowsBothStreams(t *testing.T) {
+	soaktest.SkipShort(t)
 	run := Fastest(t)
 	j := pagesJob(t, compilePages(t), 0, 1, "10 0")
 	whole := j.Compare(t, 1, run)

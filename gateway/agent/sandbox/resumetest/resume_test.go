@@ -2,6 +2,7 @@ package resumetest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -27,12 +28,12 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-var seeds = flag.Uint64("seeds", 12, "the number of generated programs")
+var seeds = flag.Uint64("seeds", 0, "the number of generated programs; 0 follows soaktest.Size")
 
 func TestGeneratedPrograms(t *testing.T) {
 	soaktest.SkipRace(t)
 	run := Fastest(t)
-	for seed := range *seeds {
+	for seed := range cmp.Or(*seeds, soaktest.Size[uint64](1, 4, 12)) {
 		t.Logf("seed %d", seed)
 		j := Generate(t, seed)
 		if c := j.Compare(t, 20, run, run); c.Status != sandbox.OK || c.Stops < 5 {
@@ -69,6 +70,7 @@ func pagesJob(t *testing.T, program []byte, memory uint64, shared uint32, chunk 
 }
 
 func TestMemoryIsRestored(t *testing.T) {
+	soaktest.SkipShort(t)
 	run := Fastest(t)
 	for _, flag := range []string{"-O2", "-DIN_PLACE", "-Wl,--stack-first"} {
 		program := compilePages(t, flag)
@@ -86,6 +88,7 @@ func TestMemoryIsRestored(t *testing.T) {
 }
 
 func TestLaterSegmentReportsFailure(t *testing.T) {
+	soaktest.SkipShort(t)
 	c := pagesJob(t, compilePages(t), 0, 1, "10 3").Compare(t, 4, Fastest(t))
 	if c.Stops == 0 || c.Detail != "exit status 3" || !strings.HasPrefix(c.Errors, "begun\n") {
 		t.Errorf("%s after %d stops", describe(c.Result), c.Stops)
@@ -93,6 +96,7 @@ func TestLaterSegmentReportsFailure(t *testing.T) {
 }
 
 func TestStateOmitsDeletedFiles(t *testing.T) {
+	soaktest.SkipShort(t)
 	run := Fastest(t)
 	j := NewJob(t, compile(t, "scratch.c"), link.Settings{Memory: 16 << 20})
 	// The heap is compacted repeatedly, which the ordinary module does at other times. The stops must not affect that.
@@ -109,6 +113,7 @@ func TestStateOmitsDeletedFiles(t *testing.T) {
 }
 
 func TestVariantsShareCodeAndKeepTheirMemory(t *testing.T) {
+	soaktest.SkipShort(t)
 	program := compilePages(t)
 	a, _ := wasm.Separate(pagesJob(t, program, 0, 1, "").Resumable, link.Metering.Limits)
 	b, _ := wasm.Separate(pagesJob(t, program, 512<<20, 1000, "").Resumable, link.Metering.Limits)
@@ -118,6 +123,7 @@ func TestVariantsShareCodeAndKeepTheirMemory(t *testing.T) {
 }
 
 func TestTrailerSettings(t *testing.T) {
+	soaktest.SkipShort(t)
 	run := Fastest(t)
 	j := Generate(t, 0)
 	step := func(in framing.Trailer, body []byte) ([]byte, framing.Trailer) {
@@ -222,6 +228,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestInvalidStatesAreNamed(t *testing.T) {
+	soaktest.SkipShort(t)
 	const footer = 16
 	run := Fastest(t)
 	j := Generate(t, 0)
@@ -247,7 +254,7 @@ func FuzzDamagedState(f *testing.F) {
 	run := Fastest(f)
 	j := Generate(f, 0)
 	state, in, _ := framing.CutTrailer(j.Segment(f, Start(20_000), j.Chunk, run).Output)
-	for n := range uint16(100) {
+	for n := uint16(0); n < 100; n += soaktest.Size[uint16](20, 3, 1) {
 		f.Add(n*n/4, []byte{byte(n)})
 	}
 	f.Fuzz(func(t *testing.T, fromEnd uint16, patch []byte) {

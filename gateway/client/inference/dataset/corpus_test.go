@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // readCorpus returns each text of a file with its description, as the samples yield them one by one.
@@ -115,6 +117,7 @@ func TestTablesOfTextsAreReadLikeOtherTables(t *testing.T) {
 }
 
 func TestTooManyCellsDoNotDisableQuotes(t *testing.T) {
+	soaktest.SkipShort(t)
 	content := "id\tbody\n" + strings.Repeat("1\t\"a\"\n", 200)
 	// Without the rules for quotes, this row would be many short ones.
 	row := strings.Repeat("\"a\nb\"\t", spareCells+100)
@@ -125,6 +128,7 @@ func TestTooManyCellsDoNotDisableQuotes(t *testing.T) {
 }
 
 func TestBrokenTextsAreSkipped(t *testing.T) {
+	soaktest.SkipShort(t)
 	long := strings.Repeat("x", maxTextBytes+10_000)
 	for name, content := range map[string]string{
 		"a.txt":   "\xff\n" + strings.Repeat("é\n", 16) + long + "\nrefused\nlast",

@@ -14,6 +14,7 @@ import (
 )
 
 func TestWrongFilesAreRefusedWithLittleMemory(t *testing.T) {
+	soaktest.SkipShort(t)
 	columnMajor := strings.Replace(npyFile("|u1", "8000, 4000", ""), "False", "True ", 1)
 	for _, c := range []struct {
 		start, unit string

@@ -104,6 +104,7 @@ func TestUnusablePackagesAreRefusedWithTheCause(t *testing.T) {
 }
 
 func TestInstalledPackagesAreFoundByName(t *testing.T) {
+	soaktest.SkipShort(t)
 	soaktest.Need(t, soaktest.Programs("python3"))
 	enterProject(t)
 	for name, want := range map[string]string{

@@ -11,6 +11,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // recordKinds generate record i of the inputs for which content-defined boundaries are hardest or most common.
@@ -57,6 +59,7 @@ func edit(r *rand.Rand, records []string, i int) []string {
 // TestEditsAreLocal counts the new chunks after one edit. A random record is rarely near a
 // boundary, so it also edits the last record of each chunk, which is the worst case.
 func TestEditsAreLocal(t *testing.T) {
+	soaktest.SkipShort(t)
 	const edits = 100
 	for kind := range recordKinds {
 		records := generate(kind, 10_000)

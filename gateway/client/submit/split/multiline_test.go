@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const molecule = "\n  program\n\n  1  0  0  0  0  0  0  0  0  0999 V2000\nM  END\n$$$$\n"
@@ -33,6 +35,7 @@ func cutLayout(text string, o Options) (chunks []string, err error) {
 }
 
 func TestRecordsStayWhole(t *testing.T) {
+	soaktest.SkipShort(t)
 	for layout, records := range layoutSamples {
 		want := slices.Repeat(records, 2*sampleBytes/len(strings.Join(records, ""))) // The buffer is filled again.
 		chunks, err := cutLayout(strings.Join(want, ""), Options{Layout: layout, Size: 200_000})

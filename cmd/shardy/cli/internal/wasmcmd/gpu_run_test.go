@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestSpotCheck checks two simulated GPU results: the correct one, and one with a single flipped
 // bit per workgroup.
 func TestSpotCheck(t *testing.T) {
+	soaktest.SkipShort(t)
 	text, err := os.ReadFile("../../../../../actors/workload/wgsl/testdata/tiles.wgsl")
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/sugarme/tokenizer/spm"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var recordFile = flag.String("record", "testdata/reference.json.gz", "the output of testdata/record.py")
@@ -61,6 +63,7 @@ func mustParse(t testing.TB, data []byte) *Tokenizer {
 }
 
 func TestTokensEqualTheReference(t *testing.T) {
+	soaktest.SkipShort(t)
 	r := readRecord(t)
 	for _, c := range r.Cases {
 		t.Run(c.Name, func(t *testing.T) {
@@ -101,6 +104,7 @@ func TestPairsEqualTheReference(t *testing.T) {
 
 // An algorithm that is quadratic in the length of a word or of a run would not finish this test.
 func TestLongRunsAreTruncated(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, c := range readRecord(t).Cases {
 		if !slices.Contains([]string{"bert-uncased", "llama3", "llama2", "modernbert", "e5"}, c.Name) {
 			continue

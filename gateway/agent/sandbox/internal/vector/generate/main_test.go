@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestAssemblyIsCurrentAndPortable(t *testing.T) {
+	soaktest.SkipShort(t)
 	files, err := generate()
 	if err != nil {
 		t.Fatal(err)
