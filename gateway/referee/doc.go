@@ -25,7 +25,7 @@
 //
 // A run waits for its first check once that has begun. If that check is interrupted or has several segments, it may
 // therefore exceed the budget. A chunk in segments does so for an hour at most, and then proceeds at the budget's rate.
-// A run stops waiting if the referee is too busy to begin an interrupted check again within a minute.
+// A run stops waiting if the referee is too busy to continue the check within about a minute. The check stays queued.
 // The check of a GPU kernel can take far longer than its task, so a run without a bound does not wait for its end.
 //
 // # GPU kernels

@@ -46,9 +46,10 @@
 // seconds, and until it is ten seconds old for a second check if one gives no bound.
 //
 // The stages of a pipeline share both times, but the referee always has two seconds to begin a first
-// check. After a catch, each draw has the first of these times to itself. A recheck waits for a sample
-// as large as the one that it replaces. No wait affects the proof above, or the replay of a log: the
-// pipeline records the checks and the closing of the sample, and never consults the planner.
+// check. A check that is queued again for over a minute counts as not begun until it continues. After
+// a catch, each draw has the first of the times to itself. A recheck waits for a sample as large as
+// the one that it replaces. No wait affects the proof above, or the replay of a log: the pipeline
+// records the checks and the closing of the sample, and never consults the planner.
 //
 // This package is not offered to other programs, and may change in any release.
 package sample

@@ -20,6 +20,8 @@ type Request struct {
 	Awaited, Overdraws bool
 	// Begins, if not nil, is called before a run that takes about as long as on a worker.
 	Begins func()
+	// Stalls, if not nil, is called when the request has been queued for MaxQueueTime. It keeps its position.
+	Stalls func()
 	// Long is set if the pipeline's last chunk was too long for the sandbox of short runs.
 	Long bool
 	// Used is the CPU time that the pipeline and its tenant have used recently. The more that is, the more

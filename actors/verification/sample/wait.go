@@ -14,6 +14,10 @@ const (
 	// checkDeadline limits the wait for the minimum of checks. It is longer than minWait because a program often has
 	// several short pipelines that end together, and the referee checks them one after another.
 	checkDeadline = 10 * time.Second
+	// A check that has begun is queued again after an interruption, and for each of its segments. After MaxQueueTime in
+	// a queue, it no longer counts as a run in progress. The referee may be busy with the first checks of any number of
+	// other pipelines, and no pipeline must have to wait for all of those.
+	MaxQueueTime = time.Minute
 )
 
 // A waitClock measures how long the stages of a pipeline wait only for the referee.
@@ -73,8 +77,8 @@ func (p *Planner) RunBegins(now time.Duration) {
 	p.wait.running++
 }
 
-// RunEnds reports the end of that run. If the referee interrupts a check that has First set, the caller should
-// repeat it before it reports the end.
+// RunEnds reports that the run has ended, or has been queued for MaxQueueTime. If the referee interrupts a check that
+// has First set, the caller should repeat it before it reports the end.
 func (p *Planner) RunEnds(now time.Duration) {
 	p.wait.advance(now)
 	p.wait.running--

@@ -3,8 +3,6 @@ package checks
 import (
 	"context"
 	"errors"
-	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -24,7 +22,8 @@ type runningCheck struct {
 	request sample.Request
 	answer  sample.Answer
 	ran     bool     // the referee was asked
-	begun   bool     // the sampler was told that the run has begun
+	begun   bool     // the referee has begun to compute it
+	running bool     // the sampler counts it as a run in progress
 	caught  [][]byte // the workers of the first job that the result refutes
 	err     error    // of recording the result
 }
@@ -49,10 +48,7 @@ func (s *sampler) runCheck(ctx context.Context, c runningCheck) {
 		case <-ctx.Done():
 		}
 	}
-	c.request.Begins = sync.OnceFunc(func() {
-		c.begun = true
-		report(s.begun)
-	})
+	c.reportProgress(ctx, s.running)
 	if c.Submission != nil {
 		s.computeEarly(ctx, &c)
 		report(s.computed)
@@ -79,71 +75,56 @@ func (s *sampler) runCheck(ctx context.Context, c runningCheck) {
 	report(s.recorded)
 }
 
+// reportProgress sends true to the channel when the run begins or continues, and false when it stalls.
+func (c *runningCheck) reportProgress(ctx context.Context, to chan<- bool) {
+	report := func(running bool) {
+		if c.running == running {
+			return
+		}
+		c.running = running
+		select {
+		case to <- running:
+		case <-ctx.Done():
+		}
+	}
+	c.request.Begins = func() {
+		c.begun = true
+		report(true)
+	}
+	c.request.Stalls = func() { report(false) }
+}
+
 func (c *runningCheck) early() sample.Early {
 	return sample.Early{Spec: c.request.Spec, Ruling: c.answer.Ruling, Store: c.answer.Store}
 }
 
-// maxRepeatWait is how long the referee may take to begin an interrupted first check again. It may be busy with the
-// first checks of any number of other pipelines, and no run must have to wait for all of those.
-const maxRepeatWait = time.Minute
-
-// ask has the referee compute a check.
-func (s *sampler) ask(wanted context.Context, c *runningCheck) {
+// ask has the referee compute a check. The run waits for the first check of a draw once that has begun, so an
+// interrupted one is repeated here, and may then overdraw the budget. The planner repeats all others.
+func (s *sampler) ask(ctx context.Context, c *runningCheck) {
 	c.ran = true
-	if runsInSegments(c.request.Spec) {
-		wanted = c.draw
-	}
-	s.askOnce(wanted, c)
-	if c.isInterruptedFirst() {
-		s.repeatFirst(wanted, c)
-	}
-}
-
-func runsInSegments(spec *eventv1.JobSpec) bool { return segment.Chained(spec) && segment.Fits(spec) }
-
-// isInterruptedFirst reports whether this is the first check of a draw, and has begun but must be repeated.
-func (c *runningCheck) isInterruptedFirst() bool {
-	return c.First && c.begun && c.answer.Ruling == nil && c.answer.Wait <= maxBudgetWait
-}
-
-// repeatFirst repeats an interrupted first check, which may then overdraw the budget. The run waits meanwhile. The
-// planner repeats all other checks, and also this one if it does not begin within maxRepeatWait.
-func (s *sampler) repeatFirst(wanted context.Context, c *runningCheck) {
-	wanted, giveUp := context.WithCancel(wanted)
-	defer giveUp()
-	timeout := time.AfterFunc(maxRepeatWait, giveUp)
-	defer timeout.Stop()
-	begunAgain := false
-	c.request.Begins = func() { // The sampler has been told of the first beginning already.
-		begunAgain = true
-		timeout.Stop()
-	}
-	for c.isInterruptedFirst() {
-		if begunAgain {
-			begunAgain = false
-			timeout.Reset(maxRepeatWait)
-		}
+	s.askOnce(ctx, c)
+	for c.First && c.begun && c.answer.Ruling == nil && c.answer.Wait <= maxBudgetWait {
 		last := c.answer
-		if ctxtime.Sleep(wanted, min(last.Wait, maxSamplerPause)) != nil || wanted.Err() != nil || c.draw.Err() != nil {
+		if ctxtime.Sleep(c.draw, min(last.Wait, maxSamplerPause)) != nil || c.draw.Err() != nil {
 			return
 		}
 		c.request.Long = last.Long
 		c.request.Interrupted = last.Interrupted
 		c.request.Overdraws = true
-		s.askOnce(wanted, c)
+		s.askOnce(ctx, c)
 		c.answer.Used += last.Used
 		c.answer.Delayed += last.Delayed
 	}
 }
 
-func (s *sampler) askOnce(wanted context.Context, c *runningCheck) {
-	if spec := c.request.Spec; runsInSegments(spec) {
+func (s *sampler) askOnce(ctx context.Context, c *runningCheck) {
+	if spec := c.request.Spec; segment.Chained(spec) && segment.Fits(spec) {
 		c.request.Spec = proto.CloneOf(spec)
 		c.request.Spec.Pipeline = s.pipeline.ID // The pipeline of a reused job may have been deleted.
-		c.answer, c.caught = s.samples.referees.runChain(s.samples.ctx, wanted, c.Jobs[0], c.request)
+		c.answer, c.caught = s.samples.referees.runChain(s.samples.ctx, c.draw, c.Jobs[0], c.request)
 		return
 	}
-	c.answer = s.samples.referees.runSample(s.samples.ctx, wanted, c.request)
+	c.answer = s.samples.referees.runSample(s.samples.ctx, ctx, c.request)
 }
 
 // computeEarly sets the answer for a chunk without an outcome.

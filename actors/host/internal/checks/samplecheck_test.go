@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
@@ -67,38 +68,48 @@ func (r queuedSamples) RunSample(ctx, wanted context.Context, q sample.Request) 
 	return r.slowSamples.RunSample(ctx, wanted, q)
 }
 
-func TestFirstCheckDoesNotWaitForThoseOfAllOtherPipelines(t *testing.T) {
+// The checks of ten pipelines share one sandbox. Each gets its turn, and none counts as running while it waits for that.
+func TestQueuedFirstCheckStallsAndKeepsItsPosition(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		cfg := Config{Referee: queuedSamples{}, RefereeQueue: 1, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}
 		r := New(cfg, &rulingRecorder{}).Referees
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go r.run(ctx)
-		began := time.Now()
 		checks := make([]runningCheck, 10)
+		reports := make(chan bool, 3*len(checks))
 		var pipelines sync.WaitGroup
 		for i := range checks {
 			c := &checks[i]
 			c.First = true
 			c.draw = ctx
-			c.request.Begins = func() { c.begun = true }
-			pipelines.Go(func() {
-				s := &sampler{samples: &Samples{referees: r, ctx: ctx}}
-				s.ask(ctx, c)
-				if took := time.Since(began); c.answer.Ruling == nil && (took != maxRepeatWait || !c.answer.Long) {
-					t.Errorf("got %+v after %s, want a long check to be postponed after %s", c.answer, took, maxRepeatWait)
-				}
-			})
+			c.reportProgress(ctx, reports)
+			pipelines.Go(func() { (&sampler{samples: &Samples{referees: r, ctx: ctx}}).ask(ctx, c) })
 		}
-		pipelines.Wait()
-		decided := 0
-		for _, c := range checks {
-			if c.answer.Ruling != nil {
-				decided++
+		running := 0
+		expectRunning := func(after time.Duration, want int) {
+			t.Helper()
+			time.Sleep(after)
+			synctest.Wait()
+			for len(reports) > 0 {
+				if <-reports {
+					running++
+				} else {
+					running--
+				}
+			}
+			if running != want {
+				t.Errorf("%d checks count as running, want %d", running, want)
 			}
 		}
-		if took := time.Since(began); decided != 1 || took != 30*time.Minute {
-			t.Errorf("decided %d checks in %s, want 1 in half an hour", decided, took)
+		expectRunning(sample.MaxQueueTime-time.Second, len(checks))
+		expectRunning(time.Second, 1)
+		pipelines.Wait()
+		expectRunning(0, len(checks)) // The sampler ends each run when it receives the answer.
+		for _, c := range checks {
+			if c.answer.Ruling == nil {
+				t.Errorf("got %+v, want a ruling", c.answer)
+			}
 		}
 	})
 }

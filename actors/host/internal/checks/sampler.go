@@ -33,11 +33,12 @@ type sampler struct {
 	began    time.Time
 	views    <-chan sample.View
 
-	// Each check has a goroutine. It sends to begun if the referee runs it, then to computed, and to recorded once the
-	// jobs have its result. A check with an early result counts as recording from the start.
-	begun, computed, recorded chan runningCheck
-	computing, recording      int
-	avoided                   []*eventv1.Party // the workers that the dispatcher avoids
+	// Each check has a goroutine. It sends to running whenever the referee's run begins or stalls, then to computed,
+	// and to recorded once the jobs have its result. A check with an early result counts as recording from the start.
+	running              chan bool
+	computed, recorded   chan runningCheck
+	computing, recording int
+	avoided              []*eventv1.Party // the workers that the dispatcher avoids
 
 	// draw ends with the draw in which the latest check began, and is nil afterwards. It stops the checks of chunks
 	// in segments, which could keep the referee from the next draw for hours.
@@ -71,7 +72,7 @@ func newSampler(s *Samples, id string, view sample.View, views <-chan sample.Vie
 		began:     time.Now(),
 		views:     views,
 		draws:     view.Run.Draws(),
-		begun:     make(chan runningCheck, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
+		running:   make(chan bool, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
 		postponed: map[chunkstate.Ref]sample.Request{},
 		computed:  make(chan runningCheck),
 		recorded:  make(chan runningCheck),
@@ -90,8 +91,12 @@ func (s *sampler) run(ctx context.Context) {
 		select {
 		case view := <-s.views:
 			s.observe(view)
-		case <-s.begun:
-			s.planner.RunBegins(s.now())
+		case running := <-s.running:
+			if running {
+				s.planner.RunBegins(s.now())
+			} else {
+				s.planner.RunEnds(s.now())
+			}
 		case c := <-s.computed:
 			s.afterRun(c)
 		case c := <-s.recorded:
@@ -248,7 +253,7 @@ func (s *sampler) afterRun(c runningCheck) {
 		s.long = c.answer.Long
 		s.planner.Spend(c.answer)
 	}
-	if c.begun {
+	if c.running {
 		s.planner.RunEnds(s.now())
 	}
 	switch {

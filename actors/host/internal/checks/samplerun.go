@@ -70,13 +70,20 @@ func (r *Referees) runSample(ctx, wanted context.Context, q sample.Request) (a s
 		}
 		answer <- r.answer(ctx, running, q)
 	}
-	select {
-	case queues.samples <- request{run: run}:
-		a = <-answer
-		a.Interrupted = a.Ruling == nil && (q.Interrupted || running.Err() != nil)
-		return a
-	case <-wanted.Done():
-		return q.Later(0)
+	stalled := time.After(sample.MaxQueueTime)
+	for {
+		select {
+		case queues.samples <- request{run: run}:
+			a = <-answer
+			a.Interrupted = a.Ruling == nil && (q.Interrupted || running.Err() != nil)
+			return a
+		case <-stalled:
+			if q.Stalls != nil {
+				q.Stalls()
+			}
+		case <-wanted.Done():
+			return q.Later(0)
+		}
 	}
 }
 
