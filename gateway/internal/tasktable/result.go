@@ -63,6 +63,10 @@ func (tb *Table) settled(e Settled) {
 	if e.Reason != eventv1.StripReason_STRIP_REASON_UNSPECIFIED {
 		tb.strip(t, e.Reason, e.Detail, nil)
 	}
+	if t.copyExpected { // The worker may have begun to send the copy, and its other results wait behind that.
+		tb.cancel(t)
+		return
+	}
 	tb.move(t, None)
 }
 

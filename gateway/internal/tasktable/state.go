@@ -46,7 +46,7 @@ import (
 //     An unclaimed task is cancelled too if no slot claims it in time.
 //   - A task in flight lapses at once if its connection ends without a grace period.
 //   - Recording leads to Awaited if the result is postponed while the worker is absent, and to Queued if the gateway
-//     had no memory to keep the result of an unclaimed task.
+//     had no memory to keep the result of an unclaimed task. It leads to Cancelled if a copy of the result is expected.
 //   - An awaited task accepts a result from the connection that the worker is about to replace.
 type State uint8
 

@@ -240,3 +240,21 @@ func TestCancelledTasksAreBounded(t *testing.T) {
 		t.Errorf("%d tasks are left", len(s.table.tasks))
 	}
 }
+
+// The worker's other results wait behind the copy, so its upload must extend their deadlines.
+func TestCopyOfAResultIsExpectedAfterTheResultIsSettled(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	s.send(actors.Task{Token: 1, AckDeadlineUs: s.now.Add(time.Minute).UnixMicro()})
+	s.step(ack(1), result(1))
+	s.breakConnection()
+	s.connect(1)
+	s.step(Settled{Token: 1}, Uploading{Token: 1})
+	if !s.table.UploadExpected() {
+		t.Error("the copy is not expected")
+	}
+	s.step(Uploading{Token: 1})
+	if s.table.UploadExpected() {
+		t.Error("a second copy is expected")
+	}
+}
