@@ -131,7 +131,7 @@ func TestSegmentsAreAsSafeAsWholeChunksOnAStableFleet(t *testing.T) {
 		var whole, segmented float64
 		wrong := map[attack]float64{}
 		for _, a := range attacks {
-			s := scenario{chunks: soaktest.Size(0, 120, 1000), open: open, stay: 4, attack: a}
+			s := scenario{chunks: soaktest.Size(0, 300, 1000), open: open, stay: 4, attack: a}
 			wrong[a] = simulate(t, s)
 			segmented = max(segmented, wrong[a])
 			s.whole = true
@@ -149,7 +149,7 @@ func TestFewChunksAreWrongUnderHeavyChurn(t *testing.T) {
 	soaktest.SkipShort(t)
 	soaktest.SkipRace(t)
 	t.Parallel()
-	s := scenario{chunks: soaktest.Size(0, 120, 1000), stay: 1.0 / 6}
+	s := scenario{chunks: soaktest.Size(0, 300, 1000), stay: 1.0 / 6}
 	check := func(open int, a attack) float64 {
 		s.open = open
 		s.attack = a

@@ -16,7 +16,7 @@ func CodeCache(t testing.TB) string {
 	if err != nil || Enabled() {
 		return t.TempDir()
 	}
-	dir := filepath.Join(base, "shardy-test-code")
+	dir := filepath.Join(base, "shardy", "test-code")
 	if os.MkdirAll(dir, 0o700) != nil {
 		return t.TempDir()
 	}
