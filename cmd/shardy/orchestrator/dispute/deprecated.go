@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 The deprecated type Shelf must be forwarded too.
+
 // Package dispute forwards to gateway/referee/dispute.
 //
 // Deprecated: Import github.com/shardy-network/orchestrator/gateway/referee/dispute instead.
