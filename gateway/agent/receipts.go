@@ -18,7 +18,7 @@ type Receipt struct {
 	Orchestrator []byte // public key
 	Recorded     *workerv1.Receipts
 	Results      *workerv1.ReceiptsBody // the decoded body of Recorded
-	Strange      int                    // number of Results that do not match any result that this worker sent
+	Strange      int                    // number of Results that do not match any result that this process sent
 
 	Refused *workerv1.TaskSettled // has exactly one token
 	Job     string                // job of the refused result
@@ -28,8 +28,7 @@ type Receipt struct {
 }
 
 // maxUnreceipted is the number of results that are remembered until their receipts arrive, which
-// normally takes seconds. Beyond this the oldest are forgotten, and their receipts count as
-// mismatches.
+// normally takes seconds. Beyond this the oldest are forgotten.
 const maxUnreceipted = 16_384
 
 // sentResult is a result whose receipt has not arrived yet.
@@ -114,12 +113,13 @@ func (s *session) handleReceipts(m *workerv1.Receipts) {
 			"error", err, "orchestrator", hex.EncodeToString(s.serverKey))
 		return
 	}
-	mismatches := a.tasks.checkReceipts(body.Results)
+	// An unknown token accuses nobody: the worker's previous process may have sent that result before it crashed.
+	mismatches, unknown := a.tasks.checkReceipts(body.Results)
 	if mismatches > 0 {
 		a.cfg.Log.Warn("the orchestrator signed receipts that do not match the results that were sent", "results", mismatches,
 			"orchestrator", hex.EncodeToString(s.serverKey))
 	}
-	a.deliverReceipt(Receipt{Orchestrator: s.serverKey, Recorded: m, Results: body, Strange: mismatches})
+	a.deliverReceipt(Receipt{Orchestrator: s.serverKey, Recorded: m, Results: body, Strange: mismatches + unknown})
 }
 
 // countForged counts a receipt that failed verification.
@@ -147,22 +147,24 @@ func (s *session) awaitReceipts(sessionCtx context.Context) {
 	}
 }
 
-// checkReceipts compares receipts with the results that were sent, and returns the number that do
-// not match.
-func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatches int) {
+// checkReceipts compares receipts with the results that were sent. It counts those that differ, and
+// those whose token this process does not remember.
+func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatches, unknown int) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	tt.stats.Receipted += uint64(len(results))
 	for _, r := range results {
 		sent := tt.outbox.remove(r.GetToken())
 		switch {
-		case sent == nil, sent.job != r.GetJob(), sent.slot != r.GetSlot(),
+		case sent == nil:
+			unknown++
+		case sent.job != r.GetJob(), sent.slot != r.GetSlot(),
 			string(sent.checksum[:]) != string(r.GetChecksum()),
 			r.GetAttested() == tt.agent.cfg.Unsigned:
 			mismatches++
 		}
 	}
-	return mismatches
+	return mismatches, unknown
 }
 
 // rejectionReceipt returns the receipt for a rejected result. It returns nil if m is not a

@@ -80,13 +80,14 @@ func TestReceiptsAreComparedWithSentResults(t *testing.T) {
 	for name, c := range map[string]struct {
 		results []proof.Recorded
 		strange int
+		accused bool
 	}{
-		"as sent":          {[]proof.Recorded{recordedResult(1), recordedResult(2)}, 0},
-		"another checksum": {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Checksum[0]++ }), recordedResult(2)}, 1},
-		"another job":      {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Job = "job-9" })}, 1},
-		"another slot":     {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Slot++ })}, 1},
-		"never sent":       {[]proof.Recorded{recordedResult(7), recordedResult(8)}, 2},
-		"not attested":     {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Attested = false })}, 1},
+		"as sent":          {[]proof.Recorded{recordedResult(1), recordedResult(2)}, 0, false},
+		"another checksum": {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Checksum[0]++ }), recordedResult(2)}, 1, true},
+		"another job":      {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Job = "job-9" })}, 1, true},
+		"another slot":     {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Slot++ })}, 1, true},
+		"before a restart": {[]proof.Recorded{recordedResult(7), recordedResult(8)}, 2, false},
+		"not attested":     {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Attested = false })}, 1, true},
 	} {
 		w := newReceiptFixture(t)
 		w.addSent(1)
@@ -96,7 +97,7 @@ func TestReceiptsAreComparedWithSentResults(t *testing.T) {
 		if len(w.delivered) != 1 || w.delivered[0].Strange != c.strange || w.delivered[0].Recorded != m || len(w.delivered[0].Results.Results) != len(c.results) {
 			t.Errorf("%s: %+v", name, w.delivered)
 		}
-		if warned := strings.Contains(w.log.String(), "results=") && strings.Contains(w.log.String(), "WARN"); warned != (c.strange > 0) {
+		if warned := strings.Contains(w.log.String(), "results=") && strings.Contains(w.log.String(), "WARN"); warned != c.accused {
 			t.Errorf("%s: log %q", name, w.log.String())
 		}
 		if n := w.agent.Stats().Receipted; n != uint64(len(c.results)) {
