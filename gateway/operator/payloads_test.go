@@ -68,7 +68,7 @@ func TestInvalidRequestsStoreNoPayload(t *testing.T) {
 		}
 	}
 	req := pipelineOfTexts(module, "", "chunk")
-	req.Spec.MaxFailures = 2
+	req.Spec.Stages[0].Template = nil
 	if _, err := alice.SubmitPipeline(t.Context(), req); err == nil {
 		t.Error("the pipeline was accepted")
 	}

@@ -173,7 +173,8 @@ func TestFailedChunksAndResultsNameTheirInput(t *testing.T) {
 			operatortest.Echo(w, task)
 		}
 	})
-	p := submitTexts(t, w, &eventv1.PipelineSpec{MaxFailures: 3}, "a b c d e", eventv1.StageFeed_STAGE_FEED_EACH)
+	// The tolerance may exceed the number of chunks.
+	p := submitTexts(t, w, &eventv1.PipelineSpec{MaxFailures: 30}, "a b c d e", eventv1.StageFeed_STAGE_FEED_EACH)
 	results := func(cursor uint64) (got map[string]string, last uint64) {
 		stream, err := p.outcomes("alice").WatchResults(t.Context(), &operatorv1.WatchResultsRequest{Id: p.id, Cursor: cursor})
 		if err != nil {

@@ -148,15 +148,7 @@ func (svc *pipelineService) storeAndSubmit(
 	ctx context.Context, req *operatorv1.SubmitPipelineRequest, limit uint64,
 ) (*operatorv1.SubmitPipelineResponse, error) {
 	c, spec := callerOf(ctx), req.Spec
-	if listed := len(req.Inputs) + len(req.Chunks); listed > 0 { // A later refusal would use quota.
-		if err := checkMaxFailures(spec, uint32(listed)); err != nil {
-			return nil, err
-		}
-	}
 	if err := svc.content.prepareManifest(ctx, req, limit); err != nil {
-		return nil, err
-	}
-	if err := checkMaxFailures(spec, spec.Chunks); err != nil {
 		return nil, err
 	}
 	id := idFor(svc.orchestrator, "pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
@@ -165,13 +157,6 @@ func (svc *pipelineService) storeAndSubmit(
 		return nil, err
 	}
 	return &operatorv1.SubmitPipelineResponse{Id: id, Parts: parts}, nil
-}
-
-func checkMaxFailures(spec *eventv1.PipelineSpec, chunks uint32) error {
-	if spec.MaxFailures > chunks && !spec.MoreChunks {
-		return invalidField("max_failures", "must not exceed the number of chunks")
-	}
-	return nil
 }
 
 func (svc *pipelineService) submitPipeline(ctx context.Context, id string, spec *eventv1.PipelineSpec) error {
