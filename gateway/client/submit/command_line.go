@@ -14,9 +14,9 @@ type shellText string
 // CommandLine returns a shardy command line to suggest to the user, in which each argument of type string is quoted as
 // one word. It begins with the GlobalArguments.
 func (ws *Workspace) CommandLine(format string, args ...any) string {
-	line := "shardy "
+	words := []string{"shardy"}
 	for _, word := range ws.GlobalArguments {
-		line += safetext.QuoteShell(word) + " "
+		words = append(words, safetext.QuoteShell(word))
 	}
 	args = slices.Clone(args)
 	for i, arg := range args {
@@ -24,7 +24,7 @@ func (ws *Workspace) CommandLine(format string, args ...any) string {
 			args[i] = safetext.QuoteShell(word)
 		}
 	}
-	return line + fmt.Sprintf(format, args...)
+	return strings.Join(words, " ") + " " + fmt.Sprintf(format, args...)
 }
 
 func shellWords(words []string) shellText {
