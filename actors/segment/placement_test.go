@@ -130,7 +130,7 @@ func TestSegmentsAreAsSafeAsWholeChunksOnAStableFleet(t *testing.T) {
 	for _, open := range soaktest.Size(nil, []int{halfLoad}, []int{halfLoad, fullLoad}) {
 		var whole, segmented float64
 		wrong := map[attack]float64{}
-		for _, a := range attacks {
+		for _, a := range soaktest.Size(nil, []attack{stay, dawdle, leave, stall}, attacks) {
 			s := scenario{chunks: soaktest.Size(0, 300, 1000), open: open, stay: 4, attack: a}
 			wrong[a] = simulate(t, s)
 			segmented = max(segmented, wrong[a])

@@ -56,9 +56,10 @@ var wantOutput = map[string][]string{
 	"docs/reference/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
 
-// slowPages start several servers and compute a full example, so their snippets run only in soak
-// runs.
-var slowPages = map[string]bool{"docs/how-to/cluster.md": true, "docs/how-to/ledger.md": true, "docs/how-to/pools.md": true}
+// slowPages start several servers or compute for a long time, so their snippets run only in soak runs.
+var slowPages = map[string]bool{
+	"docs/how-to/cluster.md": true, "docs/how-to/ledger.md": true, "docs/how-to/long-tasks.md": true, "docs/how-to/pools.md": true,
+}
 
 // TestDocs runs the shell snippets of the README and the manual. The snippets of a page run in
 // order in one shell, as a reader would run them from the repository root, except that the ports

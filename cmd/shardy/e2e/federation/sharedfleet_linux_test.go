@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -30,11 +31,11 @@ func TestSharedFleet(t *testing.T) {
 	}
 	first := f.operators[0]
 	second := f.operators[1]
-	t.Logf("without work, the fleet is %.0f%% busy", 100*busyShare(workers))
+	logBusyShare(t, "without work", workers)
 
 	first.submitBacklog()
 	first.awaitResults(workers, 1)
-	t.Logf("one operator with work keeps the fleet %.0f%% busy", 100*busyShare(workers))
+	logBusyShare(t, "with one operator's work", workers)
 
 	second.submitBacklog()
 	second.awaitResults(workers, 1)
@@ -42,7 +43,7 @@ func TestSharedFleet(t *testing.T) {
 	first.Server.Kill()
 	second.awaitResults(workers, 2) // A worker's first result may be from a task that began before the kill.
 	t.Logf("%.1f s after its death, every worker has computed a whole task of another", time.Since(killed).Seconds())
-	t.Logf("that operator then keeps the fleet %.0f%% busy", 100*busyShare(workers))
+	logBusyShare(t, "with the other operator's work", workers)
 	for _, w := range workers {
 		w.Kill()
 	}
@@ -68,6 +69,14 @@ func (o *operator) awaitResults(workers []*site.Worker, n int) {
 		results[hex.EncodeToString(e.Fact.(*eventv1.ReplicaReturned).Worker)]++
 		return !slices.ContainsFunc(workers, func(w *site.Worker) bool { return results[w.Key] < n })
 	})
+}
+
+// logBusyShare reports a figure of the manual. Measuring it keeps all cores busy for seconds, so only a soak run does.
+func logBusyShare(t *testing.T, when string, workers []*site.Worker) {
+	t.Helper()
+	if soaktest.Enabled() {
+		t.Logf("%s, the fleet is %.0f%% busy", when, 100*busyShare(workers))
+	}
 }
 
 // busyShare returns the mean fraction of the workers that have a sandbox which runs or waits for a CPU.
