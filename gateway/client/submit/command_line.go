@@ -14,17 +14,14 @@ type shellText string
 // CommandLine returns a shardy command line to suggest to the user, in which each argument of type string is quoted as
 // one word. It begins with the GlobalArguments.
 func (ws *Workspace) CommandLine(format string, args ...any) string {
-	words := []string{"shardy"}
-	for _, word := range ws.GlobalArguments {
-		words = append(words, safetext.QuoteShell(word))
-	}
+	command := shellWords(append([]string{"shardy"}, ws.GlobalArguments...))
 	args = slices.Clone(args)
 	for i, arg := range args {
 		if word, ok := arg.(string); ok {
 			args[i] = safetext.QuoteShell(word)
 		}
 	}
-	return strings.Join(words, " ") + " " + fmt.Sprintf(format, args...)
+	return string(command) + " " + fmt.Sprintf(format, args...)
 }
 
 func shellWords(words []string) shellText {
