@@ -8,19 +8,19 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-// TestUnusedTransportsAreNotLinked checks that the binary does not depend on libp2p transports that
-// are never enabled. They would add a tenth to the number of packages and slow down a new user's
-// first build.
+// TestUnusedTransportsAreNotLinked checks that only the consensus engine brings in libp2p transports
+// that are never enabled, which CometBFT imports. They are about a hundred packages, and would slow
+// down the build of every program and test that only follows a ledger.
 func TestUnusedTransportsAreNotLinked(t *testing.T) {
 	soaktest.SkipShort(t)
-	out, err := exec.Command("go", "list", "-deps", "./shardy").Output()
+	out, err := exec.Command("go", "list", "-deps", "../mesh", "../mesh/blocksync", "../mesh/transport").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name := range strings.FieldsSeq(string(out)) {
 		for _, idle := range []string{"github.com/quic-go/", "github.com/pion/", "github.com/libp2p/go-libp2p/config"} {
 			if strings.HasPrefix(name, idle) {
-				t.Errorf("cmd/shardy depends on %s", name)
+				t.Errorf("the mesh depends on %s", name)
 			}
 		}
 	}
@@ -31,7 +31,7 @@ func TestWorkerLinksNoLargeLibrary(t *testing.T) {
 	soaktest.SkipShort(t)
 	large := []string{
 		"connectrpc.com", "github.com/asynkron", "github.com/aws", "github.com/chromedp", "github.com/cockroachdb",
-		"github.com/consensys", "github.com/hyperledger-labs", "github.com/libp2p", "github.com/prometheus",
+		"github.com/consensys", "github.com/cometbft", "github.com/libp2p", "github.com/prometheus",
 		"go.opentelemetry.io", "gocloud.dev", "google.golang.org/grpc", "modernc.org",
 		module + "/actors/host", module + "/actors/workload/inference", module + "/cmd/shardy/cli",
 		module + "/cmd/shardy/examples", module + "/proto/shardy/operator",

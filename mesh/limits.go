@@ -15,7 +15,7 @@ import (
 // The stream protocols. Their handlers are in other packages, but their resource limits are set
 // here.
 const (
-	ConsensusProtocol protocol.ID = "/shardy/consensus/1.0.0"
+	ConsensusProtocol protocol.ID = "/shardy/consensus/2.0.0"
 	BlockSyncProtocol protocol.ID = "/shardy/blocks/sync/1.0.0"
 	SnapshotProtocol  protocol.ID = "/shardy/state/snapshot/1.0.0"
 	kadProtocol       protocol.ID = "/shardy/kad/1.0.0"

@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	bft "github.com/hyperledger-labs/SmartBFT/pkg/types"
-
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -41,12 +39,12 @@ type Config struct {
 	TxBytes       int           // largest transaction in bytes; default 64 KiB
 	PoolSize      int           // limit on pending transactions; default 20,000
 
-	// Heartbeat is how long followers wait for a silent leader, and therefore about how long
-	// recovery takes. The default is 3 s. Use 2 s for dedicated hosts at one site, and 5 s or more
-	// for shared or distant hosts. The other protocol timeouts are derived from it.
+	// Heartbeat is about how long the validators need to replace a silent leader. The default is
+	// 3 s. Use 2 s for dedicated hosts at one site, and 5 s or more for shared or distant hosts. The
+	// protocol's timeouts are derived from it.
 	Heartbeat time.Duration
-	// Tick is the resolution of timers. The default is 100 ms, and it may be at most a tenth of
-	// Heartbeat.
+	// Tick sets how often the gossip between validators looks for messages to send, which is ten
+	// times per Tick. The default is 100 ms, and it may be at most a tenth of Heartbeat.
 	Tick time.Duration
 
 	// FreshLog is the operator's assurance that this key has not voted at the chain's current
@@ -60,6 +58,12 @@ type Config struct {
 	// OnEquivocation receives two conflicting votes of one validator, once per validator and
 	// height. It must not block.
 	OnEquivocation func(*ledgerv1.VotePair)
+	// OnRoundEquivocation is like OnEquivocation for the votes within a round.
+	OnRoundEquivocation func(*ledgerv1.RoundVotePair)
+	// OnHangupReset is called after the engine has cancelled all of the process's subscriptions to
+	// SIGHUP, which it must do regularly while it votes. A program that handles that signal MUST
+	// call signal.Notify again in it.
+	OnHangupReset func()
 	// OnFailure is called once if the engine fails permanently. The engine then neither votes nor
 	// follows the chain.
 	OnFailure func(error)
@@ -120,38 +124,4 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: tick of %s, want 1 ms to a tenth of the heartbeat", ErrConfig, c.Tick)
 	}
 	return nil
-}
-
-// smartBFTConfig returns SmartBFT's configuration. Leader rotation is disabled, because a follower
-// that is one step behind would permanently drop the next leader's proposal. SyncOnStart is
-// disabled, because SmartBFT cannot receive replies while it starts; the supervisor catches up
-// beforehand instead.
-func (c Config) smartBFTConfig(self uint64) bft.Configuration {
-	return bft.Configuration{
-		SelfID:                    self,
-		RequestBatchMaxCount:      uint64(c.BatchCount),
-		RequestBatchMaxBytes:      uint64(c.BatchBytes),
-		RequestBatchMaxInterval:   c.BatchInterval,
-		IncomingMessageBufferSize: 256,
-		// The pool has twice the configured size, to leave capacity for transactions that followers
-		// forward.
-		RequestPoolSize:               2 * uint64(c.PoolSize),
-		RequestMaxBytes:               uint64(c.TxBytes),
-		RequestPoolSubmitTimeout:      c.Heartbeat / 3,
-		RequestForwardTimeout:         2 * c.Heartbeat / 3,
-		RequestComplainTimeout:        2 * c.Heartbeat,
-		RequestAutoRemoveTimeout:      20 * c.Heartbeat,
-		ViewChangeResendInterval:      c.Heartbeat / 3,
-		ViewChangeTimeout:             2 * c.Heartbeat,
-		LeaderHeartbeatTimeout:        c.Heartbeat,
-		LeaderHeartbeatCount:          10,
-		NumOfTicksBehindBeforeSyncing: 10,
-		CollectTimeout:                c.Heartbeat / 6,
-	}
-}
-
-// maxFrame returns the largest frame, in bytes, for a set of n validators. The largest message is a
-// NewView, which contains the last block and the block in flight from each member of a quorum.
-func maxFrame(n int) int {
-	return n*(2*(MaxBatchBytes+MaxBatchCount*4)+64<<10) + 1<<20
 }

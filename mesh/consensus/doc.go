@@ -6,34 +6,47 @@
 //   - no two honest validators commit different blocks at the same height;
 //   - every block is delivered once and in order, with a certificate that actors/ledger/light can
 //     verify on its own;
-//   - a transaction that an honest validator accepted is eventually included in a block.
+//   - a transaction that an honest validator accepted is eventually included in a block, provided
+//     that more than two thirds of the validators are honest and can reach each other.
 //
-// The last guarantee has one known exception. If a leader sends different blocks for one height, and
-// half of the validators prepare one of them, the library's view change cannot decide between them.
-//
-// Each key has one vote. With n = 3, one crash is tolerated but no Byzantine validator. With more
-// than f Byzantine validators, nothing is guaranteed. Transactions are opaque here; the Application
+// Each key has one vote, so three validators tolerate no crash and six tolerate one. With more than f
+// Byzantine validators, nothing is guaranteed. Transactions are opaque here; the Application
 // interprets them.
 //
-// The protocol is implemented by SmartBFT ("the library"), with one leader that stays until it
-// fails. This package adds the parts that the library lacks:
+// # Design
 //
-//   - filter.go drops and delays incoming messages. The library must not lose messages that arrive
-//     early during a view change or while it catches up, and a faulty validator must not be able to
-//     make it panic.
-//   - retransmit.go resends the messages about a block until the block is final, because messages
-//     may be lost.
-//   - feed.go offers pending transactions to the library: immediately on the leader, and after a
-//     delay on followers.
-//   - votes.go defines the votes in commit messages, which are signed with seal.SignVote, and
-//     reports two conflicting votes as evidence.
-//   - supervise.go catches up before starting the library, restarts it when it lags or fails or
-//     when the validator set changes, and runs as an observer when the node may not vote.
-//   - deadlock.go detects the library's deadlocks, and stops the library in those states.
+// CometBFT decides each block in rounds. A validator stores the decision, and only then signs a Vote
+// for the block, which it does for one block per height whatever CometBFT does. A quorum of Votes is
+// the certificate. Nothing outside this package depends on CometBFT's blocks or commits.
 //
-// A deliberate panic of the library ends only the calling goroutine and the current instance of the
-// library, not the process. A new instance starts from the vote log. After several failures without
-// a new block, the engine stops permanently and calls Config.OnFailure. A runtime error in one of
-// the library's goroutines cannot be recovered and ends the process. The data directory holds all
-// the state needed to resume, so run the process under a supervisor that restarts it.
+// Every block is decided by a new CometBFT chain that ends after one block, although CometBFT is meant
+// to run for a long time. One long-lived chain is worse here for three reasons:
+//
+//   - It rotates the proposer at every height. With one of four validators down, every fourth block
+//     waits for a timeout, and blocks take more than five times as long on average.
+//   - It cannot start without its own commit of the previous block. Block sync, snapshots and backups
+//     carry only certificates, so a ledger whose validators were all restored could not continue.
+//   - It must still restart after every catch-up and every change of the validators, so it needs the
+//     same cleanup as a short-lived one (see walFiles).
+//
+// The adapter depends on details of CometBFT's pinned version, each of which has a test. Its parts are:
+//
+//   - supervise.go catches up, and starts an instance whenever eligibility.go lets the key vote.
+//   - instance.go holds one ballot after another, and ballot.go takes one height to its certificate.
+//   - rounds.go defines the one-block chain, comet.go runs it, and proposals.go is its application.
+//   - link.go hides lost frames from CometBFT, and gate.go protects it from faulty peers.
+//   - signer.go, votelog.go and wal.go keep a key from contradicting itself after a crash.
+//
+// # Upgrades
+//
+// Earlier releases used SmartBFT, with which this protocol exchanges no messages. A validator that
+// still runs it may hold a certificate that nobody else has seen. The first block of this protocol
+// therefore waits until all validators run it and are at the same height; see Engine.Awaited.
+//
+// # Failures
+//
+// A failure of CometBFT or of the vote log ends the current instance, and a new one starts from the
+// vote log. After several failures without a new block, the engine stops permanently and calls
+// Config.OnFailure. The data directory holds all the state needed to resume, so run the process under
+// a supervisor that restarts it. A voting engine interferes with SIGHUP; see Config.OnHangupReset.
 package consensus

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	bft "github.com/hyperledger-labs/SmartBFT/pkg/types"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
@@ -25,7 +24,7 @@ var (
 	ErrFull    = errors.New("too many pending transactions")
 	ErrClosed  = errors.New("engine is closed")
 	ErrFailed  = errors.New("consensus engine has failed permanently")
-	ErrLibrary = errors.New("smartbft panicked")
+	ErrLibrary = errors.New("CometBFT failed")
 	ErrBlock   = errors.New("block refused")
 	ErrFork    = errors.New("two certified blocks at the same height")
 )
@@ -45,10 +44,10 @@ const (
 type Status struct {
 	Role     Role
 	Height   uint64
-	Leader   Key    // zero if this engine is not voting
+	Leader   Key    // first proposer of the next block; zero if this engine is not voting
 	Pending  int    // transactions accepted here and not yet in a block
 	Dropped  uint64 // outgoing frames that the transport refused, usually for a full queue
-	Restarts uint64 // restarts of SmartBFT since Open
+	Restarts uint64 // how often the engine has stopped voting since Open
 	Err      error  // cause of the failure, if Role is Failed
 }
 
@@ -60,6 +59,7 @@ type Engine struct {
 	log      *slog.Logger
 	pending  *pendingPool
 	detector *equivocationDetector
+	limits   rateLimits
 
 	// chain serialises calls to the Application's Propose, Verify, Commit and Validators, and
 	// guards writes to height and current.
@@ -72,6 +72,7 @@ type Engine struct {
 	failure atomic.Pointer[error]
 
 	announced atomic.Uint64 // highest height passed to Heard
+	claimed   atomic.Uint64 // a height that a peer claims to have reached; unverified
 	dropped   atomic.Uint64
 	restarts  atomic.Uint64
 
@@ -80,11 +81,6 @@ type Engine struct {
 	wake   chan struct{}
 	done   chan struct{}
 	once   sync.Once
-
-	// accepted is the last proposal that was built or verified here; guarded by chain. SmartBFT forgets
-	// it when it starts the same view again after synchronising. A second proposal for that view and
-	// height could divide the validators so that no view change can decide between the two.
-	accepted bft.Proposal
 }
 
 // Open starts an engine at the height of its Application. It returns immediately, and the engine
@@ -123,7 +119,7 @@ func (e *Engine) load() error {
 		if err != nil {
 			continue // A chain started from a snapshot lacks the earlier blocks.
 		}
-		e.pending.committed(idsOf(b.GetBlock().GetTransactions()))
+		e.pending.committed(b.GetBlock().GetTransactions())
 	}
 	return nil
 }
@@ -150,8 +146,7 @@ func (e *Engine) members() *members { return e.current.Load() }
 
 // updatePeers passes the current validator set to the transport.
 func (e *Engine) updatePeers() {
-	m := e.members()
-	e.cfg.Transport.Peers(m.set.Validators, maxFrame(len(m.nodes)))
+	e.cfg.Transport.Peers(e.members().set.Validators, maxFrame)
 }
 
 // Submit accepts a transaction and, for as long as this process runs, keeps trying to get it into a
@@ -181,19 +176,8 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	if err != nil || !fresh {
 		return err
 	}
-	if in := e.running.Load(); in != nil && in.isLeader() {
-		in.offer(id, tx)
-	}
+	e.wakeInstance()
 	return nil
-}
-
-// offer puts a transaction into SmartBFT's pool. Errors are ignored, because feedLoop offers the
-// transaction again.
-func (in *instance) offer(id txID, tx []byte) {
-	if in.ready.Load() {
-		in.offered.Store(&offeredTx{tx, infoOf(id)})
-		_ = in.core.SubmitRequest(tx)
-	}
 }
 
 // Validators returns the validator set that agrees on the next block.
@@ -230,10 +214,19 @@ func (e *Engine) Status() Status {
 	if err := e.failure.Load(); err != nil {
 		s.Role, s.Err = Failed, *err
 	}
-	if in := e.running.Load(); in != nil && in.ready.Load() {
-		s.Leader = in.members.keys[in.members.leader(in.view.Load())]
+	if in := e.running.Load(); in != nil {
+		s.Leader = *in.leader.Load()
 	}
 	return s
+}
+
+// Awaited returns the validators for which this one waits before it votes on the first block after
+// an upgrade from a release that used SmartBFT. They are down, behind, or not upgraded yet.
+func (e *Engine) Awaited() []Key {
+	if in := e.running.Load(); in != nil {
+		return slices.Clone(*in.awaited.Load())
+	}
+	return nil
 }
 
 // Close stops the engine, waits for it to finish and closes the transport.
@@ -254,6 +247,12 @@ func (e *Engine) wakeSupervisor() {
 	}
 }
 
+func (e *Engine) wakeInstance() {
+	if in := e.running.Load(); in != nil {
+		in.wake()
+	}
+}
+
 // failPermanently stops the engine after an error that a restart cannot fix, such as a disk that
 // cannot store blocks or a malformed block signed by a quorum.
 func (e *Engine) failPermanently(err error) {
@@ -267,56 +266,9 @@ func (e *Engine) failPermanently(err error) {
 	}
 }
 
-// receive handles a frame from a peer.
-func (e *Engine) receive(from Key, frame []byte) error {
-	m, tx, err := decodeFrame(frame, e.cfg.TxBytes)
-	if err != nil {
-		return err
-	}
-	in := e.running.Load()
-	if in == nil || !in.ready.Load() || !in.members.has(from) || from == e.self {
-		return nil
-	}
-	if in.limits.wait(in.ctx, from, len(frame)) != nil {
-		return nil
-	}
-	if tx != nil {
-		in.core.HandleRequest(nodeOf(from), tx)
-		return nil
-	}
-	if c := m.GetCommit(); c != nil {
-		e.detector.observe(from, voteOfCommit(c), e.height.Load())
-	}
-	in.ingress.receive(nodeOf(from), m, len(frame))
-	return nil
-}
-
-// ErrFrame reports that a peer sent a frame that is not a valid message.
-var ErrFrame = errors.New("malformed frame")
-
-func decodeFrame(frame []byte, maxTx int) (m *message, tx []byte, err error) {
-	if len(frame) < 2 {
-		return nil, nil, ErrFrame
-	}
-	switch frame[0] {
-	case frameConsensus:
-		m := new(message)
-		if err := proto.Unmarshal(frame[1:], m); err != nil || m.GetContent() == nil {
-			return nil, nil, fmt.Errorf("%w: invalid consensus message", ErrFrame)
-		}
-		return m, nil, nil
-	case frameTransaction:
-		if len(frame)-1 > maxTx {
-			return nil, nil, fmt.Errorf("%w: transaction is too large (%d bytes)", ErrFrame, len(frame)-1)
-		}
-		return nil, frame[1:], nil
-	}
-	return nil, nil, fmt.Errorf("%w: unknown kind %d", ErrFrame, frame[0])
-}
-
 // commit passes a certified block to the Application and advances the engine's state. The caller
 // must hold e.chain.
-func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certificate) error {
+func (e *Engine) commit(block *ledgerv1.Block, c *ledgerv1.Certificate) error {
 	version := e.members().set.Version
 	if err := e.cfg.Application.Commit(block, c); err != nil {
 		return fmt.Errorf("commit height %d: %w", c.Height, err)
@@ -327,10 +279,8 @@ func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certifica
 	if h := e.height.Load(); h != c.Height {
 		return fmt.Errorf("commit height %d: the application reports height %d", c.Height, h)
 	}
-	e.pending.committed(ids)
-	if in := e.running.Load(); in != nil {
-		in.ingress.committed()
-	}
+	e.pending.committed(block.Transactions)
+	e.wakeInstance()
 	e.detector.observeCertificate(c, version, c.Height)
 	if e.members().set.Version != version {
 		e.updatePeers()
@@ -358,25 +308,13 @@ func (e *Engine) acceptPulled(b *ledgerv1.CertifiedBlock) error {
 	if err := light.VerifyCertificate(b.Block.Header, m.set, b.GetCertificate()); err != nil {
 		return fmt.Errorf("%w: %w", ErrBlock, err)
 	}
-	d, err := decisionOf(b)
-	if err != nil {
+	if err := checkLimits(b.Block.Transactions); err != nil {
 		return fmt.Errorf("%w: %w", ErrBlock, err)
 	}
-	if _, err := decodePayload(d.Proposal.Payload); err != nil {
-		return fmt.Errorf("%w: %w", ErrBlock, err)
+	if root := seal.Root(b.Block.Transactions); !slices.Equal(root[:], h.Transactions) {
+		return fmt.Errorf("%w: the transactions do not match the header", ErrBlock)
 	}
-	if err := checkHeaderMatches(e.cfg.Chain, d.Proposal, b.Block.Transactions); err != nil {
-		return fmt.Errorf("%w: %w", ErrBlock, err)
-	}
-	if err := e.commit(b.Block, idsOf(b.Block.Transactions), e.trimCertificate(b.Certificate, m)); err != nil {
-		return err
-	}
-	if in := e.running.Load(); in != nil {
-		for _, tx := range b.Block.Transactions {
-			in.removeFromPool(tx)
-		}
-	}
-	return nil
+	return e.commit(b.Block, e.trimCertificate(b.Certificate, m))
 }
 
 // trimCertificate removes invalid and duplicate votes from a verified certificate, because peers
@@ -396,12 +334,4 @@ func (e *Engine) trimCertificate(c *ledgerv1.Certificate, m *members) *ledgerv1.
 		return false
 	})
 	return trimmed
-}
-
-func (e *Engine) decision(height uint64) (bft.Decision, error) {
-	b, err := e.cfg.Application.Block(height)
-	if err != nil {
-		return bft.Decision{}, fmt.Errorf("block %d: %w", height, err)
-	}
-	return decisionOf(b)
 }

@@ -3,7 +3,9 @@ package consensus
 import (
 	"errors"
 	"flag"
-	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
 	"testing"
 	"time"
 
@@ -17,6 +19,8 @@ func TestMain(m *testing.M) {
 	if !soaktest.Enabled() {
 		soaktest.SetParallel(32)
 	}
+	// CometBFT subscribes to SIGHUP, and package signal must not start its goroutine in simulated time.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	soaktest.MainWithLeakCheck(m)
 }
 
@@ -72,17 +76,6 @@ func TestLeaderStopped(t *testing.T) {
 	txs = append(txs, backlog...)
 	net.awaitTxs(rest, txs)
 	net.checkAgreement(rest)
-	for _, n := range rest { // The filter learns of the new view from a message that the library logs.
-		net.await(fmt.Sprintf("the filter of node %d records the new view", n.index), func() bool {
-			running := n.engine.running.Load()
-			if running == nil {
-				return false
-			}
-			running.ingress.mu.Lock()
-			defer running.ingress.mu.Unlock()
-			return running.ingress.filter.view > 0 && running.ingress.filter.next == 0
-		})
-	}
 
 	back := net.start(leader.index)
 	more := toyTxs(100000, 200)

@@ -3,9 +3,7 @@ package consensus
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -79,75 +77,6 @@ func TestAllStopped(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
-// TestVoteLogDamaged checks that a node recovers from the damage that a crash can do to its vote
-// log.
-func TestVoteLogDamaged(t *testing.T) {
-	soaktest.SkipShort(t)
-	t.Parallel()
-	last := func(t *testing.T, dir string) string {
-		names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
-		if err != nil || len(names) == 0 {
-			t.Fatalf("no vote log: %v", err)
-		}
-		return names[len(names)-1]
-	}
-	for name, damage := range map[string]func(t *testing.T, dir string){
-		"trailing garbage": func(t *testing.T, dir string) {
-			f, err := os.OpenFile(last(t, dir), os.O_APPEND|os.O_WRONLY, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer f.Close()
-			junk := make([]byte, 300)
-			for i := range junk {
-				junk[i] = byte(rand.Int())
-			}
-			if _, err := f.Write(junk); err != nil {
-				t.Fatal(err)
-			}
-		},
-		"torn": func(t *testing.T, dir string) {
-			f := last(t, dir)
-			st, err := os.Stat(f)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.Truncate(f, st.Size()-5); err != nil {
-				t.Fatal(err)
-			}
-		},
-		"trailing zeros": func(t *testing.T, dir string) {
-			f := last(t, dir)
-			st, err := os.Stat(f)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.Truncate(f, st.Size()+4096); err != nil {
-				t.Fatal(err)
-			}
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			net := newNetwork(t, 4, nil)
-			nodes := net.startAll()
-			txs := toyTxs(0, 300)
-			net.submit(nodes, txs...)
-			net.awaitTxs(nodes, txs)
-			n := without(nodes, net.leader())[0]
-			net.stop(n)
-			damage(t, n.dir)
-			rest := without(nodes, n)
-			back := net.start(n.index)
-			net.awaitRole(back, Validator)
-			more := toyTxs(1000, 100)
-			net.submit(append(rest, back), more...)
-			net.awaitTxs(append(rest, back), more)
-			net.checkAgreement(append(rest, back))
-		})
-	}
-}
-
 // TestVoteLogLost checks that a validator without its vote log only observes until a block that it
 // cannot have voted for is final, and then votes again.
 func TestVoteLogLost(t *testing.T) {
@@ -200,14 +129,7 @@ func TestVoteLogLost(t *testing.T) {
 }
 
 func damageVoteLog(t *testing.T, dir string) {
-	names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
-	if err != nil || len(names) == 0 {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(names[0], make([]byte, 1000), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(voteLogDir(dir), "00000000000000ff.wal"), []byte("nonsense"), 0o600); err != nil {
+	if err := os.WriteFile(signedFile(dir), make([]byte, 1000), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -331,25 +253,6 @@ func TestGrowFromOne(t *testing.T) {
 	net.submit(all[1:], last...)
 	net.awaitTxs(all[1:], last)
 	net.checkAgreement(all[1:])
-}
-
-// TestThreeValidators checks that three validators tolerate one crash. They tolerate no Byzantine
-// validator.
-func TestThreeValidators(t *testing.T) {
-	soaktest.SkipShort(t)
-	t.Parallel()
-	net := newNetwork(t, 3, nil)
-	nodes := net.startAll()
-	txs := toyTxs(0, 500)
-	net.submit(nodes, txs...)
-	net.awaitTxs(nodes, txs)
-	leader := net.leader()
-	net.stop(leader)
-	rest := without(nodes, leader)
-	more := toyTxs(1000, 500)
-	net.submit(rest, more...)
-	net.awaitTxs(rest, more)
-	net.checkAgreement(rest)
 }
 
 // TestDiskFull checks that an engine that cannot store blocks reports the failure and stops voting,

@@ -1,8 +1,7 @@
 package consensus
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,19 +13,15 @@ import (
 // ErrValidators reports a validator set with which no engine can run.
 var ErrValidators = errors.New("invalid validator set")
 
-// members is an immutable validator set, indexed by the numeric node IDs that SmartBFT uses.
+// termBlocks is the number of blocks after which the lead passes to the next validator. It bounds
+// how long a leader can leave a transaction out.
+const termBlocks = 16
+
+// members is an immutable validator set.
 type members struct {
 	set    *ledgerv1.ValidatorSet
-	nodes  []uint64 // ascending; the leader of view v is nodes[v % n]
-	keys   map[uint64]Key
-	quorum int
-}
-
-// nodeOf returns a validator's node ID, which does not depend on the set. Finding another key with
-// the same ID takes about 2^64 attempts.
-func nodeOf(k Key) uint64 {
-	h := sha256.Sum256(append([]byte("shardy/node/v1\x00"), k[:]...))
-	return max(binary.BigEndian.Uint64(h[:]), 1)
+	keys   []Key // ascending
+	quorum int   // signatures in a certificate
 }
 
 func newMembers(set *ledgerv1.ValidatorSet) (*members, error) {
@@ -34,23 +29,33 @@ func newMembers(set *ledgerv1.ValidatorSet) (*members, error) {
 	if n == 0 || n > light.MaxValidators {
 		return nil, fmt.Errorf("%w: %d validators", ErrValidators, n)
 	}
-	m := &members{set: set, keys: make(map[uint64]Key, n), quorum: light.Quorum(n)}
+	m := &members{set: set, quorum: light.Quorum(n)}
 	for _, v := range set.Validators {
 		k, ok := KeyOf(v.GetKey())
 		if !ok {
 			return nil, fmt.Errorf("%w: a key has %d bytes", ErrValidators, len(v.GetKey()))
 		}
-		node := nodeOf(k)
-		if _, taken := m.keys[node]; taken {
+		if m.has(k) {
 			return nil, fmt.Errorf("%w: duplicate validator %s", ErrValidators, k)
 		}
-		m.keys[node] = k
-		m.nodes = append(m.nodes, node)
+		m.keys = append(m.keys, k)
 	}
-	slices.Sort(m.nodes)
+	slices.SortFunc(m.keys, func(a, b Key) int { return bytes.Compare(a[:], b[:]) })
 	return m, nil
 }
 
-func (m *members) leader(view uint64) uint64 { return m.nodes[view%uint64(len(m.nodes))] }
+func (m *members) has(k Key) bool { return slices.Contains(m.keys, k) }
 
-func (m *members) has(k Key) bool { return m.keys[nodeOf(k)] == k }
+// except returns the validators other than k.
+func (m *members) except(k Key) []Key {
+	return slices.DeleteFunc(slices.Clone(m.keys), func(other Key) bool { return other == k })
+}
+
+// leader returns the validator that proposes first at a height. Within a term, the proposer of the
+// previous block keeps the lead, so a validator that is down delays only the first block of its term.
+func (m *members) leader(height uint64, previous []byte) Key {
+	if k, ok := KeyOf(previous); ok && m.has(k) && height%termBlocks != 0 {
+		return k
+	}
+	return m.keys[height/termBlocks%uint64(len(m.keys))]
+}

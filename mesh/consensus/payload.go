@@ -3,19 +3,32 @@ package consensus
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 )
 
-// ErrPayload reports a proposal payload that is not a valid list of transactions.
+// ErrPayload reports a malformed list of transactions, or one that does not fit in a block.
 var ErrPayload = errors.New("malformed proposal payload")
 
-// encodePayload concatenates transactions, each prefixed with its length as a uvarint. The encoding
-// is canonical, so a pulled block has exactly the same payload as the one that was agreed on.
-func encodePayload(txs [][]byte) []byte {
+// checkLimits returns ErrPayload if the transactions do not fit in a block.
+func checkLimits(txs [][]byte) error {
+	invalid := func(tx []byte) bool { return len(tx) == 0 || len(tx) > MaxTxBytes }
+	if len(txs) > MaxBatchCount || totalBytes(txs) > MaxBatchBytes+MaxBatchCount*binary.MaxVarintLen32 || slices.ContainsFunc(txs, invalid) {
+		return ErrPayload
+	}
+	return nil
+}
+
+func totalBytes(txs [][]byte) int {
 	size := 0
 	for _, tx := range txs {
-		size += len(tx) + binary.MaxVarintLen32
+		size += len(tx)
 	}
-	b := make([]byte, 0, size)
+	return size
+}
+
+// encodePayload concatenates transactions, each prefixed with its length as a uvarint.
+func encodePayload(txs [][]byte) []byte {
+	b := make([]byte, 0, totalBytes(txs)+len(txs)*binary.MaxVarintLen32)
 	for _, tx := range txs {
 		b = binary.AppendUvarint(b, uint64(len(tx)))
 		b = append(b, tx...)

@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"context"
 	"crypto/sha256"
-	"slices"
 	"sync"
 )
 
@@ -14,8 +13,7 @@ type txID = [sha256.Size]byte
 const rememberedTxs = 1 << 16
 
 // pendingPool holds the transactions that were accepted here and are not yet in a block, and the
-// IDs of recently committed ones. SmartBFT has its own pool, but that is lost with its instance and
-// drops transactions that wait too long.
+// IDs of recently committed ones.
 type pendingPool struct {
 	limit int
 
@@ -30,7 +28,6 @@ type pendingPool struct {
 }
 
 type pendingTx struct {
-	id     txID
 	tx     []byte
 	number uint64 // sequence number, starting at 1
 }
@@ -54,7 +51,7 @@ func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error)
 		}
 		if len(p.byID) < p.limit {
 			p.count++
-			p.byID[id] = p.order.PushBack(pendingTx{id, tx, p.count})
+			p.byID[id] = p.order.PushBack(pendingTx{tx: tx, number: p.count})
 			p.mu.Unlock()
 			return true, nil
 		}
@@ -68,7 +65,12 @@ func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error)
 	}
 }
 
-func (p *pendingPool) committed(ids []txID) {
+// committed removes the transactions of a block.
+func (p *pendingPool) committed(txs [][]byte) {
+	ids := make([]txID, len(txs))
+	for i, tx := range txs {
+		ids[i] = sha256.Sum256(tx)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	full := len(p.byID) >= p.limit
@@ -104,13 +106,6 @@ func (p *pendingPool) known(id txID) bool {
 	return done || waiting
 }
 
-func (p *pendingPool) isCommitted(id txID) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_, ok := p.recent[id]
-	return ok
-}
-
 // last returns the number of the most recently added transaction.
 func (p *pendingPool) last() uint64 {
 	p.mu.Lock()
@@ -118,21 +113,35 @@ func (p *pendingPool) last() uint64 {
 	return p.count
 }
 
-// between returns the pending transactions with above < number <= to, oldest first.
-func (p *pendingPool) between(above, to uint64) []pendingTx {
+// oldest returns at most count of the oldest pending transactions, with at most size bytes in total
+// and numbers up to last.
+func (p *pendingPool) oldest(count, size int, last uint64) [][]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var txs []pendingTx
-	for e := p.order.Back(); e != nil; e = e.Prev() {
-		tx := e.Value.(pendingTx)
-		if tx.number <= above {
+	var txs [][]byte
+	for e := p.order.Front(); e != nil && len(txs) < count; e = e.Next() {
+		next := e.Value.(pendingTx)
+		size -= len(next.tx)
+		if size < 0 || next.number > last {
 			break
 		}
-		if tx.number <= to {
-			txs = append(txs, tx)
-		}
+		txs = append(txs, next.tx)
 	}
-	slices.Reverse(txs)
+	return txs
+}
+
+// ends returns the oldest and the newest pending transaction. A peer ignores the oldest if it was
+// committed in a block that this node has skipped by a snapshot.
+func (p *pendingPool) ends() [][]byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var txs [][]byte
+	if first := p.order.Front(); first != nil {
+		txs = append(txs, first.Value.(pendingTx).tx)
+	}
+	if p.order.Len() > 1 {
+		txs = append(txs, p.order.Back().Value.(pendingTx).tx)
+	}
 	return txs
 }
 

@@ -25,7 +25,7 @@ import (
 
 // Protocol is the libp2p protocol ID of the streams between validators. A stream carries frames,
 // each prefixed with its length as a uvarint.
-const Protocol protocol.ID = "/shardy/consensus/1.0.0"
+const Protocol protocol.ID = "/shardy/consensus/2.0.0"
 
 // Timeouts and limits of streams.
 const (

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -304,17 +303,6 @@ func FuzzReadFrame(f *testing.F) {
 			if len(frame) == 0 || len(frame) > limit || !bytes.Contains(b, frame) {
 				t.Fatalf("frame of %d bytes out of %d", len(frame), len(b))
 			}
-		}
-	})
-}
-
-func FuzzFrame(f *testing.F) {
-	f.Add([]byte{frameTransaction, 't', '1'})
-	f.Add(append([]byte{frameConsensus}, marshal(viewChange(3))...))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		m, tx, err := decodeFrame(b, 1000)
-		if (err == nil) == (m == nil && tx == nil) || err != nil && !errors.Is(err, ErrFrame) {
-			t.Fatalf("%v %v %v", m, tx, err)
 		}
 	})
 }

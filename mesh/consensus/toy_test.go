@@ -259,6 +259,12 @@ func (t *toy) setBefore(h uint64) *ledgerv1.ValidatorSet {
 	return t.states[h-1].set
 }
 
+func (t *toy) has(tx []byte) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.count[string(tx)] > 0
+}
+
 // await waits until ok returns true. It calls ok with mu held, initially and after every commit.
 func (t *toy) await(ctx context.Context, ok func() bool) error {
 	for {

@@ -1,135 +1,142 @@
 package consensus
 
 import (
-	"encoding/binary"
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/signal"
 	"path/filepath"
+	"sync"
+	"syscall"
 
-	"github.com/hyperledger-labs/SmartBFT/pkg/api"
-	"github.com/hyperledger-labs/SmartBFT/pkg/wal"
-	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
-	"google.golang.org/protobuf/proto"
+	cmt "github.com/cometbft/cometbft/consensus"
+
+	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// The vote log records the latest messages that this validator has signed, so that it does not sign
-// conflicting ones after a restart.
+// walHead is the file to which CometBFT appends. When it grows large, CometBFT renames it to the
+// next of wal.000, wal.001 and so on.
+const walHead = "wal"
 
-// anchorBytes is the size of the record with which SmartBFT begins each file. It contains no vote.
-const anchorBytes = 16
+func rotatedFiles(dir string) []string { return filesIn(dir, walHead+".[0-9]*") }
 
-// firstVoteFile is the file with which SmartBFT begins a new log.
-const firstVoteFile = "0000000000000001.wal"
-
-// voteLogDir returns the directory of the vote log within the engine's directory.
-func voteLogDir(dir string) string { return filepath.Join(dir, "votes") }
-
-// hasVoteLog reports whether dir contains a vote log.
-func hasVoteLog(dir string) bool {
-	names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
-	return err == nil && len(names) > 0
+// walLength returns the length of the WAL in dir. If the head is rotated meanwhile, the result may
+// be too low, but it is never too high.
+func walLength(dir string) (int64, error) {
+	var length int64
+	for _, name := range append(rotatedFiles(dir), filepath.Join(dir, walHead)) {
+		info, err := os.Stat(name)
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		length += info.Size()
+	}
+	return length, nil
 }
 
-// openVoteLog opens or creates the vote log and returns its entries since the last truncation. A
-// record that was torn by a crash is dropped, which is safe because it was never acknowledged.
-func openVoteLog(dir string, log api.Logger) (*wal.WriteAheadLogFile, [][]byte, error) {
-	options := wal.DefaultOptions()
-	options.BufferSizeBytes = 64 << 10 // allocated for every record
-	options.FileSizeBytes = 8 << 20
-	if err := truncateTornRecord(voteLogDir(dir)); err != nil {
-		return nil, nil, fmt.Errorf("vote log: %w", err)
+// repairWAL creates the WAL in dir, or repairs what a crash has done to it, and returns the name of
+// its head. The first synced bytes were on disk when the key last signed. Anything that is wrong with
+// those is damage, and not the effect of a crash: a replay could forget the block that this validator
+// has locked.
+func repairWAL(dir string, synced int64) (string, error) {
+	head, rotated := filepath.Join(dir, walHead), rotatedFiles(dir)
+	var intact int64
+	for _, name := range rotated {
+		valid, size, err := scanWAL(name)
+		if err != nil {
+			return "", err
+		}
+		if valid < size {
+			return "", fmt.Errorf("%w: %s has an invalid record at byte %d", errDamaged, name, valid)
+		}
+		intact += valid
 	}
-	w, entries, err := wal.InitializeAndReadAll(log, voteLogDir(dir), options)
+	valid, _, err := scanWAL(head)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return "", err
+	}
+	if intact+valid < synced {
+		return "", fmt.Errorf("%w: %s has %d intact bytes, want at least %d", errDamaged, head, intact+valid, synced)
+	}
+	if valid == 0 && len(rotated) > 0 {
+		// CometBFT would begin the height again in an empty head, and ignore the rotated files.
+		err = os.Rename(rotated[len(rotated)-1], head)
+	} else {
+		err = truncateOrCreate(head, valid)
+	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("vote log: %w", err)
+		return "", err
 	}
-	return w, entries, nil
+	return head, durable.SyncDir(dir)
 }
 
-// truncateTornRecord truncates the last file at the first record that extends beyond the end of the
-// file. SmartBFT does the same, but it first allocates the length given in the record's header,
-// which can be up to 4 GiB if a crash left garbage there.
-func truncateTornRecord(dir string) error {
-	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-	if err != nil || len(names) == 0 {
+// scanWAL returns the length of the valid records at the start of a file, and the file's size.
+func scanWAL(name string) (valid, size int64, err error) {
+	raw, err := os.ReadFile(name)
+	if err != nil {
+		return 0, 0, err
+	}
+	r := bytes.NewReader(raw)
+	for d := cmt.NewWALDecoder(r); ; {
+		if _, err := d.Decode(); err != nil {
+			return valid, r.Size(), nil
+		}
+		valid, _ = r.Seek(0, io.SeekCurrent) // It cannot fail.
+	}
+}
+
+func truncateOrCreate(name string, size int64) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
 		return err
 	}
-	last := names[len(names)-1] // The names are fixed-width numbers, so they sort correctly.
-	b, err := os.ReadFile(last)
-	if err != nil {
-		return err
-	}
-	// SmartBFT begins a file at every start, and refuses the whole log if a crash has interrupted that. The earlier
-	// files have all votes, and there were none before the first. If the only file is empty or a later one, the log may
-	// have been emptied in another way, and must count as lost.
-	tornAtCreation := filepath.Base(last) == firstVoteFile && len(b) > 0 && len(b) < anchorBytes
-	if tornAtCreation || len(b) <= anchorBytes && len(names) > 1 {
-		return os.Remove(last)
-	}
-	const header = 8 // length and checksum; the data is padded to a multiple of 8 bytes
-	for at := 0; at+header <= len(b); {
-		next := at + header + (int(binary.LittleEndian.Uint32(b[at:]))+7)&^7
-		if next > len(b) && at > 0 { // A file without a complete first record is left to SmartBFT.
-			return os.Truncate(last, int64(at))
-		}
-		at = next
-	}
-	return nil
+	return errors.Join(f.Truncate(size), f.Close())
 }
 
-// moveVoteLogAside renames an unreadable vote log, so that it can be inspected and a new one can be
-// created.
-func moveVoteLogAside(dir string) error {
-	for i := 1; i < 1000; i++ {
-		target := fmt.Sprintf("%s.bad%d", voteLogDir(dir), i)
-		if _, err := os.Lstat(target); errors.Is(err, os.ErrNotExist) {
-			return os.Rename(voteLogDir(dir), target)
-		}
-	}
-	return errors.New("too many unreadable vote logs (votes.bad*) have been moved aside")
+// maxStoppedWALs is the number of stopped WALs that are closed together.
+const maxStoppedWALs = 64
+
+// walFiles closes the files of stopped WALs. CometBFT leaves two goroutines and a ticker behind for
+// each, and exposes the WAL only as an argument of a log call. Closing such a file closes a channel
+// that is still subscribed to SIGHUP, so the next signal would crash the process. The only way to
+// cancel that subscription is to cancel all of them. A SIGHUP in the microseconds until resubscribe
+// has run is lost, so files are closed in batches.
+type walFiles struct {
+	resubscribe func() // may be nil
+
+	mu      sync.Mutex
+	stopped []*cmt.BaseWAL
 }
 
-// restorable selects the vote log entries from which SmartBFT can restart on a chain of the given
-// height.
-//
-// SmartBFT reads only the last entry, or the last two if the last is a commit, and treats any other
-// order as corruption. However, a view change may be recorded between a proposal and its commit.
-// The commit must then be kept, because it may have been sent. A proposal whose height is final is
-// dropped, whether the block was agreed on here or pulled.
-func restorable(entries [][]byte, height uint64) ([][]byte, error) {
-	var proposed, committed []byte // the newest proposal and its commit
-	var at uint64
-	last := false // whether the last entry is that proposal or commit
-	for i, e := range entries {
-		m := new(smartbftprotos.SavedMessage)
-		if err := proto.Unmarshal(e, m); err != nil || m.GetContent() == nil {
-			return nil, fmt.Errorf("vote log: entry %d: %w", i, errUnreadable)
-		}
-		last = false
-		if p := m.GetProposedRecord(); p != nil {
-			proposed, committed, at, last = e, nil, p.GetPrePrepare().GetSeq(), true
-		}
-		if m.GetCommit() != nil {
-			committed, last = e, true
-		}
-	}
-	switch {
-	case proposed != nil && at > height+1:
-		return nil, fmt.Errorf("vote log is at height %d but the chain is at %d: %w", at, height, errAhead)
-	case !last:
-		return entries, nil
-	case proposed == nil:
-		return nil, fmt.Errorf("vote log: commit without a proposal: %w", errUnreadable)
-	case at <= height:
-		return nil, nil
-	case committed != nil:
-		return [][]byte{proposed, committed}, nil
-	}
-	return [][]byte{proposed}, nil
+func (w *walFiles) add(wal *cmt.BaseWAL) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stopped = append(w.stopped, wal)
 }
 
-var (
-	errUnreadable = errors.New("unreadable")
-	errAhead      = errors.New("blocks are missing")
-)
+// closeMany closes the stopped WALs if there are enough. No WAL of this engine may be running.
+func (w *walFiles) closeMany() { w.closeFrom(maxStoppedWALs) }
+
+// closeAll closes the stopped WALs. No WAL of this engine may be running.
+func (w *walFiles) closeAll() { w.closeFrom(1) }
+
+func (w *walFiles) closeFrom(least int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.stopped) < least {
+		return
+	}
+	signal.Ignore(syscall.SIGHUP)
+	if w.resubscribe != nil {
+		w.resubscribe()
+	}
+	for _, wal := range w.stopped {
+		_ = wal.Group().Head.Close() // The WAL was synced when it stopped.
+	}
+	w.stopped = nil
+}

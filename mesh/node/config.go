@@ -63,6 +63,9 @@ type Config struct {
 	// 20,000. Any sender other than the node itself may use a tenth of it.
 	Waiting int
 
+	// OnHangupReset must subscribe to SIGHUP again, if the program handles that signal; see consensus.Config.
+	OnHangupReset func()
+
 	// Logger receives messages for the operator. The default is slog.Default().
 	Logger *slog.Logger
 }

@@ -23,9 +23,12 @@ var detached = signal.Ignored(syscall.SIGHUP)
 // package imports little, so that it is initialised early.
 func init() {
 	if isServer(os.Args[1:]) {
-		signal.Notify(hangups, syscall.SIGHUP)
+		Subscribe()
 	}
 }
+
+// Subscribe catches SIGHUP. Call it again whenever a library has cancelled the process's subscriptions.
+func Subscribe() { signal.Notify(hangups, syscall.SIGHUP) }
 
 func isServer(args []string) bool {
 	return len(args) > 0 && (args[0] == "serve" || args[0] == "dev") ||
@@ -35,7 +38,7 @@ func isServer(args []string) bool {
 // Handle catches SIGHUP for the rest of the process's life. It returns a context that ends when the
 // terminal hangs up, and a channel for the requests to reload, which need not be read.
 func Handle(ctx context.Context, hasTerminal func() bool) (context.Context, <-chan os.Signal) {
-	signal.Notify(hangups, syscall.SIGHUP)
+	Subscribe()
 	ctx, stop := context.WithCancel(ctx)
 	reloads := make(chan os.Signal, 1)
 	go func() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/settle"
+	"github.com/shardy-network/orchestrator/cmd/internal/hangup"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/referee"
 	"github.com/shardy-network/orchestrator/mesh"
@@ -91,6 +92,8 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	l.node, err = node.Open(ctx, node.Config{
+		OnHangupReset: hangup.Subscribe,
+
 		Key:     l.storage.key,
 		Genesis: c.Genesis,
 		Dir:     l.meshDir(),

@@ -33,17 +33,14 @@ func (w *faultyTransport) targets() []consensus.Key {
 	return append([]consensus.Key(nil), w.others...)
 }
 
-// randomFrame returns a recorded frame. One time in three it picks a NewView, if there is one.
-func (w *faultyTransport) randomFrame() (frame []byte, isNewView bool) {
+// randomFrame returns a recorded frame, or nil if there is none.
+func (w *faultyTransport) randomFrame() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.newViews) > 0 && mathrand.IntN(3) == 0 {
-		return w.newViews[mathrand.IntN(len(w.newViews))], true
-	}
 	if len(w.recorded) == 0 {
-		return nil, false
+		return nil
 	}
-	return w.recorded[mathrand.IntN(len(w.recorded))], false
+	return w.recorded[mathrand.IntN(len(w.recorded))]
 }
 
 // replayLoop resends recorded frames as this validator while Repeat is enabled.
@@ -54,14 +51,11 @@ func (r *Rogue) replayLoop(ctx context.Context) {
 		}
 		for _, to := range r.transport.targets() {
 			for range 8 {
-				frame, isNewView := r.transport.randomFrame()
+				frame := r.transport.randomFrame()
 				if frame == nil || !r.transport.Transport.Send(to, frame) {
 					continue
 				}
 				r.count(repeated)
-				if isNewView {
-					r.count(newViews)
-				}
 			}
 		}
 	}
@@ -76,14 +70,14 @@ func (r *Rogue) garbageLoop(ctx context.Context) {
 		}
 		for _, to := range r.transport.targets() {
 			var frame []byte
-			switch old, _ := r.transport.randomFrame(); {
+			switch old := r.transport.randomFrame(); {
 			case old != nil && mathrand.IntN(2) == 0:
 				frame = append([]byte(nil), old...)
 				frame[1+mathrand.IntN(len(frame)-1)] ^= byte(1 << mathrand.IntN(8))
 			case mathrand.IntN(2) == 0:
-				frame = append([]byte{2}, randomBytes(60_000)...)
+				frame = append([]byte{frameComet}, randomBytes(60_000)...)
 			default:
-				frame = append([]byte{byte(mathrand.IntN(5))}, randomBytes(1+mathrand.IntN(2000))...)
+				frame = append([]byte{byte(mathrand.IntN(8))}, randomBytes(1+mathrand.IntN(2000))...)
 			}
 			if r.transport.Transport.Send(to, frame) {
 				r.count(garbageFrames)

@@ -23,14 +23,15 @@ type Vice string
 
 // The available faults.
 const (
-	Propose Vice = "propose" // as leader, propose a different block to each validator, with a wrong state or time
-	Vote    Vice = "vote"    // send a conflicting vote with every vote
-	Repeat  Vice = "repeat"  // replay messages that were sent or received, favouring NewViews
+	Propose Vice = "propose" // as leader, propose blocks with a wrong state
+	Vote    Vice = "vote"    // send a conflicting Vote with every Vote for a decided block
+	Prevote Vice = "prevote" // send a conflicting prevote with every prevote for a block
+	Repeat  Vice = "repeat"  // replay messages that were sent or received
 	Flood   Vice = "flood"   // send garbage, abandoned streams, endless requests and invalid gossip
 	Serve   Vice = "serve"   // claim a false height, and serve corrupt blocks and snapshots
 )
 
-var vices = []Vice{Propose, Vote, Repeat, Flood, Serve}
+var vices = []Vice{Propose, Vote, Prevote, Repeat, Flood, Serve}
 
 // ErrVice reports an unknown fault name.
 var ErrVice = errors.New("rogue: unknown fault")
@@ -112,7 +113,7 @@ func (r *Rogue) open() (err error) {
 	r.transport = newFaultyTransport(r, consensus.NewStreams(r.mesh.Host(), r.log))
 	r.engine, err = consensus.Open(consensus.Config{
 		Chain: r.chain.ID(), Key: r.cfg.Key, Dir: filepath.Join(r.cfg.Dir, "votes"), Heartbeat: r.cfg.Heartbeat, FreshLog: true,
-		Application: ordered.Application{Chain: r.chain}, Transport: r.transport, Puller: client, Log: r.log,
+		Application: faultyApplication{Application: ordered.Application{Chain: r.chain}, r: r}, Transport: r.transport, Puller: client, Log: r.log,
 	})
 	if err != nil {
 		return err
@@ -155,7 +156,6 @@ const (
 	proposals      = "proposals"      // corrupted proposals
 	votes          = "votes"          // conflicting votes
 	repeated       = "repeated"       // replayed messages
-	newViews       = "new_views"      // replayed messages that were NewViews
 	garbageFrames  = "frames"         // garbage frames
 	streamsOpened  = "streams_opened" // streams opened only to send garbage
 	blockRequests  = "asked"          // block requests
@@ -165,7 +165,7 @@ const (
 	badSnapshots   = "bad_snapshots"
 )
 
-var counterNames = []string{proposals, votes, repeated, newViews, garbageFrames, streamsOpened, blockRequests, gossipMessages, falseStatuses, badBlocks, badSnapshots}
+var counterNames = []string{proposals, votes, repeated, garbageFrames, streamsOpened, blockRequests, gossipMessages, falseStatuses, badBlocks, badSnapshots}
 
 func (r *Rogue) count(name string) { r.counts[name].Add(1) }
 

@@ -2,7 +2,6 @@ package rogue
 
 import (
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"io"
 	"log/slog"
@@ -25,14 +24,12 @@ const (
 
 func TestMain(m *testing.M) { soaktest.MainWithLeakCheck(m) }
 
-// testNetwork consists of three honest validators and a rogue that is the first leader.
+// testNetwork consists of three honest validators and a rogue.
 type testNetwork struct {
 	*testing.T
 	maker  *chaintest.Maker
 	rogue  *Rogue
 	honest []*node.Node
-	keys   []int    // key indexes of the honest validators
-	dirs   []string // their data directories
 	paid   int
 }
 
@@ -45,23 +42,15 @@ func testLog(name string) *slog.Logger {
 
 func open(t *testing.T) *testNetwork {
 	s := &testNetwork{T: t, maker: chaintest.New(t, 4, 10)}
-	var keys []ed25519.PublicKey
-	for i := range 4 {
-		keys = append(keys, chaintest.Public(chaintest.Key(i)))
-	}
-	lead := Leads(keys)
 	var err error
 	s.rogue, err = Open(Config{
-		Key: chaintest.Key(lead), Genesis: s.maker.Genesis, Dir: t.TempDir(), Listen: "/ip4/127.0.0.1/tcp/0", Heartbeat: heartbeat,
+		Key: chaintest.Key(0), Genesis: s.maker.Genesis, Dir: t.TempDir(), Listen: "/ip4/127.0.0.1/tcp/0", Heartbeat: heartbeat,
 		Log: testLog("rogue"),
 	})
 	s.must(err)
 	t.Cleanup(func() { s.must(s.rogue.Close()) })
-	for i := range 4 {
-		if i != lead {
-			dir := t.TempDir()
-			s.honest, s.keys, s.dirs = append(s.honest, s.node(i, dir, s.addresses()...)), append(s.keys, i), append(s.dirs, dir)
-		}
+	for i := 1; i < 4; i++ {
+		s.honest = append(s.honest, s.node(i, t.TempDir(), s.addresses()...))
 	}
 	s.awaitReady()
 	return s
@@ -77,29 +66,6 @@ func (s *testNetwork) awaitReady() {
 		}
 		return s.rogue.Status().Role == consensus.Validator
 	})
-}
-
-// makeRogueLeader restarts each honest leader in turn, forcing view changes until the rogue leads.
-func (s *testNetwork) makeRogueLeader() {
-	s.Helper()
-	for range 12 {
-		var leader consensus.Key
-		s.await("a leader", func() bool { leader = s.rogue.Status().Leader; return leader != consensus.Key{} })
-		if string(leader[:]) == string(s.rogue.cfg.Key[32:]) {
-			return
-		}
-		for i, n := range s.honest {
-			if string(leader[:]) != string(n.Key()) {
-				continue
-			}
-			s.must(n.Close())
-			s.honest[i] = s.honest[(i+1)%3]
-			s.pay(1)
-			s.honest[i] = s.node(s.keys[i], s.dirs[i], s.addresses()...)
-			s.awaitReady()
-		}
-	}
-	s.Fatal("the rogue did not become the leader")
 }
 
 func (s *testNetwork) addresses() []string {
@@ -198,6 +164,20 @@ func (s *testNetwork) awaitCount(what string, times int64) {
 	})
 }
 
+// awaitTombstone keeps the chain busy until the ledger has slashed and expelled the rogue.
+func (s *testNetwork) awaitTombstone() {
+	s.Helper()
+	s.await("a tombstone", func() bool {
+		s.pay(1)
+		for _, n := range s.honest {
+			if a, _ := n.Chain().State().Account(s.rogue.cfg.Key[32:]); !a.Tombstoned || n.Status().Validators != 3 {
+				return false
+			}
+		}
+		return true
+	})
+}
+
 // TestEveryFault enables each fault of the rogue in turn. The three honest validators must keep
 // committing the same blocks, and in the end the ledger must tombstone the rogue.
 func TestEveryFault(t *testing.T) {
@@ -206,11 +186,9 @@ func TestEveryFault(t *testing.T) {
 	s.pay(3)
 	key := s.rogue.cfg.Key[32:]
 
-	s.makeRogueLeader()
 	s.must(s.rogue.Set(Propose, true))
 	s.pay(3)
 	s.awaitCount(proposals, 1)
-	// If the machine stalls, the rogue may become the leader again; the next block replaces it.
 	s.await("another leader", func() bool {
 		s.pay(1)
 		for _, n := range s.honest {
@@ -224,7 +202,7 @@ func TestEveryFault(t *testing.T) {
 
 	s.must(s.rogue.Set(Repeat, true))
 	s.pay(5)
-	s.awaitCount(newViews, 10)
+	s.awaitCount(repeated, 100)
 	s.must(s.rogue.Set(Repeat, false))
 	t.Log("repeated", s.rogue.Counts())
 
@@ -258,15 +236,7 @@ func TestEveryFault(t *testing.T) {
 	t.Log("served", s.rogue.Counts())
 
 	s.must(s.rogue.Set(Vote, true)) // Flood stays off, because validators temporarily ban a peer that sends garbage.
-	s.await("a tombstone", func() bool {
-		s.pay(1)
-		for _, n := range s.honest {
-			if a, _ := n.Chain().State().Account(key); !a.Tombstoned || n.Status().Validators != 3 {
-				return false
-			}
-		}
-		return true
-	})
+	s.awaitTombstone()
 	s.must(s.rogue.Set(Flood, true))
 	s.pay(5)
 	s.checkAgreement(append(s.honest, joined)...)

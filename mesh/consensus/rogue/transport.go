@@ -2,15 +2,16 @@ package rogue
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"crypto/sha256"
-	"encoding/binary"
 	"slices"
 	"sync"
 
-	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
+	conspb "github.com/cometbft/cometbft/proto/tendermint/consensus"
+	typespb "github.com/cometbft/cometbft/proto/tendermint/types"
+	"github.com/cometbft/cometbft/types"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -19,8 +20,13 @@ import (
 // maxRecorded bounds the number of frames that are recorded for replay.
 const maxRecorded = 4096
 
-// frameConsensus is the first byte of a frame that holds a consensus message.
-const frameConsensus = 1
+// The layout of the frames of package consensus.
+const (
+	frameComet       = 3 // the first byte of a frame with a message of CometBFT
+	frameVote        = 4 // the first byte of a frame with a Vote
+	frameHeaderBytes = 9
+	linkHeaderBytes  = 32 // between the frame's header and a message of CometBFT
+)
 
 // faultyTransport wraps a Transport to record and modify frames.
 type faultyTransport struct {
@@ -30,7 +36,6 @@ type faultyTransport struct {
 	mu       sync.Mutex
 	others   []consensus.Key
 	recorded [][]byte // frames that were sent or received
-	newViews [][]byte // the NewViews among them
 	next     int      // index in recorded to overwrite next, once it is full
 }
 
@@ -59,85 +64,74 @@ func (w *faultyTransport) Peers(validators []*ledgerv1.Validator, maxFrame int) 
 	w.Transport.Peers(validators, maxFrame)
 }
 
-// Send records a frame, and tampers with it if Propose or Vote is enabled.
+// Send records a frame, and follows it with a conflicting one if Vote or Prevote is enabled.
 func (w *faultyTransport) Send(to consensus.Key, frame []byte) bool {
 	w.record(frame)
-	if len(frame) < 2 || frame[0] != frameConsensus || !w.r.enabled(Propose) && !w.r.enabled(Vote) {
-		return w.Transport.Send(to, frame)
+	sent := w.Transport.Send(to, frame)
+	var second []byte
+	switch {
+	case frame[0] == frameVote && w.r.enabled(Vote):
+		second = w.conflictingVote(frame)
+	case frame[0] == frameComet && w.r.enabled(Prevote):
+		second = w.conflictingPrevote(frame)
 	}
-	m := new(smartbftprotos.Message)
-	if proto.Unmarshal(frame[1:], m) != nil {
-		return w.Transport.Send(to, frame)
+	if second != nil && w.Transport.Send(to, second) {
+		w.r.count(votes)
 	}
-	done := true
-	for _, m := range w.tamper(to, m) {
-		b, err := proto.Marshal(m)
-		done = err == nil && w.Transport.Send(to, append([]byte{frameConsensus}, b...)) && done
-	}
-	return done
+	return sent
 }
 
-// tamper returns the messages to send instead of m.
-func (w *faultyTransport) tamper(to consensus.Key, m *smartbftprotos.Message) []*smartbftprotos.Message {
-	if p := m.GetPrePrepare().GetProposal(); p != nil && w.r.enabled(Propose) {
-		w.corruptProposal(to, p)
-		w.r.count(proposals)
-	}
-	if c := m.GetCommit(); c != nil && !c.Assist && w.r.enabled(Vote) {
-		if second := w.conflictingVote(m); second != nil {
-			w.r.count(votes)
-			return []*smartbftprotos.Message{m, second}
-		}
-	}
-	return []*smartbftprotos.Message{m}
-}
-
-// corruptProposal makes a proposal differ for each recipient. About half get a wrong state root,
-// and the rest a different time.
-func (w *faultyTransport) corruptProposal(to consensus.Key, p *smartbftprotos.Proposal) {
-	h, err := light.ParseHeader("", p.Header)
-	if err != nil {
-		return
-	}
-	if to[0]&1 == 0 {
-		wrong := sha256.Sum256(append(h.State, to[:]...))
-		h.State = wrong[:]
-	} else {
-		h.TimeUs += 1 + int64(to[1])
-	}
-	if b, err := (proto.MarshalOptions{Deterministic: true}).Marshal(h); err == nil {
-		p.Header = b
-	}
-}
-
-// conflictingVote returns a signed commit for a nonexistent block at the same height and view as m.
-func (w *faultyTransport) conflictingVote(m *smartbftprotos.Message) *smartbftprotos.Message {
-	other := proto.CloneOf(m)
-	c := other.GetCommit()
-	note := c.GetSignature().GetMsg()
-	if len(note) != 2*sha256.Size+8 {
+// conflictingVote returns a frame with a Vote for a nonexistent block at the same height.
+func (w *faultyTransport) conflictingVote(frame []byte) []byte {
+	v := new(ledgerv1.Vote)
+	if proto.Unmarshal(frame[frameHeaderBytes:], v) != nil {
 		return nil
 	}
-	block := sha256.Sum256(note[:32])
-	v := &ledgerv1.Vote{
-		Height: c.Seq, View: c.View, Block: block[:], Metadata: note[32:64], ValidatorsVersion: binary.BigEndian.Uint64(note[64:]),
+	block := sha256.Sum256(v.Block)
+	v.Block = block[:]
+	v.Signature = seal.SignVote(w.r.chain.ID(), v, w.r.cfg.Key)
+	encoded, err := proto.Marshal(v)
+	if err != nil {
+		return nil
 	}
-	c.Signature.Value = seal.SignVote(w.r.chain.ID(), v, w.r.cfg.Key)
-	c.Signature.Msg = slices.Concat(v.Block, note[32:])
-	return other
+	return slices.Concat(frame[:frameHeaderBytes], encoded)
+}
+
+// conflictingPrevote returns a frame with a prevote for nothing, if the given one has this
+// validator's prevote for a block. Otherwise it returns nil.
+func (w *faultyTransport) conflictingPrevote(frame []byte) []byte {
+	const start = frameHeaderBytes + linkHeaderBytes
+	var m conspb.Message
+	if m.Unmarshal(frame[start:]) != nil {
+		return nil
+	}
+	v := m.GetVote().GetVote()
+	if v.GetType() != typespb.PrevoteType || len(v.BlockID.Hash) == 0 {
+		return nil
+	}
+	parent, err := w.r.chain.At(uint64(v.Height) - 1)
+	if err != nil {
+		return nil
+	}
+	chain, key := seal.RoundChainID(w.r.chain.ID(), parent.Hash[:]), w.r.cfg.Key
+	if !bytes.Equal(v.Signature, ed25519.Sign(key, types.VoteSignBytes(chain, v))) {
+		return nil
+	}
+	v.BlockID = typespb.BlockID{}
+	v.Signature = ed25519.Sign(key, types.VoteSignBytes(chain, v))
+	encoded, err := m.Marshal()
+	if err != nil {
+		return nil
+	}
+	return slices.Concat(frame[:start], encoded)
 }
 
 func (w *faultyTransport) record(frame []byte) {
-	if len(frame) < 2 || frame[0] != frameConsensus || len(frame) > 64<<10 {
+	if len(frame) < 2 || len(frame) > 64<<10 {
 		return
 	}
-	m := new(smartbftprotos.Message)
-	isNewView := proto.Unmarshal(frame[1:], m) == nil && m.GetNewView() != nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if isNewView && len(w.newViews) < 64 {
-		w.newViews = append(w.newViews, frame)
-	}
 	if len(w.recorded) < maxRecorded {
 		w.recorded = append(w.recorded, frame)
 		return

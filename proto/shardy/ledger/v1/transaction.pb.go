@@ -1268,6 +1268,173 @@ func (x *Vote) GetSignature() []byte {
 	return nil
 }
 
+// RoundVotePair is two votes of one validator for different proposals in the same step of the same
+// round. The validators exchange such votes to agree on a block, before they sign its Vote.
+//
+// Each signature covers CometBFT's length-prefixed CanonicalVote with the time 0. Its chain id is
+// the first 24 bytes, in hex, of the SHA-256 of "shardy/round/v1\0", the length of the ledger's
+// chain id (2 bytes, big-endian), that chain id and parent.
+type RoundVotePair struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Validator     []byte                 `protobuf:"bytes,1,opt,name=validator,proto3" json:"validator,omitempty"`
+	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`
+	Parent        []byte                 `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"` // The hash of the block at height - 1.
+	Round         uint32                 `protobuf:"varint,4,opt,name=round,proto3" json:"round,omitempty"`
+	Precommit     bool                   `protobuf:"varint,5,opt,name=precommit,proto3" json:"precommit,omitempty"` // Whether the votes are precommits. Otherwise they are prevotes.
+	First         *RoundVote             `protobuf:"bytes,6,opt,name=first,proto3" json:"first,omitempty"`
+	Second        *RoundVote             `protobuf:"bytes,7,opt,name=second,proto3" json:"second,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoundVotePair) Reset() {
+	*x = RoundVotePair{}
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoundVotePair) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoundVotePair) ProtoMessage() {}
+
+func (x *RoundVotePair) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoundVotePair.ProtoReflect.Descriptor instead.
+func (*RoundVotePair) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RoundVotePair) GetValidator() []byte {
+	if x != nil {
+		return x.Validator
+	}
+	return nil
+}
+
+func (x *RoundVotePair) GetHeight() uint64 {
+	if x != nil {
+		return x.Height
+	}
+	return 0
+}
+
+func (x *RoundVotePair) GetParent() []byte {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+func (x *RoundVotePair) GetRound() uint32 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *RoundVotePair) GetPrecommit() bool {
+	if x != nil {
+		return x.Precommit
+	}
+	return false
+}
+
+func (x *RoundVotePair) GetFirst() *RoundVote {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *RoundVotePair) GetSecond() *RoundVote {
+	if x != nil {
+		return x.Second
+	}
+	return nil
+}
+
+// RoundVote is one vote of a RoundVotePair. A vote against the round's proposal has only a signature.
+type RoundVote struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Proposal      []byte                 `protobuf:"bytes,1,opt,name=proposal,proto3" json:"proposal,omitempty"`                    // The hash of CometBFT's block.
+	Parts         uint32                 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`                         // The number of parts in which that block is sent.
+	PartsRoot     []byte                 `protobuf:"bytes,3,opt,name=parts_root,json=partsRoot,proto3" json:"parts_root,omitempty"` // The Merkle root of the parts.
+	Signature     []byte                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoundVote) Reset() {
+	*x = RoundVote{}
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoundVote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoundVote) ProtoMessage() {}
+
+func (x *RoundVote) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoundVote.ProtoReflect.Descriptor instead.
+func (*RoundVote) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RoundVote) GetProposal() []byte {
+	if x != nil {
+		return x.Proposal
+	}
+	return nil
+}
+
+func (x *RoundVote) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *RoundVote) GetPartsRoot() []byte {
+	if x != nil {
+		return x.PartsRoot
+	}
+	return nil
+}
+
+func (x *RoundVote) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 // CheckpointPair is two signed checkpoints of one orchestrator's log with the same size and
 // different roots.
 type CheckpointPair struct {
@@ -1281,7 +1448,7 @@ type CheckpointPair struct {
 
 func (x *CheckpointPair) Reset() {
 	*x = CheckpointPair{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[16]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1460,7 @@ func (x *CheckpointPair) String() string {
 func (*CheckpointPair) ProtoMessage() {}
 
 func (x *CheckpointPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[16]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1473,7 @@ func (x *CheckpointPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPair.ProtoReflect.Descriptor instead.
 func (*CheckpointPair) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{16}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CheckpointPair) GetOrchestrator() []byte {
@@ -1344,7 +1511,7 @@ type ResultPair struct {
 
 func (x *ResultPair) Reset() {
 	*x = ResultPair{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[17]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1523,7 @@ func (x *ResultPair) String() string {
 func (*ResultPair) ProtoMessage() {}
 
 func (x *ResultPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[17]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1536,7 @@ func (x *ResultPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultPair.ProtoReflect.Descriptor instead.
 func (*ResultPair) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{17}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ResultPair) GetJob() string {
@@ -1418,7 +1585,7 @@ type LogAnchor struct {
 
 func (x *LogAnchor) Reset() {
 	*x = LogAnchor{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[18]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1597,7 @@ func (x *LogAnchor) String() string {
 func (*LogAnchor) ProtoMessage() {}
 
 func (x *LogAnchor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[18]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1610,7 @@ func (x *LogAnchor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogAnchor.ProtoReflect.Descriptor instead.
 func (*LogAnchor) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{18}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LogAnchor) GetCheckpoint() []byte {
@@ -1465,7 +1632,7 @@ type Validator struct {
 
 func (x *Validator) Reset() {
 	*x = Validator{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[19]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1644,7 @@ func (x *Validator) String() string {
 func (*Validator) ProtoMessage() {}
 
 func (x *Validator) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[19]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1657,7 @@ func (x *Validator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validator.ProtoReflect.Descriptor instead.
 func (*Validator) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{19}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Validator) GetKey() []byte {
@@ -1533,7 +1700,7 @@ type ValidatorChange struct {
 
 func (x *ValidatorChange) Reset() {
 	*x = ValidatorChange{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[20]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1712,7 @@ func (x *ValidatorChange) String() string {
 func (*ValidatorChange) ProtoMessage() {}
 
 func (x *ValidatorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[20]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1725,7 @@ func (x *ValidatorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorChange.ProtoReflect.Descriptor instead.
 func (*ValidatorChange) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{20}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ValidatorChange) GetBody() []byte {
@@ -1586,7 +1753,7 @@ type ValidatorChangeBody struct {
 
 func (x *ValidatorChangeBody) Reset() {
 	*x = ValidatorChangeBody{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[21]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1765,7 @@ func (x *ValidatorChangeBody) String() string {
 func (*ValidatorChangeBody) ProtoMessage() {}
 
 func (x *ValidatorChangeBody) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[21]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1778,7 @@ func (x *ValidatorChangeBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorChangeBody.ProtoReflect.Descriptor instead.
 func (*ValidatorChangeBody) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{21}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ValidatorChangeBody) GetVersion() uint64 {
@@ -1648,7 +1815,7 @@ type SlashVoid struct {
 
 func (x *SlashVoid) Reset() {
 	*x = SlashVoid{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[22]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1827,7 @@ func (x *SlashVoid) String() string {
 func (*SlashVoid) ProtoMessage() {}
 
 func (x *SlashVoid) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[22]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1840,7 @@ func (x *SlashVoid) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlashVoid.ProtoReflect.Descriptor instead.
 func (*SlashVoid) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{22}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SlashVoid) GetBody() []byte {
@@ -1701,7 +1868,7 @@ type SlashVoidBody struct {
 
 func (x *SlashVoidBody) Reset() {
 	*x = SlashVoidBody{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[23]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1880,7 @@ func (x *SlashVoidBody) String() string {
 func (*SlashVoidBody) ProtoMessage() {}
 
 func (x *SlashVoidBody) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[23]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1893,7 @@ func (x *SlashVoidBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlashVoidBody.ProtoReflect.Descriptor instead.
 func (*SlashVoidBody) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{23}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SlashVoidBody) GetOrchestrator() []byte {
@@ -1760,7 +1927,7 @@ type ValidatorSignature struct {
 
 func (x *ValidatorSignature) Reset() {
 	*x = ValidatorSignature{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[24]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1939,7 @@ func (x *ValidatorSignature) String() string {
 func (*ValidatorSignature) ProtoMessage() {}
 
 func (x *ValidatorSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[24]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1952,7 @@ func (x *ValidatorSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorSignature.ProtoReflect.Descriptor instead.
 func (*ValidatorSignature) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{24}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ValidatorSignature) GetValidator() []byte {
@@ -1892,7 +2059,21 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\x05block\x18\x03 \x01(\fR\x05block\x12\x1a\n" +
 	"\bmetadata\x18\x04 \x01(\fR\bmetadata\x12-\n" +
 	"\x12validators_version\x18\x05 \x01(\x04R\x11validatorsVersion\x12\x1c\n" +
-	"\tsignature\x18\x06 \x01(\fR\tsignature\"b\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\"\xf9\x01\n" +
+	"\rRoundVotePair\x12\x1c\n" +
+	"\tvalidator\x18\x01 \x01(\fR\tvalidator\x12\x16\n" +
+	"\x06height\x18\x02 \x01(\x04R\x06height\x12\x16\n" +
+	"\x06parent\x18\x03 \x01(\fR\x06parent\x12\x14\n" +
+	"\x05round\x18\x04 \x01(\rR\x05round\x12\x1c\n" +
+	"\tprecommit\x18\x05 \x01(\bR\tprecommit\x121\n" +
+	"\x05first\x18\x06 \x01(\v2\x1b.shardy.ledger.v1.RoundVoteR\x05first\x123\n" +
+	"\x06second\x18\a \x01(\v2\x1b.shardy.ledger.v1.RoundVoteR\x06second\"z\n" +
+	"\tRoundVote\x12\x1a\n" +
+	"\bproposal\x18\x01 \x01(\fR\bproposal\x12\x14\n" +
+	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x1d\n" +
+	"\n" +
+	"parts_root\x18\x03 \x01(\fR\tpartsRoot\x12\x1c\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"b\n" +
 	"\x0eCheckpointPair\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\fR\x05first\x12\x16\n" +
@@ -1943,7 +2124,7 @@ func file_shardy_ledger_v1_transaction_proto_rawDescGZIP() []byte {
 	return file_shardy_ledger_v1_transaction_proto_rawDescData
 }
 
-var file_shardy_ledger_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_shardy_ledger_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_shardy_ledger_v1_transaction_proto_goTypes = []any{
 	(*SignedTransaction)(nil),   // 0: shardy.ledger.v1.SignedTransaction
 	(*Transaction)(nil),         // 1: shardy.ledger.v1.Transaction
@@ -1961,18 +2142,20 @@ var file_shardy_ledger_v1_transaction_proto_goTypes = []any{
 	(*Equivocation)(nil),        // 13: shardy.ledger.v1.Equivocation
 	(*VotePair)(nil),            // 14: shardy.ledger.v1.VotePair
 	(*Vote)(nil),                // 15: shardy.ledger.v1.Vote
-	(*CheckpointPair)(nil),      // 16: shardy.ledger.v1.CheckpointPair
-	(*ResultPair)(nil),          // 17: shardy.ledger.v1.ResultPair
-	(*LogAnchor)(nil),           // 18: shardy.ledger.v1.LogAnchor
-	(*Validator)(nil),           // 19: shardy.ledger.v1.Validator
-	(*ValidatorChange)(nil),     // 20: shardy.ledger.v1.ValidatorChange
-	(*ValidatorChangeBody)(nil), // 21: shardy.ledger.v1.ValidatorChangeBody
-	(*SlashVoid)(nil),           // 22: shardy.ledger.v1.SlashVoid
-	(*SlashVoidBody)(nil),       // 23: shardy.ledger.v1.SlashVoidBody
-	(*ValidatorSignature)(nil),  // 24: shardy.ledger.v1.ValidatorSignature
-	(v1.ResultStatus)(0),        // 25: shardy.event.v1.ResultStatus
-	(v1.VerdictBasis)(0),        // 26: shardy.event.v1.VerdictBasis
-	(v1.DeadLetterReason)(0),    // 27: shardy.event.v1.DeadLetterReason
+	(*RoundVotePair)(nil),       // 16: shardy.ledger.v1.RoundVotePair
+	(*RoundVote)(nil),           // 17: shardy.ledger.v1.RoundVote
+	(*CheckpointPair)(nil),      // 18: shardy.ledger.v1.CheckpointPair
+	(*ResultPair)(nil),          // 19: shardy.ledger.v1.ResultPair
+	(*LogAnchor)(nil),           // 20: shardy.ledger.v1.LogAnchor
+	(*Validator)(nil),           // 21: shardy.ledger.v1.Validator
+	(*ValidatorChange)(nil),     // 22: shardy.ledger.v1.ValidatorChange
+	(*ValidatorChangeBody)(nil), // 23: shardy.ledger.v1.ValidatorChangeBody
+	(*SlashVoid)(nil),           // 24: shardy.ledger.v1.SlashVoid
+	(*SlashVoidBody)(nil),       // 25: shardy.ledger.v1.SlashVoidBody
+	(*ValidatorSignature)(nil),  // 26: shardy.ledger.v1.ValidatorSignature
+	(v1.ResultStatus)(0),        // 27: shardy.event.v1.ResultStatus
+	(v1.VerdictBasis)(0),        // 28: shardy.event.v1.VerdictBasis
+	(v1.DeadLetterReason)(0),    // 29: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: shardy.ledger.v1.Transaction.actions:type_name -> shardy.ledger.v1.Action
@@ -1985,31 +2168,33 @@ var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	11, // 7: shardy.ledger.v1.Action.refund:type_name -> shardy.ledger.v1.Refund
 	12, // 8: shardy.ledger.v1.Action.consensus_mismatch:type_name -> shardy.ledger.v1.Slash
 	13, // 9: shardy.ledger.v1.Action.equivocation:type_name -> shardy.ledger.v1.Equivocation
-	18, // 10: shardy.ledger.v1.Action.log_anchor:type_name -> shardy.ledger.v1.LogAnchor
-	20, // 11: shardy.ledger.v1.Action.validator_set:type_name -> shardy.ledger.v1.ValidatorChange
-	22, // 12: shardy.ledger.v1.Action.void_slash:type_name -> shardy.ledger.v1.SlashVoid
-	25, // 13: shardy.ledger.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
-	26, // 14: shardy.ledger.v1.Decision.basis:type_name -> shardy.event.v1.VerdictBasis
+	20, // 10: shardy.ledger.v1.Action.log_anchor:type_name -> shardy.ledger.v1.LogAnchor
+	22, // 11: shardy.ledger.v1.Action.validator_set:type_name -> shardy.ledger.v1.ValidatorChange
+	24, // 12: shardy.ledger.v1.Action.void_slash:type_name -> shardy.ledger.v1.SlashVoid
+	27, // 13: shardy.ledger.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
+	28, // 14: shardy.ledger.v1.Decision.basis:type_name -> shardy.event.v1.VerdictBasis
 	8,  // 15: shardy.ledger.v1.Decision.agreeing:type_name -> shardy.ledger.v1.Result
 	8,  // 16: shardy.ledger.v1.Decision.contradicted:type_name -> shardy.ledger.v1.Result
 	9,  // 17: shardy.ledger.v1.Settlement.decision:type_name -> shardy.ledger.v1.Decision
-	27, // 18: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
+	29, // 18: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
 	9,  // 19: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
 	14, // 20: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
-	16, // 21: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
-	17, // 22: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
+	18, // 21: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
+	19, // 22: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
 	15, // 23: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
 	15, // 24: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
-	8,  // 25: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
-	8,  // 26: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
-	24, // 27: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	19, // 28: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
-	24, // 29: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	17, // 25: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
+	17, // 26: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
+	8,  // 27: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
+	8,  // 28: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
+	26, // 29: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	21, // 30: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
+	26, // 31: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_transaction_proto_init() }
@@ -2042,7 +2227,7 @@ func file_shardy_ledger_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_transaction_proto_rawDesc), len(file_shardy_ledger_v1_transaction_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2,60 +2,11 @@ package consensus
 
 import (
 	"bytes"
-	"crypto/ed25519"
-	"crypto/sha256"
-	"encoding/binary"
-	"slices"
 	"sync"
-
-	bft "github.com/hyperledger-labs/SmartBFT/pkg/types"
-	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
-
-// A commit message carries the signature of a Vote and, in Signature.Msg, the fields of that Vote
-// that the commit itself lacks. Two conflicting commits therefore prove that a validator
-// equivocated, even without their blocks. The fields are the block hash (32 bytes), the metadata
-// hash (32 bytes) and the validator set version (8 bytes).
-const voteInfoLength = 2*sha256.Size + 8
-
-// voteOf returns the unsigned vote for a proposal, or nil if its metadata is malformed.
-func voteOf(p bft.Proposal) *ledgerv1.Vote {
-	md := metadataOf(p.Metadata)
-	if md == nil {
-		return nil
-	}
-	block, metadata := seal.HeaderHash(p.Header), sha256.Sum256(p.Metadata)
-	return &ledgerv1.Vote{
-		Height: md.LatestSequence, View: md.ViewId, Block: block[:], Metadata: metadata[:],
-		ValidatorsVersion: uint64(p.VerificationSequence),
-	}
-}
-
-func encodeVoteInfo(v *ledgerv1.Vote) []byte {
-	return binary.BigEndian.AppendUint64(slices.Concat(v.Block, v.Metadata), v.ValidatorsVersion)
-}
-
-// voteOfCommit returns the unverified vote in a commit message, or nil if the message is malformed.
-func voteOfCommit(c *smartbftprotos.Commit) *ledgerv1.Vote {
-	info := c.GetSignature().GetMsg()
-	if len(info) != voteInfoLength || len(c.Signature.Value) != ed25519.SignatureSize {
-		return nil
-	}
-	return &ledgerv1.Vote{
-		Height: c.Seq, View: c.View, Block: info[:32], Metadata: info[32:64],
-		ValidatorsVersion: binary.BigEndian.Uint64(info[64:]), Signature: c.Signature.Value,
-	}
-}
-
-// viewDataText returns the bytes that a validator signs for its ViewData. The prefix separates them
-// from every other signed text in Shardy.
-func viewDataText(chain string, raw []byte) []byte {
-	b := append([]byte("shardy/view/v1\x00"), byte(len(chain)))
-	return append(append(b, chain...), raw...)
-}
 
 // The equivocationDetector remembers votes within rememberedHeights of the last committed block,
 // and at most votesPerHeight votes for each validator and height.

@@ -1,0 +1,68 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+)
+
+func (e *Engine) send(to Key, f frame) {
+	if !e.cfg.Transport.Send(to, f.encode()) {
+		e.dropped.Add(1)
+	}
+}
+
+// receive handles a frame in the goroutine of the peer that sent it. An error earns the peer a ban.
+func (e *Engine) receive(from Key, raw []byte) error {
+	f, err := decodeFrame(raw)
+	if err != nil {
+		return err
+	}
+	if from == e.self || !e.members().has(from) {
+		return nil
+	}
+	if e.limits.wait(e.ctx, from, len(raw)) != nil {
+		return nil // The engine is closing.
+	}
+	if f.height > e.Height()+1 {
+		e.claimed.Store(f.height - 1)
+	}
+	in := e.running.Load()
+	switch {
+	case f.kind == frameTxs:
+		return e.receiveTxs(f.body)
+	case in != nil:
+		return in.deliver(from, f)
+	case f.kind == frameStatus:
+		e.send(from, frame{kind: frameIdle, height: e.Height() + 1})
+	}
+	return nil
+}
+
+// receiveTxs submits a peer's transactions, without waiting for capacity in the pool.
+func (e *Engine) receiveTxs(payload []byte) error {
+	txs, err := decodePayload(payload)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrFrame, err)
+	}
+	now, cancel := context.WithCancel(e.ctx)
+	cancel()
+	for _, tx := range txs {
+		switch err := e.Submit(now, tx); {
+		case errors.Is(err, ErrRefused):
+			return fmt.Errorf("%w: %w", ErrFrame, err)
+		case errors.Is(err, ErrFull):
+			return nil
+		}
+	}
+	return nil
+}
+
+// reportRoundVotes passes on two conflicting votes of one round.
+func (e *Engine) reportRoundVotes(p *ledgerv1.RoundVotePair) {
+	if e.cfg.OnRoundEquivocation != nil {
+		e.cfg.OnRoundEquivocation(p)
+	}
+}
