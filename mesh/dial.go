@@ -147,33 +147,33 @@ func (m *Mesh) disconnectDisallowed() {
 }
 
 // redialOnce dials the disconnected peers whose backoff has expired: bootstrap peers, validators
-// and, while fewer than LowPeers peers are connected, peers from the peer store.
+// and, while fewer than LowPeers peers are connected, peers from the peer store. Each peer is dialled
+// once, at all addresses that are known for it.
 func (m *Mesh) redialOnce(ctx context.Context) {
 	var g errgroup.Group
 	g.SetLimit(parallelDials)
 	dialed := map[peer.ID]bool{m.self: true}
-	dial := func(id peer.ID, more []multiaddr.Multiaddr) {
+	dial := func(id peer.ID) {
 		if dialed[id] || m.connected(id) || !m.dials.due(id, time.Now()) || !m.gater.allows(id) {
 			return
 		}
 		dialed[id] = true
 		g.Go(func() error {
-			err := m.dial(ctx, id, append(m.dials.addresses(id), more...))
+			err := m.dial(ctx, id, append(m.dials.addresses(id), m.store.addresses(id)...))
 			m.dials.recordResult(id, err, m.cfg.RedialEvery, m.cfg.RedialCap)
 			return nil
 		})
 	}
 	for id := range m.dials.bootstrap {
-		dial(id, nil)
+		dial(id)
 	}
 	for _, id := range m.validators.all() {
-		dial(id, nil)
+		dial(id)
 	}
 	if len(m.host.Network().Peers()) < m.cfg.LowPeers {
 		for _, p := range m.store.best(storedPeerDials) {
 			if id, err := peer.Decode(p.Peer); err == nil {
-				more, _ := multiaddrs(p.Addresses) // The addresses were validated when they entered the store.
-				dial(id, more)
+				dial(id)
 			}
 		}
 	}
@@ -183,13 +183,19 @@ func (m *Mesh) redialOnce(ctx context.Context) {
 func (m *Mesh) dial(ctx context.Context, id peer.ID, addresses []multiaddr.Multiaddr) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.DialTimeout)
 	defer cancel()
-	if len(addresses) == 0 && len(m.host.Peerstore().Addrs(id)) == 0 && m.routes != nil {
-		info, err := m.routes.FindPeer(ctx, id)
-		if err != nil {
-			return err
-		}
-		addresses = info.Addrs
+	err := m.connect(ctx, id, addresses)
+	if err == nil || m.routes == nil {
+		return err
 	}
+	// The known addresses may be outdated, and other peers may have the current ones.
+	info, lookupErr := m.routes.FindPeer(ctx, id)
+	if lookupErr != nil {
+		return err
+	}
+	return m.connect(ctx, id, info.Addrs)
+}
+
+func (m *Mesh) connect(ctx context.Context, id peer.ID, addresses []multiaddr.Multiaddr) error {
 	if s, ok := m.host.Network().(*swarm.Swarm); ok {
 		s.Backoff().Clear(id) // dialState applies its own backoff.
 	}

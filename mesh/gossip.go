@@ -26,6 +26,10 @@ const (
 	scoresEvery   = time.Second
 )
 
+// RepeatAfter is the time after which a gossip message can be published again. Until then pubsub may drop it as a
+// duplicate: it forgets expired message IDs only once a minute. The rest allows for the message's time in transit.
+const RepeatAfter = seenTTL + time.Minute + 10*time.Second
+
 // gossipProtocols omits floodsub and gossipsub 1.0, which have no peer scoring.
 var gossipProtocols = []protocol.ID{pubsub.GossipSubID_v13, pubsub.GossipSubID_v12, pubsub.GossipSubID_v11}
 

@@ -115,6 +115,14 @@ func (b *peerStore) put(p Met) {
 	b.peers[id] = p
 }
 
+// addresses returns the stored addresses of a peer.
+func (b *peerStore) addresses(id peer.ID) []multiaddr.Multiaddr {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	list, _ := multiaddrs(b.peers[id].Addresses) // The addresses were validated when they entered the store.
+	return list
+}
+
 // best returns up to n peers in the order in which to dial them. Peers with a negative score come
 // last; otherwise the most recently seen come first.
 func (b *peerStore) best(n int) []Met {

@@ -42,6 +42,25 @@ func TestPeerStoreSurvivesRestart(t *testing.T) {
 	eventually(t, "the stored peer is connected", func() bool { return restarted.connected(a.self) })
 }
 
+func TestValidatorIsDialledAtItsStoredAddress(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	a := open(t, 0)
+	store, err := openPeerStore(filepath.Join(t.TempDir(), "peers.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	store.put(Met{Peer: a.PeerID(), Addresses: dialable(a.host.Addrs()), Seen: time.Now()})
+	if err := store.save(); err != nil {
+		t.Fatal(err)
+	}
+	b := open(t, 1, func(c *Config) { c.Book = store.file })
+	if !b.IsValidator(a.self) {
+		t.Fatal("the stored peer is not a validator")
+	}
+	eventually(t, "the validator is connected", func() bool { return b.connected(a.self) })
+}
+
 // TestTruncatedPeerStore truncates the file at every length. The store must open empty, and the
 // damaged file must be renamed.
 func TestTruncatedPeerStore(t *testing.T) {
