@@ -138,6 +138,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The ledger or settlement has stopped permanently."}
+      - alert: ShardyLedgerStalled
+        expr: shardy_ledger_pending_age_seconds > 60
+        for: 4m
+        labels: {severity: critical}
+        annotations: {summary: "A ledger transaction has waited five minutes for a block."}
       - alert: ShardyCannotPay
         expr: shardy_settlement_poor == 1
         for: 10m

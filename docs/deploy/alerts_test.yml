@@ -272,6 +272,15 @@ tests:
       - expr: count by (job) (ALERTS{alertname="ShardyLedgerFailed", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
+  - name: ShardyLedgerStalled
+    interval: 1m
+    input_series:
+      - {series: 'shardy_ledger_pending_age_seconds{job="shardy-bad", instance="a"}', values: '0+60x10'}
+      - {series: 'shardy_ledger_pending_age_seconds{job="shardy-good", instance="a"}', values: '3x10'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyLedgerStalled", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyCannotPay
     interval: 1m
     input_series:

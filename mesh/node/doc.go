@@ -18,6 +18,7 @@
 //	supervise.go    catching up, running the engine, and restarting it when it is stuck
 //	submit.go       transactions from this orchestrator and its clients
 //	pool.go         local transactions that are not yet committed
+//	progress.go     notices that pending transactions get into no block
 //	fees.go         limits gossiped transactions to those whose fees the sender can pay
 //	follow.go       actions after each committed block
 //	accuse.go       turns evidence into transactions

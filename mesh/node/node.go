@@ -31,6 +31,7 @@ type Node struct {
 	highestKnown atomic.Uint64                    // highest block height known to exist
 	sync         atomic.Pointer[Sync]
 	pool         *localPool
+	progress     progress
 	feeBudget    feeBudget
 	accuser      *accuser
 	faultyPeers  chan faultyPeer

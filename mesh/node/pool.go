@@ -32,6 +32,9 @@ type poolEntry struct {
 	serial   uint64            // order of submission
 	engine   *consensus.Engine // the engine that has received tx
 	gossiped time.Time         // when tx was last gossiped
+	// ready is the time since which the next block would execute tx. It is zero while that block would reject
+	// tx, as when its sender has spent the money for the fee. Such a transaction waits even on a healthy ledger.
+	ready time.Time
 }
 
 func newLocalPool(limit int, self string) *localPool {
@@ -57,7 +60,7 @@ func (p *localPool) add(c ledger.Checked, fees uint64) (bool, error) {
 		return false, errFeesExceedBalance
 	}
 	p.serial++
-	p.byID[c.ID()] = &poolEntry{tx: c, serial: p.serial}
+	p.byID[c.ID()] = &poolEntry{tx: c, serial: p.serial, ready: time.Now()}
 	p.senders[sender]++
 	p.bytes += size
 	return true, nil
@@ -97,8 +100,24 @@ func (p *localPool) sweep(s ledger.State, sender []byte) {
 		switch s.Screen(h.tx) {
 		case ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED:
 			p.remove(id)
+		case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
+			if h.ready.IsZero() {
+				h.ready = time.Now()
+			}
+		default:
+			h.ready = time.Time{}
 		}
 	}
+}
+
+// oldest returns the time since which the longest-waiting executable transaction has waited, or the zero time.
+func (p *localPool) oldest() (since time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, h := range p.byID {
+		since = earliest(since, h.ready)
+	}
+	return since
 }
 
 // markOffered records that engine e has received a transaction.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
@@ -42,6 +43,11 @@ type Status struct {
 	Validators int    // size of the current validator set
 	Version    uint64 // version of the current validator set
 	Failure    error  // the fatal error, if the node has failed
+
+	// PendingAge is the age of the oldest pending transaction that a block could execute, or 0. It is updated once
+	// per heartbeat. Stalled reports that it has reached 20 heartbeats.
+	PendingAge time.Duration
+	Stalled    bool
 }
 
 // Status returns the node's current status.
@@ -52,6 +58,8 @@ func (n *Node) Status() Status {
 		Heard: max(n.highestKnown.Load(), c.Height), Sync: *n.sync.Load(), Waiting: n.pool.size(), Accusing: n.accuser.size(),
 		Validators: len(set.GetValidators()), Version: set.GetVersion(),
 	}
+	s.PendingAge = n.progress.age()
+	s.Stalled = s.PendingAge >= stallHeartbeats*n.cfg.Heartbeat
 	if e := n.engine.Load(); e != nil {
 		es := e.Status()
 		s.Role, s.Pending, s.Dropped, s.Restarts, s.Failure = es.Role, es.Pending, es.Dropped, es.Restarts, es.Err

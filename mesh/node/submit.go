@@ -118,12 +118,9 @@ func (n *Node) gossip(c ledger.Checked) {
 	}
 }
 
-// regossipAfter is the delay before an observer gossips a transaction again. Gossip suppresses
-// duplicates for two minutes.
-const regossipAfter = 130 * time.Second
-
 // resubmitLoop resubmits pending transactions until they are committed: to each new engine while
-// this node is a validator, and by gossip while it is an observer.
+// this node is a validator, and by gossip. A validator gossips too, because it may not be allowed to
+// vote yet, and then waits for a block that only the others can make.
 func (n *Node) resubmitLoop(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.Heartbeat)
 	defer tick.Stop()
@@ -135,15 +132,15 @@ func (n *Node) resubmitLoop(ctx context.Context) {
 			return
 		}
 		n.pool.sweep(n.chain.State(), nil)
+		n.watchProgress()
 		if n.isValidator() {
 			n.offerAll(ctx)
-			continue
 		}
 		if !n.mesh.HasTransactionPeers() {
 			continue
 		}
 		var txs [][]byte
-		for _, c := range n.pool.takeForGossip(time.Now().Add(-regossipAfter), 8*mesh.MaxBatch) {
+		for _, c := range n.pool.takeForGossip(time.Now().Add(-mesh.RepeatAfter), 8*mesh.MaxBatch) {
 			txs = append(txs, c.Encoded())
 		}
 		if len(txs) == 0 {

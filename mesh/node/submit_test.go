@@ -151,7 +151,7 @@ func TestObserver(t *testing.T) {
 	gossiped := o.pool.byID[id].gossiped
 	o.pool.mu.Unlock()
 	if !gossiped.IsZero() {
-		t.Fatalf("the transaction reached no peer, but will not be sent again for %v", regossipAfter)
+		t.Fatalf("the transaction reached no peer, but will not be sent again for %v", mesh.RepeatAfter)
 	}
 	if err := o.Mesh().Connect(w.ctx(), n.Mesh().Bootstrap().Addresses[0]); err != nil {
 		t.Fatal(err)

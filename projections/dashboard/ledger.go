@@ -2,8 +2,11 @@ package dashboard
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -88,9 +91,17 @@ func (pg *ledgerPages) summary(ctx context.Context, q *pageRequest) (any, error)
 func ledgerSummary(now *operatorv1.GetLedgerResponse) (richText, tone) {
 	c := now.GetConsensus()
 	block := textSpan{"block " + formatCount(now.GetHeight()), linkBlock(now.GetHeight())}
-	switch c.GetRole() {
-	case "failed":
+	switch {
+	case c.GetRole() == "failed":
 		return richText{textf("Consensus has stopped on this node: %s", phrase.Clip(sanitize(c.GetFailure()), 300))}, toneDead
+	case c.GetNotVoting() != "":
+		return richText{textf("This validator does not vote: %s. The latest block is ", phrase.Clip(sanitize(c.GetNotVoting()), 400)), block, textf(".")}, toneMismatch
+	case len(c.GetAwaited()) > 0:
+		return richText{textf("The ledger awaits the upgrade of %s. The latest block is ", awaitedNames(now)), block, textf(".")}, toneMismatch
+	case c.GetStalled():
+		return richText{textf("The ledger has stalled: a transaction has waited for %s. The latest block is ", pendingAge(c)), block, textf(".")}, toneDead
+	}
+	switch c.GetRole() {
 	case "starting":
 		return richText{textf("This orchestrator is catching up and has reached "), block, textf(".")}, toneRunning
 	case "validator":
@@ -105,6 +116,21 @@ func ledgerSummary(now *operatorv1.GetLedgerResponse) (richText, tone) {
 		return richText{textf("This orchestrator is an observer: it follows the ledger but does not vote. The latest block is "), block, textf(".")}, toneVerified
 	}
 	return richText{textf("The latest block is "), block, textf(".")}, toneQuiet
+}
+
+func pendingAge(c *operatorv1.ConsensusStatus) time.Duration {
+	return time.Duration(c.GetPendingSeconds()) * time.Second
+}
+
+// awaitedNames lists the validators whose upgrade the ledger waits for, by their names or the start of their keys.
+func awaitedNames(now *operatorv1.GetLedgerResponse) string {
+	var names []string
+	for _, v := range now.GetValidators().GetValidators() {
+		if slices.ContainsFunc(now.GetConsensus().GetAwaited(), func(key []byte) bool { return bytes.Equal(key, v.GetKey()) }) {
+			names = append(names, cmp.Or(phrase.Clip(sanitize(v.GetName()), 40), fmt.Sprintf("%.4x", v.GetKey())))
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 func ledgerProperties(now *operatorv1.GetLedgerResponse) []property {
@@ -125,6 +151,9 @@ func ledgerProperties(now *operatorv1.GetLedgerResponse) []property {
 	}
 	if len(c.GetKey()) > 0 {
 		props = append(props, property{"This orchestrator", accountCell(c.GetKey(), newValidatorNames(now)).withDetail(phrase.Clip(sanitize(c.GetRole()), 40))})
+	}
+	if age := pendingAge(c); age > 0 {
+		props = append(props, property{"Oldest pending transaction", textCell(age.String())})
 	}
 	if c.GetRestarts() > 0 {
 		props = append(props, property{"Consensus restarts", countCell(c.GetRestarts())})

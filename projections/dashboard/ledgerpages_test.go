@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"html"
 	"net/http"
 	"regexp"
@@ -307,6 +308,20 @@ func TestTransactionDescriptions(t *testing.T) {
 	s.expectPage("/ledger/transactions?account="+hexOf(public(all.slashedWorker)), hexOf(all.slash))
 	s.expectPage("/ledger/transactions?account=xyz", "64 hexadecimal digits")
 	s.expectPage("/ledger/transactions?job=nobody", "No matching transactions")
+}
+
+func TestLedgerSummaryReportsAHalt(t *testing.T) {
+	set := &ledgerv1.ValidatorSet{Validators: []*ledgerv1.Validator{{Key: []byte{1}, Name: "anna"}, {Key: []byte{2}, Name: "bert"}}}
+	for want, c := range map[string]*operatorv1.ConsensusStatus{
+		"has waited for 1m40s":        {Role: "validator", Stalled: true, PendingSeconds: 100.5},
+		"awaits the upgrade of bert.": {Role: "validator", Stalled: true, Awaited: [][]byte{{2}}},
+		"does not vote: a reason":     {Role: "observer", NotVoting: "a reason"},
+	} {
+		text, tone := ledgerSummary(&operatorv1.GetLedgerResponse{Consensus: c, Validators: set})
+		if !strings.Contains(fmt.Sprint(text), want) || tone == toneVerified {
+			t.Errorf("got %v with the tone %v, want a warning with %q", text, tone, want)
+		}
+	}
 }
 
 func TestMeshPage(t *testing.T) {

@@ -21,6 +21,8 @@ func (l *sharedLedger) meshMetrics() []metrics.Figure {
 		gauge("ledger_failed", "1 if consensus has failed permanently on this orchestrator.", boolValue(n.Failure != nil)),
 		gauge("ledger_pending", "Transactions accepted by this orchestrator that are not in a block yet.",
 			float64(n.Pending)),
+		gauge("ledger_pending_age_seconds", "Age of the oldest pending transaction that a block could execute, or 0.",
+			n.PendingAge.Seconds()),
 		gauge("ledger_accusations", "Cases of validator equivocation that are being reported to the ledger.",
 			float64(n.Accusing)),
 		counter("ledger_restarts", "Times the consensus engine was restarted.", float64(n.Restarts)),

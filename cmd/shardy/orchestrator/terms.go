@@ -53,6 +53,7 @@ type termsServer struct {
 
 	mu     sync.Mutex
 	status settlement.Status // guarded by mu
+	halted bool              // the ledger has stalled; guarded by mu
 	readAt time.Time         // the time of status; guarded by mu
 }
 
@@ -107,13 +108,15 @@ func (s *termsServer) offer(state ledger.State) pay.Terms {
 	defer s.mu.Unlock()
 	if time.Since(s.readAt) >= offerAge {
 		s.status = s.ledger.settlement.Status()
+		s.halted = s.ledger.node.Status().Stalled
 		s.readAt = time.Now()
 	}
 	cfg := s.ledger.cfg.Mesh
+	stopped := s.status.Failed != nil || s.halted // Even money in escrow is not paid out then.
 	return pay.Terms{
 		Price:    new(pay.Price(cfg.Prices)),
-		Stalled:  s.status.Poor != nil || s.status.Failed != nil,
-		Escrowed: cfg.Ahead && s.status.Failed == nil && s.status.Open > 0 && state.Supply().GetEscrows() > 0,
+		Stalled:  s.status.Poor != nil || stopped,
+		Escrowed: cfg.Ahead && !stopped && s.status.Open > 0 && state.Supply().GetEscrows() > 0,
 		Held:     s.status.Held > 0,
 	}
 }

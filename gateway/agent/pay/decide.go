@@ -120,6 +120,9 @@ func (d *debt) objection() string {
 		return "the operator has stopped paying: it has withdrawn its price"
 	case t.Price.PerMegafuel < d.policy.MinPrice || t.Price.of(million) < float64(d.policy.MinPrice):
 		return fmt.Sprintf("the operator's price is below the minimum of %d micro-units per megafuel", d.policy.MinPrice)
+	case !canPay(t) && t.Stalled:
+		return fmt.Sprintf("the operator cannot pay: its account has %s units, and it reports that its payments have stalled",
+			FormatUnits(t.Ledger.Funds))
 	case !canPay(t):
 		return fmt.Sprintf("the operator cannot pay: its account has %s units", FormatUnits(t.Ledger.Funds))
 	case d.left > 0:

@@ -35,7 +35,7 @@ const million = 1_000_000
 type Terms struct {
 	Operator []byte  `json:"operator"`        // the key of the paying account
 	Price    *Price  `json:"price,omitempty"` // nil if the operator only follows the ledger
-	Stalled  bool    `json:"stalled"`         // payments wait for funds, or settlement has failed
+	Stalled  bool    `json:"stalled"`         // payments wait for funds or for a halted ledger, or have failed
 	Escrowed bool    `json:"escrowed"`        // open jobs may have escrows, which the balance does not include
 	Held     bool    `json:"held"`            // payments wait for the end of a run with a bound
 	Ledger   Ledger  `json:"ledger"`

@@ -73,7 +73,8 @@ export class Debt {
     if (!price) return "The operator has stopped paying: it has withdrawn its price.";
     if (Math.min(price.perMegafuel, price.most) < minPrice) return "The operator's price is below your minimum.";
     if (funds < fee || !escrowed && (stalled || funds - fee < 2 * price.least)) {
-      return `The operator cannot pay: its account has ${formatUnits(funds)} units.`;
+      const report = stalled ? " It reports that its payments have stalled." : "";
+      return `The operator cannot pay: its account has ${formatUnits(funds)} units.${report}`;
     }
     return this.left > 0 ? "The operator has stopped paying: the ledger shows too little for the latest results." : "";
   }

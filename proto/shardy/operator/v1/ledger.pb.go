@@ -208,15 +208,19 @@ func (x *GetLedgerResponse) GetSettlement() *SettlementStatus {
 
 // ConsensusStatus describes this orchestrator's part in producing blocks.
 type ConsensusStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`          // One of starting, validator, observer and failed.
-	Leader        []byte                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`      // The leader's key. Empty if this orchestrator does not vote.
-	Pending       uint64                 `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`   // Transactions that this node has accepted and that are not in a block yet.
-	Restarts      uint64                 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"` // Restarts of the ordering protocol since the process started.
-	Failure       string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`    // The error that stopped the consensus engine.
-	Key           []byte                 `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`            // This orchestrator's key.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Role           string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`                                             // One of starting, validator, observer and failed.
+	Leader         []byte                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`                                         // The leader's key. Empty if this orchestrator does not vote.
+	Pending        uint64                 `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`                                      // Transactions that this node has accepted and that are not in a block yet.
+	Restarts       uint64                 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"`                                    // Restarts of the ordering protocol since the process started.
+	Failure        string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`                                       // The error that stopped the consensus engine.
+	Key            []byte                 `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`                                               // This orchestrator's key.
+	PendingSeconds float64                `protobuf:"fixed64,7,opt,name=pending_seconds,json=pendingSeconds,proto3" json:"pending_seconds,omitempty"` // Age of the oldest pending transaction that a block could execute, or 0.
+	Stalled        bool                   `protobuf:"varint,8,opt,name=stalled,proto3" json:"stalled,omitempty"`                                      // That transaction has waited for 20 heartbeats, which is a minute by default.
+	Awaited        [][]byte               `protobuf:"bytes,9,rep,name=awaited,proto3" json:"awaited,omitempty"`                                       // The validators whose upgrade the ledger waits for.
+	NotVoting      string                 `protobuf:"bytes,10,opt,name=not_voting,json=notVoting,proto3" json:"not_voting,omitempty"`                 // The reason why this orchestrator does not vote although it is a validator, with the remedy.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConsensusStatus) Reset() {
@@ -289,6 +293,34 @@ func (x *ConsensusStatus) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *ConsensusStatus) GetPendingSeconds() float64 {
+	if x != nil {
+		return x.PendingSeconds
+	}
+	return 0
+}
+
+func (x *ConsensusStatus) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *ConsensusStatus) GetAwaited() [][]byte {
+	if x != nil {
+		return x.Awaited
+	}
+	return nil
+}
+
+func (x *ConsensusStatus) GetNotVoting() string {
+	if x != nil {
+		return x.NotVoting
+	}
+	return ""
 }
 
 // SettlementStatus reports the progress of turning this orchestrator's verdicts into ledger
@@ -2144,14 +2176,20 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\tconsensus\x18\r \x01(\v2#.shardy.operator.v1.ConsensusStatusR\tconsensus\x12D\n" +
 	"\n" +
 	"settlement\x18\x0e \x01(\v2$.shardy.operator.v1.SettlementStatusR\n" +
-	"settlement\"\x9f\x01\n" +
+	"settlement\"\x9b\x02\n" +
 	"\x0fConsensusStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\fR\x06leader\x12\x18\n" +
 	"\apending\x18\x03 \x01(\x04R\apending\x12\x1a\n" +
 	"\brestarts\x18\x04 \x01(\x04R\brestarts\x12\x18\n" +
 	"\afailure\x18\x05 \x01(\tR\afailure\x12\x10\n" +
-	"\x03key\x18\x06 \x01(\fR\x03key\"\xcd\x03\n" +
+	"\x03key\x18\x06 \x01(\fR\x03key\x12'\n" +
+	"\x0fpending_seconds\x18\a \x01(\x01R\x0ependingSeconds\x12\x18\n" +
+	"\astalled\x18\b \x01(\bR\astalled\x12\x18\n" +
+	"\aawaited\x18\t \x03(\fR\aawaited\x12\x1d\n" +
+	"\n" +
+	"not_voting\x18\n" +
+	" \x01(\tR\tnotVoting\"\xcd\x03\n" +
 	"\x10SettlementStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x19\n" +
 	"\blog_head\x18\x02 \x01(\x04R\alogHead\x12\x12\n" +

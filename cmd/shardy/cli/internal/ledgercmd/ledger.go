@@ -3,6 +3,8 @@ package ledgercmd
 import (
 	"context"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -70,11 +72,16 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 		"this node", role, "key", core.Hex(c.GetKey()),
 		"pending", fmt.Sprintf("%d transactions, %d consensus restarts", c.GetPending(), c.GetRestarts()), "failure",
 		c.GetFailure(),
+		"oldest pending", pendingText(c), "awaiting", awaitedText(s), "not voting", c.GetNotVoting(),
 	}
 	if t := s.Settlement; t != nil {
+		progress := core.FormatLag(t.Position < t.LogHead, t.LagSeconds)
+		if c.GetStalled() {
+			progress = "waiting for the ledger"
+		}
 		pairs = append(pairs,
 			"settlement", fmt.Sprintf("%s, %d jobs paid, %d unpaid, %d refused",
-				core.FormatLag(t.Position < t.LogHead, t.LagSeconds), t.Paid, t.Unpaid, t.Refused),
+				progress, t.Paid, t.Unpaid, t.Refused),
 			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent,
 				t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
 		if t.Held > 0 || t.Forfeited > 0 {
@@ -83,6 +90,34 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 		}
 	}
 	return pairs
+}
+
+// pendingText describes the age of the oldest pending transaction. It is empty below a second.
+func pendingText(c *operatorv1.ConsensusStatus) string {
+	age := time.Duration(c.GetPendingSeconds()) * time.Second
+	switch {
+	case c.GetStalled():
+		return fmt.Sprintf("%s; the ledger has STALLED. Check with `shardy mesh status` that a quorum of validators is connected", age)
+	case age > 0:
+		return age.String()
+	}
+	return ""
+}
+
+// awaitedText names the validators whose upgrade the ledger waits for. It is empty if there are none.
+func awaitedText(s *operatorv1.GetLedgerResponse) string {
+	names := map[string]string{}
+	for _, v := range s.GetValidators().GetValidators() {
+		names[string(v.Key)] = v.Name
+	}
+	var all []string
+	for _, key := range s.GetConsensus().GetAwaited() {
+		all = append(all, strings.TrimSpace(core.ShortID(key)+" "+names[string(key)]))
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return "the upgrade of " + strings.Join(all, ", ")
 }
 
 func retentionText(s *operatorv1.GetLedgerResponse) string {
