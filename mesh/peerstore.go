@@ -175,6 +175,16 @@ func (b *peerStore) save() error {
 	return nil
 }
 
+// exportedPeers is the number of peers that ExportPeers returns at most.
+const exportedPeers = 32
+
+// ExportPeers returns the best known peers in the format of the file Config.Book.
+func (m *Mesh) ExportPeers() []byte {
+	m.recordConnectedPeers()
+	raw, _ := json.Marshal(peerStoreFile{Format: 1, Peers: m.store.best(exportedPeers)}) // Scores are finite.
+	return raw
+}
+
 // dialable returns the addresses to store for a peer, within the limits on their number and length.
 func dialable(all []multiaddr.Multiaddr) []string {
 	var out []string

@@ -100,6 +100,7 @@ type Client struct {
 	op.EventServiceClient
 	op.AuditServiceClient
 	op.BackupServiceClient
+	op.ChainBackupServiceClient
 	op.SystemServiceClient
 	op.LedgerServiceClient
 	op.MeshServiceClient
@@ -164,6 +165,7 @@ func New(cfg Config) (*Client, error) {
 	c.EventServiceClient = op.NewEventServiceClient(h, at, opts)
 	c.AuditServiceClient = op.NewAuditServiceClient(h, at, opts)
 	c.BackupServiceClient = op.NewBackupServiceClient(h, at, opts)
+	c.ChainBackupServiceClient = op.NewChainBackupServiceClient(h, at, opts)
 	c.SystemServiceClient = op.NewSystemServiceClient(h, at, opts)
 	c.LedgerServiceClient = op.NewLedgerServiceClient(h, at, opts)
 	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)

@@ -281,5 +281,5 @@ func isAdmission(req connect.AnyRequest) bool {
 }
 
 func isLedgerProcedure(procedure string) bool {
-	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/")
+	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/") || strings.HasPrefix(procedure, "/"+op.ChainBackupServiceName+"/")
 }

@@ -245,7 +245,9 @@ func addressOf(r *http.Request) netip.Prefix {
 }
 
 // isPublicPath reports whether the path belongs to a service that needs no token.
-func isPublicPath(path string) bool { return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") }
+func isPublicPath(path string) bool {
+	return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") || strings.HasPrefix(path, "/"+op.ChainBackupServiceName+"/")
+}
 
 type anonymousRequestKey struct{}
 

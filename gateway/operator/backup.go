@@ -51,10 +51,11 @@ var backupServiceDecl = service{
 // backupService validates requests for backups and passes them to Deps.Backups.
 type backupService struct {
 	backups func(by string) op.BackupServiceHandler // may be nil
+	chain   op.ChainBackupServiceHandler            // may be nil
 }
 
 func newBackupService(c *components) *backupService {
-	return &backupService{backups: c.deps.Backups}
+	return &backupService{backups: c.deps.Backups, chain: c.deps.ChainBackup}
 }
 
 // withBackups calls a method of BackupService on behalf of the request's caller.

@@ -150,6 +150,8 @@ type Deps struct {
 	// Backups returns the implementation of BackupService for a caller, which gets only validated requests.
 	// Optional: without it, that service returns ErrNoDataDir.
 	Backups func(by string) op.BackupServiceHandler
+	// ChainBackup reads the ledger's chain. Optional: without it, ChainBackupService returns CodeUnimplemented.
+	ChainBackup op.ChainBackupServiceHandler
 	// SyncStaged makes the small blobs that were stored so far durable. A cluster member needs it,
 	// because a client may use an uploaded blob at another member. Optional.
 	SyncStaged func(ctx context.Context) error

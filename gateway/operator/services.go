@@ -25,6 +25,7 @@ var services = []*service{
 	&workerServiceDecl,
 	&moderationServiceDecl,
 	&backupServiceDecl,
+	&chainBackupServiceDecl,
 	&clusterServiceDecl,
 	&meshServiceDecl,
 	&ledgerServiceDecl,

@@ -1,7 +1,12 @@
 package chain
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
@@ -33,6 +38,16 @@ type Status struct {
 func (c *Chain) Status() Status {
 	s := c.State()
 	return Status{Height: s.Height(), Hash: s.Head(), Low: max(c.segments.low(), 1), Snapshot: c.snapshots.newest(), Genesis: c.genesis}
+}
+
+// ReadGenesis returns up to limit bytes of the encoded genesis from offset on. It returns none at the end.
+func (c *Chain) ReadGenesis(offset uint64, limit int) (_ []byte, err error) {
+	f, err := os.Open(filepath.Join(c.cfg.Dir, "genesis"))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	return io.ReadAll(io.NewSectionReader(f, int64(min(offset, math.MaxInt32)), int64(limit)))
 }
 
 // AccountProof returns a proof of an account's state after the last block, for

@@ -29,6 +29,9 @@ func LogDir(dataDir string) string { return filepath.Join(dataDir, "log") }
 // BlobDir returns the default directory of the blob store within a data directory.
 func BlobDir(dataDir string) string { return filepath.Join(dataDir, "blobs") }
 
+// MeshDir returns the directory of the ledger's files within a data directory.
+func MeshDir(dataDir string) string { return filepath.Join(dataDir, "mesh") }
+
 func lacksLog(dataDir string) bool {
 	_, err := os.Stat(LogDir(dataDir))
 	return errors.Is(err, fs.ErrNotExist)

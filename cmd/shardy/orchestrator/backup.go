@@ -58,6 +58,7 @@ func (o *Orchestrator) openBackups(ctx context.Context) (err error) {
 			Log:         o.storage.log,
 			Ready:       o.ready,
 			Logger:      o.cfg.Logger,
+			Chain:       chainBackupAPI{o},
 			Source:      func(by string) backup.Source { return o.backupAPI(by) },
 		})
 	}
@@ -113,7 +114,7 @@ func (b backupAPI) BeginBackup(
 	if o.cfg.DataDir == "" {
 		return nil, operator.ErrNoDataDir
 	}
-	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil}
+	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil, Ledger: o.hasLedger()}
 	res.Deployment, err = storage.Identity(ctx, o.storage.log)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,9 @@ import (
 const forwardedHeader = "Shardy-Forwarded-By"
 
 // ledgerServices are the services that only the member with the ledger node can serve.
-var ledgerServices = []string{"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/"}
+var ledgerServices = []string{
+	"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/", "/" + op.ChainBackupServiceName + "/",
+}
 
 // fullNodeCalls are the services and procedures that can be served only by a full node, which is a
 // member that keeps the read model and the log's Merkle tree.

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/cmd/internal/hangup"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/referee"
 	"github.com/shardy-network/orchestrator/mesh"
@@ -80,7 +81,7 @@ type sharedLedger struct {
 
 // meshDir returns a path within the mesh's part of the data directory.
 func (l *sharedLedger) meshDir(parts ...string) string {
-	return filepath.Join(append([]string{l.cfg.DataDir, "mesh"}, parts...)...)
+	return filepath.Join(append([]string{storage.MeshDir(l.cfg.DataDir)}, parts...)...)
 }
 
 // open opens the ledger and joins the mesh, if one is configured.

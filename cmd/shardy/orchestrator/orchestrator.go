@@ -336,6 +336,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 			return err
 		}
 		deps.Ledger, deps.Mesh = l, meshAPI(o.ledger.node.Mesh())
+		deps.ChainBackup = chainBackupAPI{o}
 	}
 	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}

@@ -244,13 +244,13 @@ func (a *archive) readIndex(ctx context.Context, g group) ([][][32]byte, error) 
 	return index, nil
 }
 
-// writeItems stores an uncompressed list as an object for the manifest with the given number.
-func (a *archive) writeItems(ctx context.Context, number int64, kind string, list []byte) (object, error) {
+// writeItems stores an uncompressed list as an object in the directory of a manifest.
+func (a *archive) writeItems(ctx context.Context, dir, kind string, list []byte) (object, error) {
 	if len(list) == 0 {
 		return object{}, nil
 	}
 	data := compressor().EncodeAll(list, nil)
-	o := object{Name: dataPrefix(number) + rand.Text()[:26] + "." + kind, Size: int64(len(data)), SHA256: digest(data)}
+	o := object{Name: dir + rand.Text()[:26] + "." + kind, Size: int64(len(data)), SHA256: digest(data)}
 	return o, a.Write(ctx, o.Name, data)
 }
 
@@ -279,13 +279,13 @@ func (a *archive) commit(ctx context.Context, m *manifest) error {
 
 // tidy removes the objects that a committed manifest has made useless. It may be repeated.
 func (a *archive) tidy(ctx context.Context, m *manifest) error {
-	c, prefix := catalogue{manifests: []*manifest{m}}, dataPrefix(m.Number)
-	if m.Erased || len(m.Replaces) > 0 {
+	c := catalogue{manifests: []*manifest{m}}
+	everywhere := m.Erased || len(m.Replaces) > 0
+	if everywhere {
 		var err error
 		if c, err = a.readCatalogue(ctx, m.Number); err != nil {
 			return err
 		}
-		prefix = dataDir
 	}
 	needed := map[string]bool{}
 	for _, m := range c.manifests {
@@ -293,12 +293,17 @@ func (a *archive) tidy(ctx context.Context, m *manifest) error {
 			needed[o.Name] = !c.replaced[o.Name]
 		}
 	}
-	for name, err := range a.List(ctx, prefix) {
-		if err == nil && !needed[name] && name > dataPrefix(1) && name < dataPrefix(m.Number+1) {
-			err = a.Delete(ctx, name)
+	for dir, prefixOf := range map[string]func(int64) string{dataDir: dataPrefix, chainDir: chainPrefix} {
+		if !everywhere {
+			dir = prefixOf(m.Number)
 		}
-		if err != nil {
-			return err
+		for name, err := range a.List(ctx, dir) {
+			if err == nil && !needed[name] && name > prefixOf(1) && name < prefixOf(m.Number+1) {
+				err = a.Delete(ctx, name)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

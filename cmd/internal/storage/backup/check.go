@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -24,7 +25,7 @@ type listing map[string]blobs.Entry
 
 func (a *archive) listAll(ctx context.Context) (listing, error) {
 	all := listing{}
-	for _, dir := range []string{manifestDir, dataDir} {
+	for _, dir := range []string{manifestDir, dataDir, chainDir} {
 		for entry, err := range a.Entries(ctx, dir) {
 			if err != nil {
 				return nil, err
@@ -38,7 +39,11 @@ func (a *archive) listAll(ctx context.Context) (listing, error) {
 // hasDataFrom reports whether an object was written for the manifest with the given number, or for a later one.
 func (l listing) hasDataFrom(number int64) bool {
 	for name := range l {
-		if name > dataPrefix(number) && inDataDir.MatchString(name) {
+		first := dataPrefix(number)
+		if strings.HasPrefix(name, chainDir) {
+			first = chainPrefix(number)
+		}
+		if name > first && inDataDir.MatchString(name) {
 			return true
 		}
 	}
@@ -76,12 +81,12 @@ func (c catalogue) needed(history []*manifest) (all []object) {
 	}
 	for _, m := range c.manifests {
 		for _, o := range m.objects() {
-			if o != m.Events && !c.replaced[o.Name] {
+			if o != m.Events && !c.replaced[o.Name] && !strings.HasPrefix(o.Name, chainDir) {
 				all = append(all, o)
 			}
 		}
 	}
-	return all
+	return append(all, c.chain().Objects...)
 }
 
 // check finds the damaged objects among those that the run builds on, and adds them to r.damage.

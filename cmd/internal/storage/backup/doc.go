@@ -34,6 +34,10 @@
 //   - data/N/*.index is a list with one item for each of some packs: the SHA-256 hashes of its blobs.
 //   - data/N/*.journal is a list of items of one letter and a hash, for content that is missing (m, or M for a list
 //     of chunks), was deleted (e) or has returned (f).
+//   - chain/N/* are lists with a ledger's chain, in the order in which the manifests name them: *.genesis has the
+//     genesis, and *.blocks has consecutive CertifiedBlocks. If the orchestrator lacks the first blocks, *.changes has
+//     the ValidatorsProofs before a snapshot, *.snapshot its manifest and each *.chunk one of its chunks. A validator's
+//     votes are never copied, because a copy would be outdated by its next vote.
 //
 // A manifest has the name, size and SHA-256 of its objects, the index of its "first" event, the Merkle "tree" after
 // its last one, and the earlier packs that it "replaces". One with the field "complete" is the backup with the

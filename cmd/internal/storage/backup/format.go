@@ -45,10 +45,11 @@ type manifest struct {
 	Content []group    `json:"content,omitempty"`
 	// Journal has the changes to the run's state. That of a complete backup has only the missing content.
 	Journal object `json:"journal,omitzero"`
-	// Replaces names earlier packs with deleted content, whose other blobs are in Content, and the packs of an
-	// interrupted run whose history was lost.
+	// Replaces names earlier packs with deleted content, whose other blobs are in Content, the packs of an
+	// interrupted run whose history was lost, and the objects of a chain that was copied again.
 	Replaces []string    `json:"replaces,omitempty"`
 	Erased   bool        `json:"erased,omitempty"` // content was deleted, so no stray object may remain
+	Chain    *chainPart  `json:"chain,omitempty"`  // earlier releases ignore it
 	Complete *completion `json:"complete,omitempty"`
 }
 
@@ -89,6 +90,9 @@ func (m *manifest) objects() []object {
 	for _, g := range m.Content {
 		all = append(append(all, g.Index), g.Packs...)
 	}
+	if m.Chain != nil {
+		all = append(all, m.Chain.Objects...)
+	}
 	return slices.DeleteFunc(all, func(o object) bool { return o == object{} })
 }
 
@@ -109,15 +113,20 @@ func (m *manifest) bytes() (n int64) {
 const (
 	manifestDir = "manifests/"
 	dataDir     = "data/"
+	// The chain has a directory of its own, because an earlier release removes the objects in dataDir that it does
+	// not know.
+	chainDir = "chain/"
 )
 
 func manifestName(number int64) string { return fmt.Sprintf("%s%010d", manifestDir, number) }
 
 func dataPrefix(number int64) string { return fmt.Sprintf("%s%010d/", dataDir, number) }
 
+func chainPrefix(number int64) string { return fmt.Sprintf("%s%010d/", chainDir, number) }
+
 var (
-	objectName = regexp.MustCompile(`^data/\d{10}/[A-Z2-7]{26}\.[a-z]+$`)
-	inDataDir  = regexp.MustCompile(`^data/\d{10}/.`) // also matches temporary files
+	objectName = regexp.MustCompile(`^(data|chain)/\d{10}/[A-Z2-7]{26}\.[a-z]+$`)
+	inDataDir  = regexp.MustCompile(`^(data|chain)/\d{10}/.`) // also matches temporary files
 )
 
 // These are the limits on what is read. A pack may consist of one blob of the largest size.

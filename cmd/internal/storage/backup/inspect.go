@@ -26,10 +26,15 @@ type Summary struct {
 	NewEvents int64     `json:"new_events"`
 	Bytes     int64     `json:"bytes"`   // written since the previous backup
 	Missing   int64     `json:"missing"` // blobs that it lacks although they were not deleted
+	// Chain is the ID of the ledger's chain, or empty if the backup has none.
+	Chain       string `json:"chain"`
+	ChainHeight uint64 `json:"chain_height"`
 }
 
 func summarise(m *manifest) Summary {
+	part := cmp.Or(m.Chain, new(chainPart))
 	return Summary{
+		Chain: part.ID, ChainHeight: part.Height,
 		Number: m.Number, Time: m.Time, Events: m.Tree.Size, Root: m.Tree.Root().String(),
 		NewEvents: m.Complete.NewEvents, Bytes: m.Complete.Bytes, Missing: m.Complete.Missing,
 	}
@@ -114,6 +119,9 @@ func Verify(ctx context.Context, at, passphrase string) (r Report, err error) {
 		return r, err
 	}
 	if err := r.count(a.verifyEvents(ctx, c, latest, head, &r)); err != nil {
+		return r, err
+	}
+	if err := r.count(a.verifyChain(ctx, c.chain())); err != nil {
 		return r, err
 	}
 	for m := range c.all {

@@ -28,7 +28,8 @@ type RestoreConfig struct {
 	Source     string // the destination of the backups
 	Number     int64  // selects a backup; 0 means the latest
 	Passphrase string
-	// SkipDamaged makes the restore continue without the content of damaged packs.
+	// SkipDamaged makes the restore continue without the content of damaged packs, and without the chain's
+	// blocks from a damaged one on.
 	SkipDamaged bool
 	// Checkpoints are signed checkpoints of the lost deployment, which show how many events it had.
 	Checkpoints [][]byte
@@ -49,6 +50,11 @@ type Restored struct {
 	SkippedPacks int64 `json:"skipped_packs"`
 	// ClusterFile is the file for serve --cluster, if the backup was made of a cluster.
 	ClusterFile string `json:"cluster_file"`
+	// Chain is the ID of the ledger's chain, or empty if the destination has none. ChainDamage describes the damage
+	// at which the chain was cut short.
+	Chain       string `json:"chain"`
+	ChainHeight uint64 `json:"chain_height"`
+	ChainDamage string `json:"chain_damage"`
 }
 
 // clusterFile is the name of a restored cluster's secrets in the data directory.
@@ -72,7 +78,8 @@ type restorer struct {
 //  1. It marks the data directory and then the log as unfinished, so that no orchestrator uses either.
 //  2. It copies the content and then the events, and compares the log's Merkle root with the backup's.
 //  3. It records the restore in the log, and writes the keys and the deployment's identity.
-//  4. It removes the marks in the opposite order.
+//  4. It copies the ledger's chain. That has no votes, so a validator knows that it lacks its last ones.
+//  5. It removes the marks in the opposite order.
 func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	cfg.Copy.Bucket = cmp.Or(cfg.Copy.Bucket, storage.BlobDir(cfg.Copy.Dir))
 	r := &restorer{RestoreConfig: cfg, skipped: map[string]bool{}, localDirs: []string{cfg.Copy.Dir}}
@@ -91,6 +98,9 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 		return Restored{}, err
 	}
 	if err := r.fillTarget(ctx); err != nil {
+		return Restored{}, err
+	}
+	if err := r.restoreChain(ctx); err != nil {
 		return Restored{}, err
 	}
 	for _, dir := range r.localDirs {

@@ -25,6 +25,7 @@ func (r *run) resume(ctx context.Context) (c catalogue, history []*manifest, _ e
 		}
 	}
 	r.previous = cmp.Or(c.backup(0), new(manifest))
+	r.chain = c.chain()
 	unfinished := c.manifests[r.previous.Number:]
 	for _, m := range unfinished {
 		r.written += m.bytes()

@@ -28,9 +28,10 @@ type Source interface {
 // Config describes a run.
 type Config struct {
 	Source      Source
-	Destination string // a directory, or the URL of a bucket
-	Passphrase  string // encrypts the keys; optional
-	ReadAll     bool   // makes the run read every object that it builds on
+	Chain       ChainSource // is used only if Source reports a ledger
+	Destination string      // a directory, or the URL of a bucket
+	Passphrase  string      // encrypts the keys; optional
+	ReadAll     bool        // makes the run read every object that it builds on
 	// ChangePassphrase lets the run replace keys that Passphrase does not open.
 	ChangePassphrase bool
 	// Checking is called before each of the objects that the run reads to check them. It is optional.
@@ -55,6 +56,8 @@ type Result struct {
 	Repaired int64 `json:"repaired"`
 	// KeysReplaced is set if the destination had encrypted keys that the passphrase did not open.
 	KeysReplaced bool `json:"keys_replaced"`
+	// ChainError is the reason why the ledger's new blocks could not be copied, or empty.
+	ChainError string `json:"chain_error"`
 }
 
 // errResponse is returned for a response that breaks the rules of the API.
@@ -67,6 +70,7 @@ type run struct {
 	absences
 	sealed     sealedKeys                           // the encrypted keys at the start of the run
 	previous   *manifest                            // the latest complete backup, or an empty manifest
+	chain      chainPart                            // the destination's chain
 	knownGone  map[[32]byte]projections.ContentKind // the content that it lacks
 	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
 	checkpoint checkpoint.Head                      // the orchestrator's latest, or zero
@@ -160,6 +164,10 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 		return res, err
 	}
 	res.Removed, err = r.replacePacks(ctx)
+	if err != nil {
+		return res, err
+	}
+	res.ChainError, err = r.addChain(ctx, begun.Ledger)
 	if err != nil {
 		return res, err
 	}

@@ -21,6 +21,8 @@ type ScheduleConfig struct {
 	Every                   time.Duration // 0 means only on request
 	// Source returns the orchestrator's BackupService for a caller.
 	Source func(by string) Source
+	// Chain supplies the chain of a deployment with a ledger.
+	Chain ChainSource
 	// Log has the recorded backups, from which the next one is timed. A restart therefore neither delays nor repeats one.
 	Log events.Log
 	// Ready returns an error while the orchestrator cannot serve requests.
@@ -113,7 +115,7 @@ func (s *Schedule) untilDue(ctx context.Context) time.Duration {
 }
 
 func (s *Schedule) backUp(ctx context.Context, by string) {
-	res, err := Run(ctx, Config{Source: s.cfg.Source(by), Destination: s.cfg.Destination, Passphrase: s.cfg.Passphrase})
+	res, err := Run(ctx, Config{Source: s.cfg.Source(by), Chain: s.cfg.Chain, Destination: s.cfg.Destination, Passphrase: s.cfg.Passphrase})
 	switch {
 	case ctx.Err() != nil:
 		return
@@ -131,6 +133,12 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 	if res.KeysReplaced {
 		s.cfg.Logger.Warn("the destination's keys were damaged, so they were replaced; "+
 			"all its backups now need this passphrase", "destination", s.Name())
+	}
+	if res.ChainError != "" {
+		text := "the backup lacks the ledger's new blocks: " + res.ChainError
+		s.lastError.Store(new(strings.ToValidUTF8(safetext.RedactText(text), "?")))
+		s.cfg.Logger.Error("the backup lacks the ledger's new blocks", "destination", s.Name(), "error", res.ChainError)
+		return
 	}
 	s.lastError.Store(nil)
 	s.cfg.Logger.Info("backup completed",

@@ -63,6 +63,7 @@ type world struct {
 	deletions uint64
 	limits    limits
 	keys      keys
+	chain     ChainSource // nil without a ledger
 
 	before  func() error // runs before each read, and may fail it
 	fetched int          // the blobs that were sent
@@ -174,7 +175,7 @@ func (w *world) checkpoint() []byte {
 
 func (w *world) BeginBackup(ctx context.Context, _ *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
 	id, err := storage.Identity(ctx, w.Log)
-	res := &operatorv1.BeginBackupResponse{Deployment: id, Keys: w.keys, Checkpoint: w.signed}
+	res := &operatorv1.BeginBackupResponse{Deployment: id, Keys: w.keys, Checkpoint: w.signed, Ledger: w.chain != nil}
 	if w.signed == nil {
 		res.Checkpoint = w.checkpoint()
 	}
@@ -213,7 +214,7 @@ func (w *world) atCall(n int, do func() error) {
 
 func (w *world) tryBackup(to, passphrase string) (Result, error) {
 	w.fetched = 0
-	return Run(w.t.Context(), Config{Source: w, Destination: to, Passphrase: passphrase, limits: w.limits})
+	return Run(w.t.Context(), Config{Source: w, Chain: w.chain, Destination: to, Passphrase: passphrase, limits: w.limits})
 }
 
 // backup makes a backup, and checks that it verifies and that the destination has no stray object.
@@ -236,9 +237,11 @@ func (w *world) backup(to string) Result {
 			listed[o.Name] = !c.replaced[o.Name]
 		}
 	}
-	for name, err := range a.List(ctx, dataDir) {
-		if check(w.t, err); !listed[name] {
-			w.t.Errorf("the destination has the stray object %s", name)
+	for _, dir := range []string{dataDir, chainDir} {
+		for name, err := range a.List(ctx, dir) {
+			if check(w.t, err); !listed[name] {
+				w.t.Errorf("the destination has the stray object %s", name)
+			}
 		}
 	}
 	return res

@@ -60,7 +60,7 @@ func (w *writer) writePack(ctx context.Context) error {
 	if len(w.pack) == 0 {
 		return nil
 	}
-	pack, err := w.archive.writeItems(ctx, w.next.Number, "pack", w.pack)
+	pack, err := w.archive.writeItems(ctx, dataPrefix(w.next.Number), "pack", w.pack)
 	w.packs, w.index = append(w.packs, pack), appendItem(w.index, w.packSums)
 	w.pack, w.packSums = w.pack[:0], w.packSums[:0]
 	return err
@@ -70,7 +70,7 @@ func (w *writer) writeIndex(ctx context.Context) error {
 	if len(w.packs) == 0 {
 		return nil
 	}
-	index, err := w.archive.writeItems(ctx, w.next.Number, "index", w.index)
+	index, err := w.archive.writeItems(ctx, dataPrefix(w.next.Number), "index", w.index)
 	w.next.Content = append(w.next.Content, group{index, w.packs})
 	w.packs, w.index = nil, w.index[:0]
 	return err
@@ -94,10 +94,10 @@ func (w *writer) commit(ctx context.Context) (err error) {
 	if err := w.writeIndex(ctx); err != nil {
 		return err
 	}
-	if m.Events, err = w.archive.writeItems(ctx, m.Number, "events", w.events); err != nil {
+	if m.Events, err = w.archive.writeItems(ctx, dataPrefix(m.Number), "events", w.events); err != nil {
 		return err
 	}
-	if m.Journal, err = w.archive.writeItems(ctx, m.Number, "journal", w.journal); err != nil {
+	if m.Journal, err = w.archive.writeItems(ctx, dataPrefix(m.Number), "journal", w.journal); err != nil {
 		return err
 	}
 	if m.Time, w.written = time.Now().UTC(), w.written+m.bytes(); m.Complete != nil {

@@ -22,6 +22,353 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type DescribeChainRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeChainRequest) Reset() {
+	*x = DescribeChainRequest{}
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeChainRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeChainRequest) ProtoMessage() {}
+
+func (x *DescribeChainRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeChainRequest.ProtoReflect.Descriptor instead.
+func (*DescribeChainRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{0}
+}
+
+type DescribeChainResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	ChainId        string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	Genesis        []byte                 `protobuf:"bytes,2,opt,name=genesis,proto3" json:"genesis,omitempty"` // The SHA-256 of the encoded genesis.
+	Height         uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`
+	LowHeight      uint64                 `protobuf:"varint,4,opt,name=low_height,json=lowHeight,proto3" json:"low_height,omitempty"`                // Height of the oldest retained block, apart from genesis.
+	SnapshotHeight uint64                 `protobuf:"varint,5,opt,name=snapshot_height,json=snapshotHeight,proto3" json:"snapshot_height,omitempty"` // Height of the newest snapshot, or 0.
+	Peers          []byte                 `protobuf:"bytes,6,opt,name=peers,proto3" json:"peers,omitempty"`                                          // The peer store, as in the file mesh/book. Empty unless the caller is an admin.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DescribeChainResponse) Reset() {
+	*x = DescribeChainResponse{}
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeChainResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeChainResponse) ProtoMessage() {}
+
+func (x *DescribeChainResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeChainResponse.ProtoReflect.Descriptor instead.
+func (*DescribeChainResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DescribeChainResponse) GetChainId() string {
+	if x != nil {
+		return x.ChainId
+	}
+	return ""
+}
+
+func (x *DescribeChainResponse) GetGenesis() []byte {
+	if x != nil {
+		return x.Genesis
+	}
+	return nil
+}
+
+func (x *DescribeChainResponse) GetHeight() uint64 {
+	if x != nil {
+		return x.Height
+	}
+	return 0
+}
+
+func (x *DescribeChainResponse) GetLowHeight() uint64 {
+	if x != nil {
+		return x.LowHeight
+	}
+	return 0
+}
+
+func (x *DescribeChainResponse) GetSnapshotHeight() uint64 {
+	if x != nil {
+		return x.SnapshotHeight
+	}
+	return 0
+}
+
+func (x *DescribeChainResponse) GetPeers() []byte {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+type ReadChainRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Part:
+	//
+	//	*ReadChainRequest_GenesisOffset
+	//	*ReadChainRequest_BlocksFrom
+	//	*ReadChainRequest_ChangesAfter
+	//	*ReadChainRequest_Snapshot
+	//	*ReadChainRequest_Chunk
+	Part          isReadChainRequest_Part `protobuf_oneof:"part"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadChainRequest) Reset() {
+	*x = ReadChainRequest{}
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadChainRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadChainRequest) ProtoMessage() {}
+
+func (x *ReadChainRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadChainRequest.ProtoReflect.Descriptor instead.
+func (*ReadChainRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReadChainRequest) GetPart() isReadChainRequest_Part {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *ReadChainRequest) GetGenesisOffset() uint64 {
+	if x != nil {
+		if x, ok := x.Part.(*ReadChainRequest_GenesisOffset); ok {
+			return x.GenesisOffset
+		}
+	}
+	return 0
+}
+
+func (x *ReadChainRequest) GetBlocksFrom() uint64 {
+	if x != nil {
+		if x, ok := x.Part.(*ReadChainRequest_BlocksFrom); ok {
+			return x.BlocksFrom
+		}
+	}
+	return 0
+}
+
+func (x *ReadChainRequest) GetChangesAfter() uint64 {
+	if x != nil {
+		if x, ok := x.Part.(*ReadChainRequest_ChangesAfter); ok {
+			return x.ChangesAfter
+		}
+	}
+	return 0
+}
+
+func (x *ReadChainRequest) GetSnapshot() uint64 {
+	if x != nil {
+		if x, ok := x.Part.(*ReadChainRequest_Snapshot); ok {
+			return x.Snapshot
+		}
+	}
+	return 0
+}
+
+func (x *ReadChainRequest) GetChunk() *ChainChunk {
+	if x != nil {
+		if x, ok := x.Part.(*ReadChainRequest_Chunk); ok {
+			return x.Chunk
+		}
+	}
+	return nil
+}
+
+type isReadChainRequest_Part interface {
+	isReadChainRequest_Part()
+}
+
+type ReadChainRequest_GenesisOffset struct {
+	GenesisOffset uint64 `protobuf:"varint,1,opt,name=genesis_offset,json=genesisOffset,proto3,oneof"` // One item with the genesis from this byte on, or none at its end.
+}
+
+type ReadChainRequest_BlocksFrom struct {
+	BlocksFrom uint64 `protobuf:"varint,2,opt,name=blocks_from,json=blocksFrom,proto3,oneof"` // Consecutive CertifiedBlocks from this height on, or none after the last.
+}
+
+type ReadChainRequest_ChangesAfter struct {
+	ChangesAfter uint64 `protobuf:"varint,3,opt,name=changes_after,json=changesAfter,proto3,oneof"` // Consecutive ValidatorsProofs that follow this version of the validator set.
+}
+
+type ReadChainRequest_Snapshot struct {
+	Snapshot uint64 `protobuf:"varint,4,opt,name=snapshot,proto3,oneof"` // The SnapshotManifest at this height.
+}
+
+type ReadChainRequest_Chunk struct {
+	Chunk *ChainChunk `protobuf:"bytes,5,opt,name=chunk,proto3,oneof"` // One SnapshotChunk.
+}
+
+func (*ReadChainRequest_GenesisOffset) isReadChainRequest_Part() {}
+
+func (*ReadChainRequest_BlocksFrom) isReadChainRequest_Part() {}
+
+func (*ReadChainRequest_ChangesAfter) isReadChainRequest_Part() {}
+
+func (*ReadChainRequest_Snapshot) isReadChainRequest_Part() {}
+
+func (*ReadChainRequest_Chunk) isReadChainRequest_Part() {}
+
+// ChainChunk identifies a chunk of a snapshot.
+type ChainChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Height        uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChainChunk) Reset() {
+	*x = ChainChunk{}
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChainChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChainChunk) ProtoMessage() {}
+
+func (x *ChainChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChainChunk.ProtoReflect.Descriptor instead.
+func (*ChainChunk) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ChainChunk) GetHeight() uint64 {
+	if x != nil {
+		return x.Height
+	}
+	return 0
+}
+
+func (x *ChainChunk) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type ReadChainResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         [][]byte               `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"` // Encoded as the request's field says.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadChainResponse) Reset() {
+	*x = ReadChainResponse{}
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadChainResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadChainResponse) ProtoMessage() {}
+
+func (x *ReadChainResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadChainResponse.ProtoReflect.Descriptor instead.
+func (*ReadChainResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ReadChainResponse) GetItems() [][]byte {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 type BeginBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Destination   string                 `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"` // A name for the record, without credentials.
@@ -31,7 +378,7 @@ type BeginBackupRequest struct {
 
 func (x *BeginBackupRequest) Reset() {
 	*x = BeginBackupRequest{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[0]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -43,7 +390,7 @@ func (x *BeginBackupRequest) String() string {
 func (*BeginBackupRequest) ProtoMessage() {}
 
 func (x *BeginBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[0]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -56,7 +403,7 @@ func (x *BeginBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBackupRequest.ProtoReflect.Descriptor instead.
 func (*BeginBackupRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{0}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BeginBackupRequest) GetDestination() string {
@@ -72,13 +419,14 @@ type BeginBackupResponse struct {
 	Keys          map[string][]byte      `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // By the name of their file in a data directory.
 	Cluster       bool                   `protobuf:"varint,3,opt,name=cluster,proto3" json:"cluster,omitempty"`                                                                    // The orchestrator is a member of a cluster.
 	Checkpoint    []byte                 `protobuf:"bytes,4,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                                               // The latest signed checkpoint. Empty if there is none.
+	Ledger        bool                   `protobuf:"varint,5,opt,name=ledger,proto3" json:"ledger,omitempty"`                                                                      // The deployment has a ledger, whose chain ChainBackupService returns.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BeginBackupResponse) Reset() {
 	*x = BeginBackupResponse{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[1]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -90,7 +438,7 @@ func (x *BeginBackupResponse) String() string {
 func (*BeginBackupResponse) ProtoMessage() {}
 
 func (x *BeginBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[1]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -103,7 +451,7 @@ func (x *BeginBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBackupResponse.ProtoReflect.Descriptor instead.
 func (*BeginBackupResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{1}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BeginBackupResponse) GetDeployment() string {
@@ -134,6 +482,13 @@ func (x *BeginBackupResponse) GetCheckpoint() []byte {
 	return nil
 }
 
+func (x *BeginBackupResponse) GetLedger() bool {
+	if x != nil {
+		return x.Ledger
+	}
+	return false
+}
+
 // RecordBookmark identifies a record in every copy of a log.
 type RecordBookmark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -147,7 +502,7 @@ type RecordBookmark struct {
 
 func (x *RecordBookmark) Reset() {
 	*x = RecordBookmark{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[2]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -159,7 +514,7 @@ func (x *RecordBookmark) String() string {
 func (*RecordBookmark) ProtoMessage() {}
 
 func (x *RecordBookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[2]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -172,7 +527,7 @@ func (x *RecordBookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBookmark.ProtoReflect.Descriptor instead.
 func (*RecordBookmark) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{2}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RecordBookmark) GetStream() string {
@@ -213,7 +568,7 @@ type ReadBackupRecordsRequest struct {
 
 func (x *ReadBackupRecordsRequest) Reset() {
 	*x = ReadBackupRecordsRequest{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[3]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -225,7 +580,7 @@ func (x *ReadBackupRecordsRequest) String() string {
 func (*ReadBackupRecordsRequest) ProtoMessage() {}
 
 func (x *ReadBackupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[3]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -238,7 +593,7 @@ func (x *ReadBackupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadBackupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadBackupRecordsRequest) GetAfter() []*RecordBookmark {
@@ -261,7 +616,7 @@ type ReadBackupRecordsResponse struct {
 
 func (x *ReadBackupRecordsResponse) Reset() {
 	*x = ReadBackupRecordsResponse{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[4]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -273,7 +628,7 @@ func (x *ReadBackupRecordsResponse) String() string {
 func (*ReadBackupRecordsResponse) ProtoMessage() {}
 
 func (x *ReadBackupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[4]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -286,7 +641,7 @@ func (x *ReadBackupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ReadBackupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{4}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadBackupRecordsResponse) GetLeaves() [][]byte {
@@ -335,7 +690,7 @@ type BackupErasure struct {
 
 func (x *BackupErasure) Reset() {
 	*x = BackupErasure{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[5]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -347,7 +702,7 @@ func (x *BackupErasure) String() string {
 func (*BackupErasure) ProtoMessage() {}
 
 func (x *BackupErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[5]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -360,7 +715,7 @@ func (x *BackupErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupErasure.ProtoReflect.Descriptor instead.
 func (*BackupErasure) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BackupErasure) GetLeaf() uint32 {
@@ -387,7 +742,7 @@ type ReadBackupContentRequest struct {
 
 func (x *ReadBackupContentRequest) Reset() {
 	*x = ReadBackupContentRequest{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[6]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -399,7 +754,7 @@ func (x *ReadBackupContentRequest) String() string {
 func (*ReadBackupContentRequest) ProtoMessage() {}
 
 func (x *ReadBackupContentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[6]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -412,7 +767,7 @@ func (x *ReadBackupContentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupContentRequest.ProtoReflect.Descriptor instead.
 func (*ReadBackupContentRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadBackupContentRequest) GetSha256() [][]byte {
@@ -439,7 +794,7 @@ type ReadBackupContentResponse struct {
 
 func (x *ReadBackupContentResponse) Reset() {
 	*x = ReadBackupContentResponse{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[7]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +806,7 @@ func (x *ReadBackupContentResponse) String() string {
 func (*ReadBackupContentResponse) ProtoMessage() {}
 
 func (x *ReadBackupContentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[7]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +819,7 @@ func (x *ReadBackupContentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupContentResponse.ProtoReflect.Descriptor instead.
 func (*ReadBackupContentResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadBackupContentResponse) GetBlobs() []*BackupBlob {
@@ -485,7 +840,7 @@ type BackupBlob struct {
 
 func (x *BackupBlob) Reset() {
 	*x = BackupBlob{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[8]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +852,7 @@ func (x *BackupBlob) String() string {
 func (*BackupBlob) ProtoMessage() {}
 
 func (x *BackupBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[8]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +865,7 @@ func (x *BackupBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBlob.ProtoReflect.Descriptor instead.
 func (*BackupBlob) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BackupBlob) GetFound() bool {
@@ -543,7 +898,7 @@ type FinishBackupRequest struct {
 
 func (x *FinishBackupRequest) Reset() {
 	*x = FinishBackupRequest{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[9]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +910,7 @@ func (x *FinishBackupRequest) String() string {
 func (*FinishBackupRequest) ProtoMessage() {}
 
 func (x *FinishBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[9]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +923,7 @@ func (x *FinishBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishBackupRequest.ProtoReflect.Descriptor instead.
 func (*FinishBackupRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FinishBackupRequest) GetBackup() *v1.BackupCompleted {
@@ -586,7 +941,7 @@ type FinishBackupResponse struct {
 
 func (x *FinishBackupResponse) Reset() {
 	*x = FinishBackupResponse{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[10]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +953,7 @@ func (x *FinishBackupResponse) String() string {
 func (*FinishBackupResponse) ProtoMessage() {}
 
 func (x *FinishBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[10]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +966,7 @@ func (x *FinishBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishBackupResponse.ProtoReflect.Descriptor instead.
 func (*FinishBackupResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 type ListBackupsRequest struct {
@@ -622,7 +977,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[11]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +989,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[11]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +1002,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 type ListBackupsResponse struct {
@@ -663,7 +1018,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[12]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +1030,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[12]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +1043,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListBackupsResponse) GetBackups() []*v1.BackupCompleted {
@@ -734,7 +1089,7 @@ type RequestBackupRequest struct {
 
 func (x *RequestBackupRequest) Reset() {
 	*x = RequestBackupRequest{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[13]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +1101,7 @@ func (x *RequestBackupRequest) String() string {
 func (*RequestBackupRequest) ProtoMessage() {}
 
 func (x *RequestBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[13]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +1114,7 @@ func (x *RequestBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestBackupRequest.ProtoReflect.Descriptor instead.
 func (*RequestBackupRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 type RequestBackupResponse struct {
@@ -771,7 +1126,7 @@ type RequestBackupResponse struct {
 
 func (x *RequestBackupResponse) Reset() {
 	*x = RequestBackupResponse{}
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[14]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +1138,7 @@ func (x *RequestBackupResponse) String() string {
 func (*RequestBackupResponse) ProtoMessage() {}
 
 func (x *RequestBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_backup_proto_msgTypes[14]
+	mi := &file_shardy_operator_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +1151,7 @@ func (x *RequestBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestBackupResponse.ProtoReflect.Descriptor instead.
 func (*RequestBackupResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_shardy_operator_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RequestBackupResponse) GetDestination() string {
@@ -810,9 +1165,32 @@ var File_shardy_operator_v1_backup_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/operator/v1/backup.proto\x12\x12shardy.operator.v1\x1a\x1cshardy/event/v1/backup.proto\"6\n" +
+	"\x1fshardy/operator/v1/backup.proto\x12\x12shardy.operator.v1\x1a\x1cshardy/event/v1/backup.proto\"\x16\n" +
+	"\x14DescribeChainRequest\"\xc2\x01\n" +
+	"\x15DescribeChainResponse\x12\x19\n" +
+	"\bchain_id\x18\x01 \x01(\tR\achainId\x12\x18\n" +
+	"\agenesis\x18\x02 \x01(\fR\agenesis\x12\x16\n" +
+	"\x06height\x18\x03 \x01(\x04R\x06height\x12\x1d\n" +
+	"\n" +
+	"low_height\x18\x04 \x01(\x04R\tlowHeight\x12'\n" +
+	"\x0fsnapshot_height\x18\x05 \x01(\x04R\x0esnapshotHeight\x12\x14\n" +
+	"\x05peers\x18\x06 \x01(\fR\x05peers\"\xe3\x01\n" +
+	"\x10ReadChainRequest\x12'\n" +
+	"\x0egenesis_offset\x18\x01 \x01(\x04H\x00R\rgenesisOffset\x12!\n" +
+	"\vblocks_from\x18\x02 \x01(\x04H\x00R\n" +
+	"blocksFrom\x12%\n" +
+	"\rchanges_after\x18\x03 \x01(\x04H\x00R\fchangesAfter\x12\x1c\n" +
+	"\bsnapshot\x18\x04 \x01(\x04H\x00R\bsnapshot\x126\n" +
+	"\x05chunk\x18\x05 \x01(\v2\x1e.shardy.operator.v1.ChainChunkH\x00R\x05chunkB\x06\n" +
+	"\x04part\":\n" +
+	"\n" +
+	"ChainChunk\x12\x16\n" +
+	"\x06height\x18\x01 \x01(\x04R\x06height\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\")\n" +
+	"\x11ReadChainResponse\x12\x14\n" +
+	"\x05items\x18\x01 \x03(\fR\x05items\"6\n" +
 	"\x12BeginBackupRequest\x12 \n" +
-	"\vdestination\x18\x01 \x01(\tR\vdestination\"\xef\x01\n" +
+	"\vdestination\x18\x01 \x01(\tR\vdestination\"\x87\x02\n" +
 	"\x13BeginBackupResponse\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\tR\n" +
@@ -821,7 +1199,8 @@ const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	"\acluster\x18\x03 \x01(\bR\acluster\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x04 \x01(\fR\n" +
-	"checkpoint\x1a7\n" +
+	"checkpoint\x12\x16\n" +
+	"\x06ledger\x18\x05 \x01(\bR\x06ledger\x1a7\n" +
 	"\tKeysEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"p\n" +
@@ -872,7 +1251,10 @@ const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	"\x11ReadBackupContent\x12,.shardy.operator.v1.ReadBackupContentRequest\x1a-.shardy.operator.v1.ReadBackupContentResponse\"\x03\x90\x02\x01\x12a\n" +
 	"\fFinishBackup\x12'.shardy.operator.v1.FinishBackupRequest\x1a(.shardy.operator.v1.FinishBackupResponse\x12c\n" +
 	"\vListBackups\x12&.shardy.operator.v1.ListBackupsRequest\x1a'.shardy.operator.v1.ListBackupsResponse\"\x03\x90\x02\x01\x12d\n" +
-	"\rRequestBackup\x12(.shardy.operator.v1.RequestBackupRequest\x1a).shardy.operator.v1.RequestBackupResponseBLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
+	"\rRequestBackup\x12(.shardy.operator.v1.RequestBackupRequest\x1a).shardy.operator.v1.RequestBackupResponse2\xde\x01\n" +
+	"\x12ChainBackupService\x12i\n" +
+	"\rDescribeChain\x12(.shardy.operator.v1.DescribeChainRequest\x1a).shardy.operator.v1.DescribeChainResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\tReadChain\x12$.shardy.operator.v1.ReadChainRequest\x1a%.shardy.operator.v1.ReadChainResponse\"\x03\x90\x02\x01BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
 	file_shardy_operator_v1_backup_proto_rawDescOnce sync.Once
@@ -886,54 +1268,64 @@ func file_shardy_operator_v1_backup_proto_rawDescGZIP() []byte {
 	return file_shardy_operator_v1_backup_proto_rawDescData
 }
 
-var file_shardy_operator_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_shardy_operator_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_shardy_operator_v1_backup_proto_goTypes = []any{
-	(*BeginBackupRequest)(nil),        // 0: shardy.operator.v1.BeginBackupRequest
-	(*BeginBackupResponse)(nil),       // 1: shardy.operator.v1.BeginBackupResponse
-	(*RecordBookmark)(nil),            // 2: shardy.operator.v1.RecordBookmark
-	(*ReadBackupRecordsRequest)(nil),  // 3: shardy.operator.v1.ReadBackupRecordsRequest
-	(*ReadBackupRecordsResponse)(nil), // 4: shardy.operator.v1.ReadBackupRecordsResponse
-	(*BackupErasure)(nil),             // 5: shardy.operator.v1.BackupErasure
-	(*ReadBackupContentRequest)(nil),  // 6: shardy.operator.v1.ReadBackupContentRequest
-	(*ReadBackupContentResponse)(nil), // 7: shardy.operator.v1.ReadBackupContentResponse
-	(*BackupBlob)(nil),                // 8: shardy.operator.v1.BackupBlob
-	(*FinishBackupRequest)(nil),       // 9: shardy.operator.v1.FinishBackupRequest
-	(*FinishBackupResponse)(nil),      // 10: shardy.operator.v1.FinishBackupResponse
-	(*ListBackupsRequest)(nil),        // 11: shardy.operator.v1.ListBackupsRequest
-	(*ListBackupsResponse)(nil),       // 12: shardy.operator.v1.ListBackupsResponse
-	(*RequestBackupRequest)(nil),      // 13: shardy.operator.v1.RequestBackupRequest
-	(*RequestBackupResponse)(nil),     // 14: shardy.operator.v1.RequestBackupResponse
-	nil,                               // 15: shardy.operator.v1.BeginBackupResponse.KeysEntry
-	(*v1.BackupCompleted)(nil),        // 16: shardy.event.v1.BackupCompleted
-	(*v1.BackupStarted)(nil),          // 17: shardy.event.v1.BackupStarted
-	(*v1.DeploymentRestored)(nil),     // 18: shardy.event.v1.DeploymentRestored
+	(*DescribeChainRequest)(nil),      // 0: shardy.operator.v1.DescribeChainRequest
+	(*DescribeChainResponse)(nil),     // 1: shardy.operator.v1.DescribeChainResponse
+	(*ReadChainRequest)(nil),          // 2: shardy.operator.v1.ReadChainRequest
+	(*ChainChunk)(nil),                // 3: shardy.operator.v1.ChainChunk
+	(*ReadChainResponse)(nil),         // 4: shardy.operator.v1.ReadChainResponse
+	(*BeginBackupRequest)(nil),        // 5: shardy.operator.v1.BeginBackupRequest
+	(*BeginBackupResponse)(nil),       // 6: shardy.operator.v1.BeginBackupResponse
+	(*RecordBookmark)(nil),            // 7: shardy.operator.v1.RecordBookmark
+	(*ReadBackupRecordsRequest)(nil),  // 8: shardy.operator.v1.ReadBackupRecordsRequest
+	(*ReadBackupRecordsResponse)(nil), // 9: shardy.operator.v1.ReadBackupRecordsResponse
+	(*BackupErasure)(nil),             // 10: shardy.operator.v1.BackupErasure
+	(*ReadBackupContentRequest)(nil),  // 11: shardy.operator.v1.ReadBackupContentRequest
+	(*ReadBackupContentResponse)(nil), // 12: shardy.operator.v1.ReadBackupContentResponse
+	(*BackupBlob)(nil),                // 13: shardy.operator.v1.BackupBlob
+	(*FinishBackupRequest)(nil),       // 14: shardy.operator.v1.FinishBackupRequest
+	(*FinishBackupResponse)(nil),      // 15: shardy.operator.v1.FinishBackupResponse
+	(*ListBackupsRequest)(nil),        // 16: shardy.operator.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),       // 17: shardy.operator.v1.ListBackupsResponse
+	(*RequestBackupRequest)(nil),      // 18: shardy.operator.v1.RequestBackupRequest
+	(*RequestBackupResponse)(nil),     // 19: shardy.operator.v1.RequestBackupResponse
+	nil,                               // 20: shardy.operator.v1.BeginBackupResponse.KeysEntry
+	(*v1.BackupCompleted)(nil),        // 21: shardy.event.v1.BackupCompleted
+	(*v1.BackupStarted)(nil),          // 22: shardy.event.v1.BackupStarted
+	(*v1.DeploymentRestored)(nil),     // 23: shardy.event.v1.DeploymentRestored
 }
 var file_shardy_operator_v1_backup_proto_depIdxs = []int32{
-	15, // 0: shardy.operator.v1.BeginBackupResponse.keys:type_name -> shardy.operator.v1.BeginBackupResponse.KeysEntry
-	2,  // 1: shardy.operator.v1.ReadBackupRecordsRequest.after:type_name -> shardy.operator.v1.RecordBookmark
-	5,  // 2: shardy.operator.v1.ReadBackupRecordsResponse.erasures:type_name -> shardy.operator.v1.BackupErasure
-	8,  // 3: shardy.operator.v1.ReadBackupContentResponse.blobs:type_name -> shardy.operator.v1.BackupBlob
-	16, // 4: shardy.operator.v1.FinishBackupRequest.backup:type_name -> shardy.event.v1.BackupCompleted
-	16, // 5: shardy.operator.v1.ListBackupsResponse.backups:type_name -> shardy.event.v1.BackupCompleted
-	17, // 6: shardy.operator.v1.ListBackupsResponse.unfinished:type_name -> shardy.event.v1.BackupStarted
-	18, // 7: shardy.operator.v1.ListBackupsResponse.restores:type_name -> shardy.event.v1.DeploymentRestored
-	0,  // 8: shardy.operator.v1.BackupService.BeginBackup:input_type -> shardy.operator.v1.BeginBackupRequest
-	3,  // 9: shardy.operator.v1.BackupService.ReadBackupRecords:input_type -> shardy.operator.v1.ReadBackupRecordsRequest
-	6,  // 10: shardy.operator.v1.BackupService.ReadBackupContent:input_type -> shardy.operator.v1.ReadBackupContentRequest
-	9,  // 11: shardy.operator.v1.BackupService.FinishBackup:input_type -> shardy.operator.v1.FinishBackupRequest
-	11, // 12: shardy.operator.v1.BackupService.ListBackups:input_type -> shardy.operator.v1.ListBackupsRequest
-	13, // 13: shardy.operator.v1.BackupService.RequestBackup:input_type -> shardy.operator.v1.RequestBackupRequest
-	1,  // 14: shardy.operator.v1.BackupService.BeginBackup:output_type -> shardy.operator.v1.BeginBackupResponse
-	4,  // 15: shardy.operator.v1.BackupService.ReadBackupRecords:output_type -> shardy.operator.v1.ReadBackupRecordsResponse
-	7,  // 16: shardy.operator.v1.BackupService.ReadBackupContent:output_type -> shardy.operator.v1.ReadBackupContentResponse
-	10, // 17: shardy.operator.v1.BackupService.FinishBackup:output_type -> shardy.operator.v1.FinishBackupResponse
-	12, // 18: shardy.operator.v1.BackupService.ListBackups:output_type -> shardy.operator.v1.ListBackupsResponse
-	14, // 19: shardy.operator.v1.BackupService.RequestBackup:output_type -> shardy.operator.v1.RequestBackupResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	3,  // 0: shardy.operator.v1.ReadChainRequest.chunk:type_name -> shardy.operator.v1.ChainChunk
+	20, // 1: shardy.operator.v1.BeginBackupResponse.keys:type_name -> shardy.operator.v1.BeginBackupResponse.KeysEntry
+	7,  // 2: shardy.operator.v1.ReadBackupRecordsRequest.after:type_name -> shardy.operator.v1.RecordBookmark
+	10, // 3: shardy.operator.v1.ReadBackupRecordsResponse.erasures:type_name -> shardy.operator.v1.BackupErasure
+	13, // 4: shardy.operator.v1.ReadBackupContentResponse.blobs:type_name -> shardy.operator.v1.BackupBlob
+	21, // 5: shardy.operator.v1.FinishBackupRequest.backup:type_name -> shardy.event.v1.BackupCompleted
+	21, // 6: shardy.operator.v1.ListBackupsResponse.backups:type_name -> shardy.event.v1.BackupCompleted
+	22, // 7: shardy.operator.v1.ListBackupsResponse.unfinished:type_name -> shardy.event.v1.BackupStarted
+	23, // 8: shardy.operator.v1.ListBackupsResponse.restores:type_name -> shardy.event.v1.DeploymentRestored
+	5,  // 9: shardy.operator.v1.BackupService.BeginBackup:input_type -> shardy.operator.v1.BeginBackupRequest
+	8,  // 10: shardy.operator.v1.BackupService.ReadBackupRecords:input_type -> shardy.operator.v1.ReadBackupRecordsRequest
+	11, // 11: shardy.operator.v1.BackupService.ReadBackupContent:input_type -> shardy.operator.v1.ReadBackupContentRequest
+	14, // 12: shardy.operator.v1.BackupService.FinishBackup:input_type -> shardy.operator.v1.FinishBackupRequest
+	16, // 13: shardy.operator.v1.BackupService.ListBackups:input_type -> shardy.operator.v1.ListBackupsRequest
+	18, // 14: shardy.operator.v1.BackupService.RequestBackup:input_type -> shardy.operator.v1.RequestBackupRequest
+	0,  // 15: shardy.operator.v1.ChainBackupService.DescribeChain:input_type -> shardy.operator.v1.DescribeChainRequest
+	2,  // 16: shardy.operator.v1.ChainBackupService.ReadChain:input_type -> shardy.operator.v1.ReadChainRequest
+	6,  // 17: shardy.operator.v1.BackupService.BeginBackup:output_type -> shardy.operator.v1.BeginBackupResponse
+	9,  // 18: shardy.operator.v1.BackupService.ReadBackupRecords:output_type -> shardy.operator.v1.ReadBackupRecordsResponse
+	12, // 19: shardy.operator.v1.BackupService.ReadBackupContent:output_type -> shardy.operator.v1.ReadBackupContentResponse
+	15, // 20: shardy.operator.v1.BackupService.FinishBackup:output_type -> shardy.operator.v1.FinishBackupResponse
+	17, // 21: shardy.operator.v1.BackupService.ListBackups:output_type -> shardy.operator.v1.ListBackupsResponse
+	19, // 22: shardy.operator.v1.BackupService.RequestBackup:output_type -> shardy.operator.v1.RequestBackupResponse
+	1,  // 23: shardy.operator.v1.ChainBackupService.DescribeChain:output_type -> shardy.operator.v1.DescribeChainResponse
+	4,  // 24: shardy.operator.v1.ChainBackupService.ReadChain:output_type -> shardy.operator.v1.ReadChainResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_backup_proto_init() }
@@ -941,15 +1333,22 @@ func file_shardy_operator_v1_backup_proto_init() {
 	if File_shardy_operator_v1_backup_proto != nil {
 		return
 	}
+	file_shardy_operator_v1_backup_proto_msgTypes[2].OneofWrappers = []any{
+		(*ReadChainRequest_GenesisOffset)(nil),
+		(*ReadChainRequest_BlocksFrom)(nil),
+		(*ReadChainRequest_ChangesAfter)(nil),
+		(*ReadChainRequest_Snapshot)(nil),
+		(*ReadChainRequest_Chunk)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_backup_proto_rawDesc), len(file_shardy_operator_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   21,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_shardy_operator_v1_backup_proto_goTypes,
 		DependencyIndexes: file_shardy_operator_v1_backup_proto_depIdxs,

@@ -24,9 +24,9 @@ func BackupCommand(a *core.App) *cobra.Command {
 	var cfg backup.Config
 	c := &cobra.Command{
 		Use: "backup DEST", Short: "Back up a running deployment to a directory or a bucket", Args: cobra.ExactArgs(1),
-		Long: "Copy the events, the content and the secret keys of a running orchestrator or cluster to DEST, which is a directory or\n" +
-			"the URL of a bucket, as for serve --blob-url. This needs an admin's token. A run copies only what DEST lacks, and removes\n" +
-			"deleted content from it. After an interruption, the previous backup stays valid and the next run continues.\n\n" +
+		Long: "Copy the events, the content, the secret keys and the ledger's chain of a running orchestrator or cluster to DEST, which\n" +
+			"is a directory or the URL of a bucket, as for serve --blob-url. This needs an admin's token. A run copies only what DEST\n" +
+			"lacks, and removes deleted content from it.\n\nAfter an interruption, the previous backup stays valid and the next run continues.\n\n" +
 			"A run checks the files that it builds on, and repairs those that are missing or damaged. It fails if it cannot.",
 		Example: "  shardy backup /mnt/backups/shardy --passphrase-file passphrase\n  shardy backup 's3://backups?region=eu-west-1&prefix=shardy/'",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
@@ -89,6 +89,7 @@ func runBackup(ctx context.Context, a *core.App, cfg backup.Config, passphraseFi
 		}
 	}
 	cfg.Source = api
+	cfg.Chain = api
 	cfg.Passphrase = passphrase
 	cfg.Checking = func(done, total int) { report("checked %d of %d files of earlier backups", done, total) }
 	cfg.Progress = func(events int64) { report("copied the log up to event %d", events) }
@@ -101,6 +102,14 @@ func missingText(n int64) string {
 		return ""
 	}
 	return phrase.Count(n, "blob") + " that the blob store has lost"
+}
+
+// chainText describes a ledger's chain. It is empty if there is none.
+func chainText(id string, height uint64) string {
+	if id == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s, up to block %d", id, height)
 }
 
 func printBackup(a *core.App, res backup.Result) (err error) {
@@ -123,7 +132,11 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 		err = a.PrintJSON(res)
 	} else {
 		err = a.PrintFields("backup", res.Number, "events", fmt.Sprintf("%d, of which %d are new", res.Events, res.NewEvents),
+			"ledger", chainText(res.Chain, res.ChainHeight),
 			"written", core.FormatBytes(uint64(res.Bytes)), "removed", removed, "missing", missingText(res.Missing), "keys", keys)
+	}
+	if err == nil && res.ChainError != "" {
+		return core.Exitf(core.ExitFailed, "the backup can be restored, but lacks the ledger's new blocks: %s", res.ChainError)
 	}
 	if err != nil || res.Missing == 0 {
 		return err
@@ -246,7 +259,8 @@ func printVerified(a *core.App, r backup.Report) error {
 	}
 	err := a.PrintFields("verdict", verdict, "backup", fmt.Sprintf("%d, of %s", r.Number, core.FormatTime(r.Time.UnixMicro())), "deployment", r.Deployment,
 		"events", fmt.Sprintf("%d, signed up to %d", r.Events, r.Signed),
-		"content", phrase.Count(r.Blobs, "blob")+", "+core.FormatBytes(uint64(r.BlobBytes)), "missing", missingText(r.Missing), "keys", keys)
+		"content", phrase.Count(r.Blobs, "blob")+", "+core.FormatBytes(uint64(r.BlobBytes)),
+		"ledger", chainText(r.Chain, r.ChainHeight), "missing", missingText(r.Missing), "keys", keys)
 	if err != nil {
 		return err
 	}

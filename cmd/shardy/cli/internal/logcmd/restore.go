@@ -61,7 +61,7 @@ func RestoreCommand(a *core.App) *cobra.Command {
 	c.Flags().StringArrayVar(&f.checkpoints, "checkpoint", nil, "saved checkpoint, or the old data directory or blob store, which shows how many events were lost (may be repeated)")
 	c.Flags().StringVar(&f.reason, "reason", "", "reason to record in the event log")
 	c.Flags().Int64Var(&f.number, "backup", 0, "number of the backup to restore, as shardy backup list shows it (default: the latest)")
-	c.Flags().BoolVar(&f.skipDamaged, "skip-damaged", false, "continue without the content of damaged packs")
+	c.Flags().BoolVar(&f.skipDamaged, "skip-damaged", false, "continue without the content of damaged packs, and without damaged blocks of the ledger")
 	return c
 }
 
@@ -114,6 +114,9 @@ func printRestored(a *core.App, res backup.Restored) error {
 	if res.ClusterFile != "" {
 		next = "give each member a copy of " + res.ClusterFile + " as --cluster, and each other member an empty data directory"
 	}
+	if res.Chain != "" {
+		next += "; give this data directory's orchestrator --mesh, and the ledger's other orchestrators as --mesh-bootstrap"
+	}
 	if os.Geteuid() == 0 {
 		next += "; if the orchestrator's user does not own the data directory, run chown -R first"
 	}
@@ -121,5 +124,6 @@ func printRestored(a *core.App, res backup.Restored) error {
 		skipped = phrase.Count(res.SkippedPacks, "damaged pack") + "; `shardy audit replay` names the content that is missing"
 	}
 	return a.PrintFields("deployment", res.Deployment, "backup", res.Number, "restored", res.Restore.String(), "origin", res.Origin,
+		"ledger", chainText(res.Chain, res.ChainHeight), "later blocks", res.ChainDamage,
 		"missing", missingText(res.Missing), "skipped", skipped, "next", next)
 }

@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// BackupServiceName is the fully-qualified name of the BackupService service.
 	BackupServiceName = "shardy.operator.v1.BackupService"
+	// ChainBackupServiceName is the fully-qualified name of the ChainBackupService service.
+	ChainBackupServiceName = "shardy.operator.v1.ChainBackupService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -51,6 +53,12 @@ const (
 	// BackupServiceRequestBackupProcedure is the fully-qualified name of the BackupService's
 	// RequestBackup RPC.
 	BackupServiceRequestBackupProcedure = "/shardy.operator.v1.BackupService/RequestBackup"
+	// ChainBackupServiceDescribeChainProcedure is the fully-qualified name of the ChainBackupService's
+	// DescribeChain RPC.
+	ChainBackupServiceDescribeChainProcedure = "/shardy.operator.v1.ChainBackupService/DescribeChain"
+	// ChainBackupServiceReadChainProcedure is the fully-qualified name of the ChainBackupService's
+	// ReadChain RPC.
+	ChainBackupServiceReadChainProcedure = "/shardy.operator.v1.ChainBackupService/ReadChain"
 )
 
 // BackupServiceClient is a client for the shardy.operator.v1.BackupService service.
@@ -293,4 +301,117 @@ func (UnimplementedBackupServiceHandler) ListBackups(context.Context, *v1.ListBa
 
 func (UnimplementedBackupServiceHandler) RequestBackup(context.Context, *v1.RequestBackupRequest) (*v1.RequestBackupResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.BackupService.RequestBackup is not implemented"))
+}
+
+// ChainBackupServiceClient is a client for the shardy.operator.v1.ChainBackupService service.
+type ChainBackupServiceClient interface {
+	// DescribeChain returns the extent of the chain.
+	DescribeChain(context.Context, *v1.DescribeChainRequest) (*v1.DescribeChainResponse, error)
+	// ReadChain returns a few megabytes of the chain.
+	ReadChain(context.Context, *v1.ReadChainRequest) (*v1.ReadChainResponse, error)
+}
+
+// NewChainBackupServiceClient constructs a client for the shardy.operator.v1.ChainBackupService
+// service. By default, it uses the Connect protocol with the binary Protobuf Codec, asks for
+// gzipped responses, and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply
+// the connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewChainBackupServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) ChainBackupServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	chainBackupServiceMethods := v1.File_shardy_operator_v1_backup_proto.Services().ByName("ChainBackupService").Methods()
+	return &chainBackupServiceClient{
+		describeChain: connect.NewClient[v1.DescribeChainRequest, v1.DescribeChainResponse](
+			httpClient,
+			baseURL+ChainBackupServiceDescribeChainProcedure,
+			connect.WithSchema(chainBackupServiceMethods.ByName("DescribeChain")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		readChain: connect.NewClient[v1.ReadChainRequest, v1.ReadChainResponse](
+			httpClient,
+			baseURL+ChainBackupServiceReadChainProcedure,
+			connect.WithSchema(chainBackupServiceMethods.ByName("ReadChain")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// chainBackupServiceClient implements ChainBackupServiceClient.
+type chainBackupServiceClient struct {
+	describeChain *connect.Client[v1.DescribeChainRequest, v1.DescribeChainResponse]
+	readChain     *connect.Client[v1.ReadChainRequest, v1.ReadChainResponse]
+}
+
+// DescribeChain calls shardy.operator.v1.ChainBackupService.DescribeChain.
+func (c *chainBackupServiceClient) DescribeChain(ctx context.Context, req *v1.DescribeChainRequest) (*v1.DescribeChainResponse, error) {
+	response, err := c.describeChain.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReadChain calls shardy.operator.v1.ChainBackupService.ReadChain.
+func (c *chainBackupServiceClient) ReadChain(ctx context.Context, req *v1.ReadChainRequest) (*v1.ReadChainResponse, error) {
+	response, err := c.readChain.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ChainBackupServiceHandler is an implementation of the shardy.operator.v1.ChainBackupService
+// service.
+type ChainBackupServiceHandler interface {
+	// DescribeChain returns the extent of the chain.
+	DescribeChain(context.Context, *v1.DescribeChainRequest) (*v1.DescribeChainResponse, error)
+	// ReadChain returns a few megabytes of the chain.
+	ReadChain(context.Context, *v1.ReadChainRequest) (*v1.ReadChainResponse, error)
+}
+
+// NewChainBackupServiceHandler builds an HTTP handler from the service implementation. It returns
+// the path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewChainBackupServiceHandler(svc ChainBackupServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	chainBackupServiceMethods := v1.File_shardy_operator_v1_backup_proto.Services().ByName("ChainBackupService").Methods()
+	chainBackupServiceDescribeChainHandler := connect.NewUnaryHandlerSimple(
+		ChainBackupServiceDescribeChainProcedure,
+		svc.DescribeChain,
+		connect.WithSchema(chainBackupServiceMethods.ByName("DescribeChain")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	chainBackupServiceReadChainHandler := connect.NewUnaryHandlerSimple(
+		ChainBackupServiceReadChainProcedure,
+		svc.ReadChain,
+		connect.WithSchema(chainBackupServiceMethods.ByName("ReadChain")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/shardy.operator.v1.ChainBackupService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case ChainBackupServiceDescribeChainProcedure:
+			chainBackupServiceDescribeChainHandler.ServeHTTP(w, r)
+		case ChainBackupServiceReadChainProcedure:
+			chainBackupServiceReadChainHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedChainBackupServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedChainBackupServiceHandler struct{}
+
+func (UnimplementedChainBackupServiceHandler) DescribeChain(context.Context, *v1.DescribeChainRequest) (*v1.DescribeChainResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.ChainBackupService.DescribeChain is not implemented"))
+}
+
+func (UnimplementedChainBackupServiceHandler) ReadChain(context.Context, *v1.ReadChainRequest) (*v1.ReadChainResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.ChainBackupService.ReadChain is not implemented"))
 }
