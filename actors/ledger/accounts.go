@@ -47,5 +47,6 @@ var accountKeyTag = protowire.AppendVarint(protowire.AppendTag(nil, 11, protowir
 func isAccount(trieKey Hash, value []byte) bool {
 	cut := len(value) - ed25519.PublicKeySize
 	tag := cut - len(accountKeyTag)
-	return tag >= 0 && string(value[tag:cut]) == string(accountKeyTag) && seal.AccountKey(value[cut:]) == trieKey
+	return tag >= 0 && string(value[tag:cut]) == string(accountKeyTag) && seal.AccountKey(value[cut:]) == trieKey &&
+		!isRulesMark(trieKey, value)
 }

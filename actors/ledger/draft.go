@@ -168,6 +168,9 @@ func (d *draft) finish() (State, error) {
 		changes = append(changes, trie.Change{Key: seal.ValidatorsKey(), Value: encode(s.validators)})
 	}
 	s.trie = s.trie.Update(changes)
+	if d.block.values[seal.RulesKey()] != nil {
+		s.rules = storedRules(s)
+	}
 	return s, nil
 }
 

@@ -26,6 +26,8 @@ func checkEvidence(chain string, sender []byte, a *ledgerv1.Action, attested pro
 		return verifyApprovals(seal.ValidatorsText(chain, k.ValidatorSet.Body), k.ValidatorSet.Approvals)
 	case *ledgerv1.Action_VoidSlash:
 		return verifyApprovals(seal.VoidText(chain, k.VoidSlash.Body), k.VoidSlash.Approvals)
+	case *ledgerv1.Action_RulesChange:
+		return verifyApprovals(seal.RulesText(chain, k.RulesChange.Body), k.RulesChange.Approvals)
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ func refuse(code ledgerv1.ReceiptCode, format string, args ...any) *refusal {
 
 // Execute executes the block at height and returns the new state and one receipt per transaction,
 // in order. A failed transaction is reported in its receipt. Execute returns an error only for an
-// invalid block: one with the wrong height, with transactions that were not checked for this chain,
-// or over the block limits.
+// invalid block: one with the wrong height, with transactions that were not checked for this chain
+// or that the rules do not admit, or over the block limits.
 func (s State) Execute(height uint64, txs []Checked) (State, []*ledgerv1.Receipt, error) {
 	if height != s.height+1 || height > MaxHeight {
 		return State{}, nil, fmt.Errorf("%w: height %d after %d", ErrBlock, height, s.height)
@@ -43,8 +43,8 @@ func (s State) Execute(height uint64, txs []Checked) (State, []*ledgerv1.Receipt
 	return next, receipts, err
 }
 
-// checkBlockLimits returns an error if txs exceed the limits of a block or were not checked for
-// this chain.
+// checkBlockLimits returns an error if txs exceed the limits of a block, were not checked for
+// this chain or are not admitted by its rules.
 func (s State) checkBlockLimits(txs []Checked) error {
 	if len(txs) > MaxBlockTransactions {
 		return fmt.Errorf("%w: %d transactions, limit %d", ErrBlock, len(txs), MaxBlockTransactions)
@@ -53,6 +53,9 @@ func (s State) checkBlockLimits(txs []Checked) error {
 	for i, t := range txs {
 		if t.body == nil || t.body.ChainId != s.chain {
 			return fmt.Errorf("%w: transaction %d was not checked for chain %s", ErrBlock, i, s.chain)
+		}
+		if err := s.Admits(t); err != nil {
+			return fmt.Errorf("%w: transaction %d: %w", ErrBlock, i, err)
 		}
 		size += len(t.encoded)
 	}
@@ -65,8 +68,11 @@ func (s State) checkBlockLimits(txs []Checked) error {
 // Screen returns the code with which the next block would reject the transaction before running its
 // actions, or RECEIPT_CODE_OK. A transaction is rejected if it is a replay, has expired or expires
 // too far in the future, or if its sender cannot pay the fee. Screen is meant for selecting
-// transactions; a block that contains a rejected one is still valid.
+// transactions; a block that contains a rejected one is still valid, unless Admits rejects it too.
 func (s State) Screen(c Checked) ledgerv1.ReceiptCode {
+	if s.Admits(c) != nil {
+		return forbidden
+	}
 	if r := screen(c, s.height+1, s.params.WindowBlocks, s.Executed(c.id)); r != nil {
 		return r.code
 	}
@@ -164,6 +170,8 @@ func (d *draft) executeAction(sender []byte, a *ledgerv1.Action) *refusal {
 		return d.changeValidators(k.ValidatorSet)
 	case *ledgerv1.Action_VoidSlash:
 		return d.void(k.VoidSlash)
+	case *ledgerv1.Action_RulesChange:
+		return d.changeRules(k.RulesChange)
 	}
 	return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED, "no such action") // Unreachable after Check.
 }

@@ -34,13 +34,14 @@ func Genesis(encoded []byte) (State, []byte, error) {
 		s.supply.Stakes += e.Stake
 		changes = append(changes, trie.Change{Key: seal.AccountKey(e.Key), Value: encode(a)})
 	}
-	s.numAccounts = uint64(len(g.Endowments))
+	s.numAccounts = uint64(len(Endowments(g)))
 	s.supply.Total = s.supply.Balances + s.supply.Stakes
 	changes = append(changes,
 		trie.Change{Key: seal.ParamsKey(), Value: encode(s.params)},
 		trie.Change{Key: seal.SupplyKey(), Value: encode(s.supply)},
 		trie.Change{Key: seal.ValidatorsKey(), Value: encode(s.validators)})
 	s.trie = s.trie.Update(changes)
+	s.rules = storedRules(s)
 	parent, root, none := sha256.Sum256(encoded), s.Root(), seal.Root(nil)
 	header := encode(&ledgerv1.Header{
 		ChainId: s.chain, Parent: parent[:], Transactions: none[:], Results: none[:], State: root[:], TimeUs: s.timeUs,

@@ -69,6 +69,7 @@ var (
 	ErrSignature = errors.New("transaction is not signed by its sender")
 	ErrChain     = errors.New("transaction is for another chain")
 	ErrEvidence  = errors.New("evidence has an invalid signature")
+	ErrRules     = errors.New("transaction is not allowed by the ledger's current rules")
 	ErrGenesis   = errors.New("invalid genesis")
 	ErrParams    = errors.New("invalid ledger parameters")
 	ErrBlock     = errors.New("invalid next block")
@@ -90,6 +91,7 @@ type State struct {
 	params     *ledgerv1.Params
 	validators *ledgerv1.ValidatorSet
 	supply     *ledgerv1.Supply
+	rules      Rules
 }
 
 // Chain returns the chain ID.

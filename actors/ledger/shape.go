@@ -59,6 +59,9 @@ func checkShape(a *ledgerv1.Action) error {
 	case *ledgerv1.Action_VoidSlash:
 		_, err := parseSlashVoid(k.VoidSlash)
 		return firstError(checkApprovalsShape(k.VoidSlash.GetApprovals()), err)
+	case *ledgerv1.Action_RulesChange:
+		_, err := parseRulesChange(k.RulesChange)
+		return firstError(checkApprovalsShape(k.RulesChange.GetApprovals()), err)
 	}
 	return errKind
 }

@@ -168,7 +168,7 @@ func (d *draft) distributePenalty(orchestrator, worker []byte, job string) {
 // returns the amount to the worker's stake and reverses the slash's effects on reputation,
 // statistics and jail.
 func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
-	if r := d.checkQuorum(t.Approvals); r != nil {
+	if r := checkQuorum(d.tx.validators, t.Approvals); r != nil {
 		return r
 	}
 	b, err := parseSlashVoid(t)

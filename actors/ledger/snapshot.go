@@ -104,7 +104,10 @@ func (i *Import) Finish() (State, error) {
 	s.params = lookup[ledgerv1.Params](s, seal.ParamsKey())
 	s.validators = lookup[ledgerv1.ValidatorSet](s, seal.ValidatorsKey())
 	s.supply = lookup[ledgerv1.Supply](s, seal.SupplyKey())
+	s.rules = storedRules(s)
 	switch {
+	case s.rules > LatestRules:
+		return State{}, fmt.Errorf("%w: it has version %d of the rules; upgrade this program", ErrSnapshot, s.rules)
 	case ValidateParams(s.params) != nil:
 		return State{}, fmt.Errorf("%w: the parameters are missing or invalid", ErrSnapshot)
 	case len(s.validators.GetValidators()) < 1 || len(s.validators.Validators) > light.MaxValidators:

@@ -8,10 +8,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// checkQuorum returns a refusal unless a quorum of the current validators is among the approvals.
+// checkQuorum returns a refusal unless a quorum of the set is among the approvals.
 // Check has already verified the signatures. Duplicates and approvals by other keys are ignored.
-func (d *draft) checkQuorum(approvals []*ledgerv1.ValidatorSignature) *refusal {
-	set := d.tx.validators
+func checkQuorum(set *ledgerv1.ValidatorSet, approvals []*ledgerv1.ValidatorSignature) *refusal {
 	approvers := map[string]bool{}
 	for _, s := range approvals {
 		if light.Member(set, s.Validator) {
@@ -35,7 +34,7 @@ func (d *draft) changeValidators(t *ledgerv1.ValidatorChange) *refusal {
 	if b.Version != current.Version+1 {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION, "version %d after %d", b.Version, current.Version)
 	}
-	if r := d.checkQuorum(t.Approvals); r != nil {
+	if r := checkQuorum(current, t.Approvals); r != nil {
 		return r
 	}
 	for _, key := range b.Remove {

@@ -36,10 +36,12 @@ func meshOf(cfg config) (*orchestrator.MeshConfig, error) {
 	}
 	own := key.Public().(ed25519.PublicKey)
 	rules := ledger.DefaultParams()
-	genesis, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.Genesis{
+	g := &ledgerv1.Genesis{
 		ChainId: "bench", TimeUs: 1, Params: rules, Validators: []*ledgerv1.Validator{{Key: own}},
 		Endowments: []*ledgerv1.Endowment{{Key: own, Balance: serverBalance, Stake: rules.MinValidatorStake}},
-	})
+	}
+	ledger.SetRules(g, ledger.LatestRules)
+	genesis, err := proto.MarshalOptions{Deterministic: true}.Marshal(g)
 	if err != nil {
 		return nil, fmt.Errorf("genesis: %w", err)
 	}

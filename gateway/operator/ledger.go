@@ -118,6 +118,7 @@ func (svc *ledgerService) GetLedger(
 		Accounts:       s.CountAccounts(),
 		Consensus:      status.Consensus,
 		Settlement:     status.Settlement,
+		Rules:          uint32(s.Rules()),
 	}, nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -56,6 +58,9 @@ func (svc *ledgerService) SubmitTransaction(
 	}
 	id := c.ID()
 	res := &operatorv1.SubmitTransactionResponse{Id: id[:]}
+	if err := l.State().Admits(c); err != nil {
+		return nil, connect.NewError(connect.CodeFailedPrecondition, err)
+	}
 	code := l.State().Screen(c)
 	// A transaction that is already in a block has its outcome, unless it came too early and could be executed now.
 	at, err := l.Find(id)

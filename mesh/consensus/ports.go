@@ -35,9 +35,10 @@ type Place struct {
 // Commit and Validators are never called concurrently. Check, Height and Block may be called at any
 // time, from many goroutines.
 type Application interface {
-	// Check rejects a transaction that cannot be valid in any block. It MUST depend only on the
-	// bytes. Checks that depend on state belong to execution, where a failed transaction is
-	// recorded and does no harm. Check is called repeatedly for the same bytes and SHOULD cache its
+	// Check rejects a transaction that would make the next block invalid. Checks that depend on
+	// state belong to execution, where a failed transaction is recorded and does no harm. The one
+	// exception is the version of the ledger's rules: a rejection can be reversed by a later block,
+	// and an acceptance by a change of the validators. Check is called repeatedly for the same bytes and SHOULD cache its
 	// result.
 	Check(tx []byte) error
 	// Propose builds the header of the block that follows the last committed one, including the

@@ -133,6 +133,8 @@ func countSignatures(t *ledgerv1.Transaction) int {
 			n += len(k.ValidatorSet.GetApprovals())
 		case *ledgerv1.Action_VoidSlash:
 			n += len(k.VoidSlash.GetApprovals())
+		case *ledgerv1.Action_RulesChange:
+			n += len(k.RulesChange.GetApprovals())
 		}
 	}
 	return n

@@ -41,6 +41,8 @@ func actionKindName(a *ledgerv1.Action) string {
 		return "Validators"
 	case *ledgerv1.Action_VoidSlash:
 		return "Void"
+	case *ledgerv1.Action_RulesChange:
+		return "Rules"
 	case nil:
 		return "Nothing"
 	default:
@@ -98,6 +100,8 @@ func (t actionDescriber) describe(a *ledgerv1.Action) richText {
 			return richText{textf("Voids a penalty that cannot be decoded")}
 		}
 		return richText{textf("Voids the penalty of "), accountSpan(b.GetWorker(), t.names), textf(" for job "), t.job(b.GetJob())}
+	case *ledgerv1.Action_RulesChange:
+		return richText{textf("Switches the ledger to later rules")}
 	}
 	return richText{textf("Performs an action unknown to this version")}
 }

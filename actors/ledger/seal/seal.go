@@ -28,6 +28,7 @@ const (
 	headerTag      = "shardy/block/v1\x00"
 	voteTag        = "shardy/vote/v1\x00"
 	validatorsTag  = "shardy/validators/v1\x00"
+	rulesTag       = "shardy/rules/v1\x00"
 	voidTag        = "shardy/void/v1\x00"
 )
 
@@ -103,6 +104,12 @@ func ValidatorsText(chain string, change []byte) []byte {
 // body.
 func VoidText(chain string, void []byte) []byte {
 	return append(appendTagged(nil, voidTag, chain), void...)
+}
+
+// RulesText returns the message that validators sign to approve a switch of the rules, given its
+// encoded body.
+func RulesText(chain string, change []byte) []byte {
+	return append(appendTagged(nil, rulesTag, chain), change...)
 }
 
 // appendTagged appends tag and the length-prefixed text to b.
@@ -209,6 +216,9 @@ func SupplyKey() trie.Hash { return trie.Key("supply", nil) }
 
 // ParamsKey returns the trie key of the chain's parameters.
 func ParamsKey() trie.Hash { return trie.Key("params", nil) }
+
+// RulesKey returns the trie key of the latest switch of the rules, which is a RulesChangeBody.
+func RulesKey() trie.Hash { return trie.Key("rules", nil) }
 
 // joinKey returns the length-prefixed key followed by name.
 func joinKey(key []byte, name string) []byte {

@@ -188,6 +188,7 @@ func (f *federation) writeGenesis() error {
 			})
 		}
 	}
+	ledger.SetRules(g, ledger.LatestRules)
 	var err error
 	f.genesis, err = (proto.MarshalOptions{Deterministic: true}).Marshal(g)
 	if err != nil {

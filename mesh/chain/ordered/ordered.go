@@ -19,8 +19,11 @@ var _ consensus.Application = Application{}
 
 // Check returns an error if tx is invalid regardless of the state.
 func (a Application) Check(tx []byte) error {
-	_, err := a.Chain.Check(tx)
-	return err
+	c, err := a.Chain.Check(tx)
+	if err != nil {
+		return err
+	}
+	return a.Chain.State().Admits(c)
 }
 
 // Propose returns the header of the next block.

@@ -24,12 +24,14 @@ const (
 // Genesis is the initial state of a chain. Its encoded bytes are hashed into header 0, so different
 // bytes define a different chain.
 type Genesis struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ChainId       string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"` // 1 to 32 characters from a-z, 0-9 and "-".
-	TimeUs        int64                  `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
-	Params        *Params                `protobuf:"bytes,3,opt,name=params,proto3" json:"params,omitempty"`
-	Endowments    []*Endowment           `protobuf:"bytes,4,rep,name=endowments,proto3" json:"endowments,omitempty"`
-	Validators    []*Validator           `protobuf:"bytes,5,rep,name=validators,proto3" json:"validators,omitempty"` // Either 1 or 3f+1 validators.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	ChainId string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"` // 1 to 32 characters from a-z, 0-9 and "-".
+	TimeUs  int64                  `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	Params  *Params                `protobuf:"bytes,3,opt,name=params,proto3" json:"params,omitempty"`
+	// An empty endowment of the key "shardy/ledger/rules/version/0002" makes the ledger start with
+	// version 2 of the rules.
+	Endowments    []*Endowment `protobuf:"bytes,4,rep,name=endowments,proto3" json:"endowments,omitempty"`
+	Validators    []*Validator `protobuf:"bytes,5,rep,name=validators,proto3" json:"validators,omitempty"` // Either 1 or 3f+1 validators.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -177,6 +177,7 @@ type Action struct {
 	//	*Action_LogAnchor
 	//	*Action_ValidatorSet
 	//	*Action_VoidSlash
+	//	*Action_RulesChange
 	Kind          isAction_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -327,6 +328,15 @@ func (x *Action) GetVoidSlash() *SlashVoid {
 	return nil
 }
 
+func (x *Action) GetRulesChange() *RulesChange {
+	if x != nil {
+		if x, ok := x.Kind.(*Action_RulesChange); ok {
+			return x.RulesChange
+		}
+	}
+	return nil
+}
+
 type isAction_Kind interface {
 	isAction_Kind()
 }
@@ -379,6 +389,10 @@ type Action_VoidSlash struct {
 	VoidSlash *SlashVoid `protobuf:"bytes,12,opt,name=void_slash,json=voidSlash,proto3,oneof"`
 }
 
+type Action_RulesChange struct {
+	RulesChange *RulesChange `protobuf:"bytes,13,opt,name=rules_change,json=rulesChange,proto3,oneof"`
+}
+
 func (*Action_Transfer) isAction_Kind() {}
 
 func (*Action_StakeSet) isAction_Kind() {}
@@ -402,6 +416,8 @@ func (*Action_LogAnchor) isAction_Kind() {}
 func (*Action_ValidatorSet) isAction_Kind() {}
 
 func (*Action_VoidSlash) isAction_Kind() {}
+
+func (*Action_RulesChange) isAction_Kind() {}
 
 type Transfer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1917,6 +1933,105 @@ func (x *SlashVoidBody) GetWorker() []byte {
 	return nil
 }
 
+// RulesChange switches the ledger to a later version of its rules, from the next block on. A quorum
+// of the validators must sign it, and it must be the only action of its transaction.
+type RulesChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Body  []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // An encoded RulesChangeBody.
+	// Signatures over "shardy/rules/v1\0", the length-prefixed chain id, and body.
+	Approvals     []*ValidatorSignature `protobuf:"bytes,2,rep,name=approvals,proto3" json:"approvals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RulesChange) Reset() {
+	*x = RulesChange{}
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RulesChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RulesChange) ProtoMessage() {}
+
+func (x *RulesChange) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RulesChange.ProtoReflect.Descriptor instead.
+func (*RulesChange) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RulesChange) GetBody() []byte {
+	if x != nil {
+		return x.Body
+	}
+	return nil
+}
+
+func (x *RulesChange) GetApprovals() []*ValidatorSignature {
+	if x != nil {
+		return x.Approvals
+	}
+	return nil
+}
+
+type RulesChangeBody struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RulesChangeBody) Reset() {
+	*x = RulesChangeBody{}
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RulesChangeBody) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RulesChangeBody) ProtoMessage() {}
+
+func (x *RulesChangeBody) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RulesChangeBody.ProtoReflect.Descriptor instead.
+func (*RulesChangeBody) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RulesChangeBody) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type ValidatorSignature struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Validator     []byte                 `protobuf:"bytes,1,opt,name=validator,proto3" json:"validator,omitempty"`
@@ -1927,7 +2042,7 @@ type ValidatorSignature struct {
 
 func (x *ValidatorSignature) Reset() {
 	*x = ValidatorSignature{}
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[26]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2054,7 @@ func (x *ValidatorSignature) String() string {
 func (*ValidatorSignature) ProtoMessage() {}
 
 func (x *ValidatorSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[26]
+	mi := &file_shardy_ledger_v1_transaction_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2067,7 @@ func (x *ValidatorSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorSignature.ProtoReflect.Descriptor instead.
 func (*ValidatorSignature) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{26}
+	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ValidatorSignature) GetValidator() []byte {
@@ -1983,7 +2098,7 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\x04salt\x18\x03 \x01(\fR\x04salt\x12\x1f\n" +
 	"\vvalid_until\x18\x04 \x01(\x04R\n" +
 	"validUntil\x122\n" +
-	"\aactions\x18\x05 \x03(\v2\x18.shardy.ledger.v1.ActionR\aactions\"\xfd\x05\n" +
+	"\aactions\x18\x05 \x03(\v2\x18.shardy.ledger.v1.ActionR\aactions\"\xc1\x06\n" +
 	"\x06Action\x128\n" +
 	"\btransfer\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.TransferH\x00R\btransfer\x129\n" +
 	"\tstake_set\x18\x02 \x01(\v2\x1a.shardy.ledger.v1.StakeSetH\x00R\bstakeSet\x125\n" +
@@ -2000,7 +2115,8 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	" \x01(\v2\x1b.shardy.ledger.v1.LogAnchorH\x00R\tlogAnchor\x12H\n" +
 	"\rvalidator_set\x18\v \x01(\v2!.shardy.ledger.v1.ValidatorChangeH\x00R\fvalidatorSet\x12<\n" +
 	"\n" +
-	"void_slash\x18\f \x01(\v2\x1b.shardy.ledger.v1.SlashVoidH\x00R\tvoidSlashB\x06\n" +
+	"void_slash\x18\f \x01(\v2\x1b.shardy.ledger.v1.SlashVoidH\x00R\tvoidSlash\x12B\n" +
+	"\frules_change\x18\r \x01(\v2\x1d.shardy.ledger.v1.RulesChangeH\x00R\vrulesChangeB\x06\n" +
 	"\x04kind\"2\n" +
 	"\bTransfer\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\fR\x02to\x12\x16\n" +
@@ -2107,7 +2223,12 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\rSlashVoidBody\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x16\n" +
-	"\x06worker\x18\x03 \x01(\fR\x06worker\"P\n" +
+	"\x06worker\x18\x03 \x01(\fR\x06worker\"e\n" +
+	"\vRulesChange\x12\x12\n" +
+	"\x04body\x18\x01 \x01(\fR\x04body\x12B\n" +
+	"\tapprovals\x18\x02 \x03(\v2$.shardy.ledger.v1.ValidatorSignatureR\tapprovals\"+\n" +
+	"\x0fRulesChangeBody\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\"P\n" +
 	"\x12ValidatorSignature\x12\x1c\n" +
 	"\tvalidator\x18\x01 \x01(\fR\tvalidator\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignatureBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
@@ -2124,7 +2245,7 @@ func file_shardy_ledger_v1_transaction_proto_rawDescGZIP() []byte {
 	return file_shardy_ledger_v1_transaction_proto_rawDescData
 }
 
-var file_shardy_ledger_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardy_ledger_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_shardy_ledger_v1_transaction_proto_goTypes = []any{
 	(*SignedTransaction)(nil),   // 0: shardy.ledger.v1.SignedTransaction
 	(*Transaction)(nil),         // 1: shardy.ledger.v1.Transaction
@@ -2152,10 +2273,12 @@ var file_shardy_ledger_v1_transaction_proto_goTypes = []any{
 	(*ValidatorChangeBody)(nil), // 23: shardy.ledger.v1.ValidatorChangeBody
 	(*SlashVoid)(nil),           // 24: shardy.ledger.v1.SlashVoid
 	(*SlashVoidBody)(nil),       // 25: shardy.ledger.v1.SlashVoidBody
-	(*ValidatorSignature)(nil),  // 26: shardy.ledger.v1.ValidatorSignature
-	(v1.ResultStatus)(0),        // 27: shardy.event.v1.ResultStatus
-	(v1.VerdictBasis)(0),        // 28: shardy.event.v1.VerdictBasis
-	(v1.DeadLetterReason)(0),    // 29: shardy.event.v1.DeadLetterReason
+	(*RulesChange)(nil),         // 26: shardy.ledger.v1.RulesChange
+	(*RulesChangeBody)(nil),     // 27: shardy.ledger.v1.RulesChangeBody
+	(*ValidatorSignature)(nil),  // 28: shardy.ledger.v1.ValidatorSignature
+	(v1.ResultStatus)(0),        // 29: shardy.event.v1.ResultStatus
+	(v1.VerdictBasis)(0),        // 30: shardy.event.v1.VerdictBasis
+	(v1.DeadLetterReason)(0),    // 31: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: shardy.ledger.v1.Transaction.actions:type_name -> shardy.ledger.v1.Action
@@ -2171,30 +2294,32 @@ var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	20, // 10: shardy.ledger.v1.Action.log_anchor:type_name -> shardy.ledger.v1.LogAnchor
 	22, // 11: shardy.ledger.v1.Action.validator_set:type_name -> shardy.ledger.v1.ValidatorChange
 	24, // 12: shardy.ledger.v1.Action.void_slash:type_name -> shardy.ledger.v1.SlashVoid
-	27, // 13: shardy.ledger.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
-	28, // 14: shardy.ledger.v1.Decision.basis:type_name -> shardy.event.v1.VerdictBasis
-	8,  // 15: shardy.ledger.v1.Decision.agreeing:type_name -> shardy.ledger.v1.Result
-	8,  // 16: shardy.ledger.v1.Decision.contradicted:type_name -> shardy.ledger.v1.Result
-	9,  // 17: shardy.ledger.v1.Settlement.decision:type_name -> shardy.ledger.v1.Decision
-	29, // 18: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
-	9,  // 19: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
-	14, // 20: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
-	18, // 21: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
-	19, // 22: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
-	15, // 23: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
-	15, // 24: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
-	17, // 25: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
-	17, // 26: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
-	8,  // 27: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
-	8,  // 28: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
-	26, // 29: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	21, // 30: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
-	26, // 31: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	26, // 13: shardy.ledger.v1.Action.rules_change:type_name -> shardy.ledger.v1.RulesChange
+	29, // 14: shardy.ledger.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
+	30, // 15: shardy.ledger.v1.Decision.basis:type_name -> shardy.event.v1.VerdictBasis
+	8,  // 16: shardy.ledger.v1.Decision.agreeing:type_name -> shardy.ledger.v1.Result
+	8,  // 17: shardy.ledger.v1.Decision.contradicted:type_name -> shardy.ledger.v1.Result
+	9,  // 18: shardy.ledger.v1.Settlement.decision:type_name -> shardy.ledger.v1.Decision
+	31, // 19: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
+	9,  // 20: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
+	14, // 21: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
+	18, // 22: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
+	19, // 23: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
+	15, // 24: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
+	15, // 25: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
+	17, // 26: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
+	17, // 27: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
+	8,  // 28: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
+	8,  // 29: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
+	28, // 30: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	21, // 31: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
+	28, // 32: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	28, // 33: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_transaction_proto_init() }
@@ -2215,6 +2340,7 @@ func file_shardy_ledger_v1_transaction_proto_init() {
 		(*Action_LogAnchor)(nil),
 		(*Action_ValidatorSet)(nil),
 		(*Action_VoidSlash)(nil),
+		(*Action_RulesChange)(nil),
 	}
 	file_shardy_ledger_v1_transaction_proto_msgTypes[13].OneofWrappers = []any{
 		(*Equivocation_Votes)(nil),
@@ -2227,7 +2353,7 @@ func file_shardy_ledger_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_transaction_proto_rawDesc), len(file_shardy_ledger_v1_transaction_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

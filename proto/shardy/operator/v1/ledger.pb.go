@@ -74,6 +74,7 @@ type GetLedgerResponse struct {
 	Accounts       uint64                 `protobuf:"varint,12,opt,name=accounts,proto3" json:"accounts,omitempty"` // Number of accounts.
 	Consensus      *ConsensusStatus       `protobuf:"bytes,13,opt,name=consensus,proto3" json:"consensus,omitempty"`
 	Settlement     *SettlementStatus      `protobuf:"bytes,14,opt,name=settlement,proto3" json:"settlement,omitempty"` // Unset if this orchestrator does not settle jobs.
+	Rules          uint32                 `protobuf:"varint,15,opt,name=rules,proto3" json:"rules,omitempty"`          // Version of the ledger's rules. An orchestrator that knows only version 1 reports 0.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -204,6 +205,13 @@ func (x *GetLedgerResponse) GetSettlement() *SettlementStatus {
 		return x.Settlement
 	}
 	return nil
+}
+
+func (x *GetLedgerResponse) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
 }
 
 // ConsensusStatus describes this orchestrator's part in producing blocks.
@@ -2067,6 +2075,7 @@ type Petition struct {
 	//
 	//	*Petition_Validators
 	//	*Petition_Void
+	//	*Petition_Rules
 	What          isPetition_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2134,6 +2143,15 @@ func (x *Petition) GetVoid() *v1.SlashVoid {
 	return nil
 }
 
+func (x *Petition) GetRules() *v1.RulesChange {
+	if x != nil {
+		if x, ok := x.What.(*Petition_Rules); ok {
+			return x.Rules
+		}
+	}
+	return nil
+}
+
 type isPetition_What interface {
 	isPetition_What()
 }
@@ -2146,16 +2164,22 @@ type Petition_Void struct {
 	Void *v1.SlashVoid `protobuf:"bytes,3,opt,name=void,proto3,oneof"`
 }
 
+type Petition_Rules struct {
+	Rules *v1.RulesChange `protobuf:"bytes,4,opt,name=rules,proto3,oneof"`
+}
+
 func (*Petition_Validators) isPetition_What() {}
 
 func (*Petition_Void) isPetition_What() {}
+
+func (*Petition_Rules) isPetition_What() {}
 
 var File_shardy_operator_v1_ledger_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\n" +
 	"\x1fshardy/operator/v1/ledger.proto\x12\x12shardy.operator.v1\x1a\x1cshardy/ledger/v1/block.proto\x1a\x1cshardy/ledger/v1/state.proto\x1a\"shardy/ledger/v1/transaction.proto\"\x12\n" +
-	"\x10GetLedgerRequest\"\xb6\x04\n" +
+	"\x10GetLedgerRequest\"\xcc\x04\n" +
 	"\x11GetLedgerResponse\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\tR\achainId\x12\x18\n" +
 	"\agenesis\x18\x02 \x01(\fR\agenesis\x12\x16\n" +
@@ -2176,7 +2200,8 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\tconsensus\x18\r \x01(\v2#.shardy.operator.v1.ConsensusStatusR\tconsensus\x12D\n" +
 	"\n" +
 	"settlement\x18\x0e \x01(\v2$.shardy.operator.v1.SettlementStatusR\n" +
-	"settlement\"\x9b\x02\n" +
+	"settlement\x12\x14\n" +
+	"\x05rules\x18\x0f \x01(\rR\x05rules\"\x9b\x02\n" +
 	"\x0fConsensusStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\fR\x06leader\x12\x18\n" +
@@ -2312,13 +2337,14 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\agenesis\x18\x01 \x01(\fR\agenesis\x129\n" +
 	"\x05place\x18\x02 \x01(\v2#.shardy.operator.v1.GetProofRequestR\x05place\x12;\n" +
 	"\achanges\x18\x03 \x03(\v2!.shardy.ledger.v1.ValidatorsProofR\achanges\x12:\n" +
-	"\x05state\x18\x04 \x01(\v2$.shardy.operator.v1.GetProofResponseR\x05state\"\xa5\x01\n" +
+	"\x05state\x18\x04 \x01(\v2$.shardy.operator.v1.GetProofResponseR\x05state\"\xdc\x01\n" +
 	"\bPetition\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\tR\achainId\x12C\n" +
 	"\n" +
 	"validators\x18\x02 \x01(\v2!.shardy.ledger.v1.ValidatorChangeH\x00R\n" +
 	"validators\x121\n" +
-	"\x04void\x18\x03 \x01(\v2\x1b.shardy.ledger.v1.SlashVoidH\x00R\x04voidB\x06\n" +
+	"\x04void\x18\x03 \x01(\v2\x1b.shardy.ledger.v1.SlashVoidH\x00R\x04void\x125\n" +
+	"\x05rules\x18\x04 \x01(\v2\x1d.shardy.ledger.v1.RulesChangeH\x00R\x05rulesB\x06\n" +
 	"\x04what2\x85\t\n" +
 	"\rLedgerService\x12]\n" +
 	"\tGetLedger\x12$.shardy.operator.v1.GetLedgerRequest\x1a%.shardy.operator.v1.GetLedgerResponse\"\x03\x90\x02\x01\x12`\n" +
@@ -2391,6 +2417,7 @@ var file_shardy_operator_v1_ledger_proto_goTypes = []any{
 	(*v1.ValidatorsProof)(nil),           // 39: shardy.ledger.v1.ValidatorsProof
 	(*v1.ValidatorChange)(nil),           // 40: shardy.ledger.v1.ValidatorChange
 	(*v1.SlashVoid)(nil),                 // 41: shardy.ledger.v1.SlashVoid
+	(*v1.RulesChange)(nil),               // 42: shardy.ledger.v1.RulesChange
 }
 var file_shardy_operator_v1_ledger_proto_depIdxs = []int32{
 	30, // 0: shardy.operator.v1.GetLedgerResponse.params:type_name -> shardy.ledger.v1.Params
@@ -2419,33 +2446,34 @@ var file_shardy_operator_v1_ledger_proto_depIdxs = []int32{
 	9,  // 23: shardy.operator.v1.ProofFile.state:type_name -> shardy.operator.v1.GetProofResponse
 	40, // 24: shardy.operator.v1.Petition.validators:type_name -> shardy.ledger.v1.ValidatorChange
 	41, // 25: shardy.operator.v1.Petition.void:type_name -> shardy.ledger.v1.SlashVoid
-	0,  // 26: shardy.operator.v1.LedgerService.GetLedger:input_type -> shardy.operator.v1.GetLedgerRequest
-	4,  // 27: shardy.operator.v1.LedgerService.GetGenesis:input_type -> shardy.operator.v1.GetGenesisRequest
-	6,  // 28: shardy.operator.v1.LedgerService.GetProof:input_type -> shardy.operator.v1.GetProofRequest
-	10, // 29: shardy.operator.v1.LedgerService.ListAccounts:input_type -> shardy.operator.v1.ListAccountsRequest
-	12, // 30: shardy.operator.v1.LedgerService.GetBlock:input_type -> shardy.operator.v1.GetBlockRequest
-	14, // 31: shardy.operator.v1.LedgerService.GetBlocks:input_type -> shardy.operator.v1.GetBlocksRequest
-	16, // 32: shardy.operator.v1.LedgerService.ListBlocks:input_type -> shardy.operator.v1.ListBlocksRequest
-	19, // 33: shardy.operator.v1.LedgerService.GetTransaction:input_type -> shardy.operator.v1.GetTransactionRequest
-	22, // 34: shardy.operator.v1.LedgerService.ListTransactions:input_type -> shardy.operator.v1.ListTransactionsRequest
-	24, // 35: shardy.operator.v1.LedgerService.SubmitTransaction:input_type -> shardy.operator.v1.SubmitTransactionRequest
-	26, // 36: shardy.operator.v1.LedgerService.ListValidatorChanges:input_type -> shardy.operator.v1.ListValidatorChangesRequest
-	1,  // 37: shardy.operator.v1.LedgerService.GetLedger:output_type -> shardy.operator.v1.GetLedgerResponse
-	5,  // 38: shardy.operator.v1.LedgerService.GetGenesis:output_type -> shardy.operator.v1.GetGenesisResponse
-	9,  // 39: shardy.operator.v1.LedgerService.GetProof:output_type -> shardy.operator.v1.GetProofResponse
-	11, // 40: shardy.operator.v1.LedgerService.ListAccounts:output_type -> shardy.operator.v1.ListAccountsResponse
-	13, // 41: shardy.operator.v1.LedgerService.GetBlock:output_type -> shardy.operator.v1.GetBlockResponse
-	15, // 42: shardy.operator.v1.LedgerService.GetBlocks:output_type -> shardy.operator.v1.GetBlocksResponse
-	17, // 43: shardy.operator.v1.LedgerService.ListBlocks:output_type -> shardy.operator.v1.ListBlocksResponse
-	20, // 44: shardy.operator.v1.LedgerService.GetTransaction:output_type -> shardy.operator.v1.GetTransactionResponse
-	23, // 45: shardy.operator.v1.LedgerService.ListTransactions:output_type -> shardy.operator.v1.ListTransactionsResponse
-	25, // 46: shardy.operator.v1.LedgerService.SubmitTransaction:output_type -> shardy.operator.v1.SubmitTransactionResponse
-	27, // 47: shardy.operator.v1.LedgerService.ListValidatorChanges:output_type -> shardy.operator.v1.ListValidatorChangesResponse
-	37, // [37:48] is the sub-list for method output_type
-	26, // [26:37] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	42, // 26: shardy.operator.v1.Petition.rules:type_name -> shardy.ledger.v1.RulesChange
+	0,  // 27: shardy.operator.v1.LedgerService.GetLedger:input_type -> shardy.operator.v1.GetLedgerRequest
+	4,  // 28: shardy.operator.v1.LedgerService.GetGenesis:input_type -> shardy.operator.v1.GetGenesisRequest
+	6,  // 29: shardy.operator.v1.LedgerService.GetProof:input_type -> shardy.operator.v1.GetProofRequest
+	10, // 30: shardy.operator.v1.LedgerService.ListAccounts:input_type -> shardy.operator.v1.ListAccountsRequest
+	12, // 31: shardy.operator.v1.LedgerService.GetBlock:input_type -> shardy.operator.v1.GetBlockRequest
+	14, // 32: shardy.operator.v1.LedgerService.GetBlocks:input_type -> shardy.operator.v1.GetBlocksRequest
+	16, // 33: shardy.operator.v1.LedgerService.ListBlocks:input_type -> shardy.operator.v1.ListBlocksRequest
+	19, // 34: shardy.operator.v1.LedgerService.GetTransaction:input_type -> shardy.operator.v1.GetTransactionRequest
+	22, // 35: shardy.operator.v1.LedgerService.ListTransactions:input_type -> shardy.operator.v1.ListTransactionsRequest
+	24, // 36: shardy.operator.v1.LedgerService.SubmitTransaction:input_type -> shardy.operator.v1.SubmitTransactionRequest
+	26, // 37: shardy.operator.v1.LedgerService.ListValidatorChanges:input_type -> shardy.operator.v1.ListValidatorChangesRequest
+	1,  // 38: shardy.operator.v1.LedgerService.GetLedger:output_type -> shardy.operator.v1.GetLedgerResponse
+	5,  // 39: shardy.operator.v1.LedgerService.GetGenesis:output_type -> shardy.operator.v1.GetGenesisResponse
+	9,  // 40: shardy.operator.v1.LedgerService.GetProof:output_type -> shardy.operator.v1.GetProofResponse
+	11, // 41: shardy.operator.v1.LedgerService.ListAccounts:output_type -> shardy.operator.v1.ListAccountsResponse
+	13, // 42: shardy.operator.v1.LedgerService.GetBlock:output_type -> shardy.operator.v1.GetBlockResponse
+	15, // 43: shardy.operator.v1.LedgerService.GetBlocks:output_type -> shardy.operator.v1.GetBlocksResponse
+	17, // 44: shardy.operator.v1.LedgerService.ListBlocks:output_type -> shardy.operator.v1.ListBlocksResponse
+	20, // 45: shardy.operator.v1.LedgerService.GetTransaction:output_type -> shardy.operator.v1.GetTransactionResponse
+	23, // 46: shardy.operator.v1.LedgerService.ListTransactions:output_type -> shardy.operator.v1.ListTransactionsResponse
+	25, // 47: shardy.operator.v1.LedgerService.SubmitTransaction:output_type -> shardy.operator.v1.SubmitTransactionResponse
+	27, // 48: shardy.operator.v1.LedgerService.ListValidatorChanges:output_type -> shardy.operator.v1.ListValidatorChangesResponse
+	38, // [38:49] is the sub-list for method output_type
+	27, // [27:38] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_ledger_proto_init() }
@@ -2470,6 +2498,7 @@ func file_shardy_operator_v1_ledger_proto_init() {
 	file_shardy_operator_v1_ledger_proto_msgTypes[29].OneofWrappers = []any{
 		(*Petition_Validators)(nil),
 		(*Petition_Void)(nil),
+		(*Petition_Rules)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -96,6 +96,8 @@ func actionText(a *ledgerv1.Action) string {
 		return "change the validators"
 	case *ledgerv1.Action_VoidSlash:
 		return "void a penalty"
+	case *ledgerv1.Action_RulesChange:
+		return "switch the rules"
 	}
 	return "?"
 }

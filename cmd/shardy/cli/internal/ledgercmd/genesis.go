@@ -33,6 +33,7 @@ func GenesisCommand(a *core.App) *cobra.Command {
 type genesisFlags struct {
 	chain, time, to             string
 	validators, endowed, params []string
+	rules                       uint32
 }
 
 func genesisCreate(a *core.App) *cobra.Command {
@@ -74,6 +75,7 @@ func genesisCreate(a *core.App) *cobra.Command {
 	fl.StringArrayVar(&f.validators, "validator", nil, "initial validator, as KEY[@NAME[,MULTIADDR...]] (may be repeated)")
 	fl.StringArrayVar(&f.endowed, "endow", nil, "initial account, as KEY=BALANCE[,STAKE] in units (may be repeated)")
 	fl.StringArrayVar(&f.params, "param", nil, "override a ledger parameter, as NAME=VALUE (may be repeated)")
+	fl.Uint32Var(&f.rules, "rules", uint32(ledger.LatestRules), "version of the ledger's rules; use 1 if orchestrators of earlier releases take part")
 	fl.StringVar(&f.time, "time", "", "start time of the chain, for example 2026-01-31T18:00:00Z (default: now)")
 	core.OutputFlag(c, &f.to, "output", "o", "", "output file, or - for stdout")
 	requireFlags(c, "chain", "validator", "endow", "output")
@@ -118,6 +120,11 @@ func (f genesisFlags) genesis(now time.Time) (*ledgerv1.Genesis, error) {
 			return nil, err
 		}
 	}
+	rules := ledger.Rules(f.rules)
+	if rules < ledger.RulesPerJob || rules > ledger.LatestRules {
+		return nil, core.Usagef("--rules %d: want a version from 1 to %d", rules, ledger.LatestRules)
+	}
+	ledger.SetRules(g, rules)
 	return g, nil
 }
 
@@ -233,7 +240,10 @@ func genesisShow(a *core.App) *cobra.Command {
 				return core.Exitf(core.ExitRefused, "%s: %w", args[0], err)
 			}
 			if a.JSON {
-				doc := core.MessageToMap(root.Document.ProtoReflect())
+				shown := proto.CloneOf(root.Document)
+				shown.Endowments = ledger.Endowments(shown)
+				doc := core.MessageToMap(shown.ProtoReflect())
+				doc["rules"] = root.State.Rules()
 				doc["hash"], doc["supply"] = core.Hex(root.Hash[:]), root.State.Supply().Total
 				return a.PrintJSON(doc)
 			}
@@ -246,6 +256,7 @@ func showGenesis(a *core.App, root *verify.Genesis) error {
 	g := root.Document
 	pairs := []any{
 		"chain", g.ChainId, "hash", core.Hex(root.Hash[:]), "begins", core.FormatTime(g.TimeUs), "money", core.FormatMoney(root.State.Supply().Total),
+		"rules", fmt.Sprintf("version %d", root.State.Rules()),
 	}
 	err := a.PrintFields(append(pairs, paramFields(g.Params)...)...)
 	if err != nil {
@@ -260,7 +271,7 @@ func showGenesis(a *core.App, root *verify.Genesis) error {
 	}
 	a.PrintBlankLine()
 	return a.PrintTable("ACCOUNT BALANCE STAKE VALIDATOR", func(row func(...any)) {
-		for _, e := range g.Endowments {
+		for _, e := range ledger.Endowments(g) {
 			name, validator := names[string(e.Key)]
 			if validator && name == "" {
 				name = "yes"

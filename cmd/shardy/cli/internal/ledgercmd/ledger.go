@@ -25,7 +25,7 @@ func LedgerCommand(a *core.App) *cobra.Command {
 	c.AddCommand(ledgerStatus(a), ledgerBalance(a), ledgerAccounts(a), ledgerTx(a), ledgerTxs(a), ledgerBlock(a),
 		ledgerBlocks(a),
 		ledgerTransfer(a), ledgerStake(a), ledgerUnstake(a), ledgerUnjail(a), ledgerProof(a), ledgerVerify(a),
-		ledgerAccuse(a), ledgerValidators(a), ledgerVoid(a), ledgerAddress(a))
+		ledgerAccuse(a), ledgerValidators(a), ledgerVoid(a), ledgerRules(a), ledgerAddress(a))
 	return c
 }
 
@@ -63,6 +63,7 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 		fmt.Sprintf("%d, %s", s.Height, core.FormatTime(s.TimeUs)),
 		"block", core.Hex(s.Block), "state", core.Hex(s.State), "kept", retentionText(s),
 		"validators", fmt.Sprintf("%d, version %d", len(s.GetValidators().GetValidators()), s.GetValidators().GetVersion()),
+		"rules", fmt.Sprintf("version %d", max(s.Rules, 1)),
 		"accounts", s.Accounts, "money", core.FormatMoney(p.GetTotal()),
 		"breakdown", fmt.Sprintf("%s balances, %s stakes, %s escrows, %s frozen, %s treasury, %s burned",
 			core.FormatUnits(p.GetBalances()),

@@ -212,9 +212,7 @@ func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition)
 				return err
 			}
 			if !a.JSON {
-				for _, l := range petitionLines(p) {
-					a.LogLine(l)
-				}
+				logLines(a, petitionLines(p))
 			}
 			if err := a.Confirm("approve this as %x", core.PublicKey(private)); err != nil {
 				return err
@@ -242,6 +240,12 @@ func petitionSubmit(a *core.App, noun string, isKind func(*operatorv1.Petition) 
 			if _, approvals := signedText(p); len(approvals) == 0 {
 				return nil, core.Usagef("%s has no approvals", args[0])
 			}
+			if r := p.GetRules(); r != nil {
+				if !a.JSON {
+					logLines(a, strings.Split(switchWarning, "\n"))
+				}
+				return &ledgerv1.Action{Kind: &ledgerv1.Action_RulesChange{RulesChange: r}}, nil
+			}
 			if v := p.GetVoid(); v != nil {
 				return &ledgerv1.Action{Kind: &ledgerv1.Action_VoidSlash{VoidSlash: v}}, nil
 			}
@@ -252,11 +256,20 @@ func petitionSubmit(a *core.App, noun string, isKind func(*operatorv1.Petition) 
 	return c
 }
 
+func logLines(a *core.App, lines []string) {
+	for _, l := range lines {
+		a.LogLine(l)
+	}
+}
+
 // signedText returns the bytes that a validator signs to approve p, and the approvals collected so
 // far.
 func signedText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.ValidatorSignature) {
 	if v := p.GetVoid(); v != nil {
 		return seal.VoidText(p.ChainId, v.Body), v.Approvals
+	}
+	if r := p.GetRules(); r != nil {
+		return seal.RulesText(p.ChainId, r.Body), r.Approvals
 	}
 	return seal.ValidatorsText(p.GetChainId(), p.GetValidators().GetBody()), p.GetValidators().GetApprovals()
 }
@@ -267,9 +280,12 @@ func approve(p *operatorv1.Petition, key ed25519.PrivateKey) {
 	public := core.PublicKey(key)
 	approvals = slices.DeleteFunc(approvals, func(s *ledgerv1.ValidatorSignature) bool { return bytes.Equal(s.GetValidator(), public) })
 	approvals = append(approvals, &ledgerv1.ValidatorSignature{Validator: public, Signature: ed25519.Sign(key, text)})
-	if v := p.GetVoid(); v != nil {
-		v.Approvals = approvals
-	} else {
+	switch {
+	case isVoid(p):
+		p.GetVoid().Approvals = approvals
+	case isRules(p):
+		p.GetRules().Approvals = approvals
+	default:
 		p.GetValidators().Approvals = approvals
 	}
 }
@@ -297,9 +313,12 @@ func parsePetition(encoded []byte) (*operatorv1.Petition, error) {
 		return nil, fmt.Errorf("not a proposal file")
 	}
 	var err error
-	if v := p.GetVoid(); v != nil {
-		err = proto.Unmarshal(v.GetBody(), new(ledgerv1.SlashVoidBody))
-	} else {
+	switch {
+	case isVoid(p):
+		err = proto.Unmarshal(p.GetVoid().GetBody(), new(ledgerv1.SlashVoidBody))
+	case isRules(p):
+		err = proto.Unmarshal(p.GetRules().GetBody(), new(ledgerv1.RulesChangeBody))
+	default:
 		err = proto.Unmarshal(p.GetValidators().GetBody(), new(ledgerv1.ValidatorChangeBody))
 	}
 	if err != nil {
@@ -316,11 +335,17 @@ func parsePetition(encoded []byte) (*operatorv1.Petition, error) {
 
 // petitionLines describes the proposal in p and lists its approvals.
 func petitionLines(p *operatorv1.Petition) (lines []string) {
-	if v := p.GetVoid(); v != nil {
+	switch {
+	case isVoid(p):
 		b := new(ledgerv1.SlashVoidBody)
-		_ = proto.Unmarshal(v.Body, b) // cannot fail: the body was parsed or built earlier
+		_ = proto.Unmarshal(p.GetVoid().Body, b) // cannot fail: the body was parsed or built earlier
 		lines = append(lines, fmt.Sprintf("on %s, void the penalty of %x for job %s of %x", p.ChainId, b.Worker, b.Job, b.Orchestrator))
-	} else {
+	case isRules(p):
+		b := new(ledgerv1.RulesChangeBody)
+		_ = proto.Unmarshal(p.GetRules().Body, b) // cannot fail: the body was parsed or built earlier
+		lines = append(lines, fmt.Sprintf("on %s, switch to version %d of the rules", p.ChainId, b.Version))
+		lines = append(lines, strings.Split(switchWarning, "\n")...)
+	default:
 		b := new(ledgerv1.ValidatorChangeBody)
 		_ = proto.Unmarshal(p.GetValidators().GetBody(), b) // cannot fail: the body was parsed or built earlier
 		lines = append(lines, fmt.Sprintf("on %s, make version %d of the validators:", p.ChainId, b.Version))
