@@ -35,8 +35,8 @@
 //   - When a connection ends, its tasks are stripped (taken from the worker, so that their slots
 //     can be assigned again), either at once or after a grace period in which the worker may
 //     reconnect. If it returns later with their results, those still reach the slots that are open.
-//   - Every recorded result appears in a signed receipt within seconds, unless its worker stays
-//     disconnected.
+//   - Every recorded result appears in a signed receipt within seconds. If that receipt is lost with
+//     a connection or a process, the worker can request it from any gateway that has the same log.
 //   - A deadline is extended while its task waits for a transfer that keeps a minimum rate.
 //   - No worker can use more memory, time or benchmark capacity than [Config] allows.
 //   - In a cluster, a worker keeps its tasks when it moves to another member's gateway, and when

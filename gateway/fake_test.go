@@ -452,6 +452,7 @@ func startRig(t *testing.T, pipes *pipeListener, edit func(*gateway.Config, *gat
 	cfg := gateway.Config{Node: "test", Key: r.key, GroupKey: []byte("0123456789abcdef"), CloseLinger: testTimeout}
 	deps := gateway.Deps{
 		Orchestrator: r.host, Blobs: r.blobs, Challenges: r.challenges, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		Events: r.host,
 		Admission: func() *eventv1.AdmissionPolicy {
 			return &eventv1.AdmissionPolicy{Tiers: []*eventv1.TierFloor{
 				{Tier: 1, Mflops: 250, MemoryBytes: 64 << 20}, {Tier: 2, Mflops: 2000, MemoryBytes: 256 << 20}, {Tier: 3, Mflops: 40_000, MemoryBytes: 2 << 30},

@@ -53,6 +53,7 @@ type Gateway struct {
 
 	workers         workerDirectory
 	offlineReceipts offlineReceipts
+	receiptLookups  *rate.Limiter
 	partials        partialResults
 	downloads       downloadTable
 	limiter         *connLimiter
@@ -137,6 +138,7 @@ func (g *Gateway) buildParts() {
 		poolReads: rate.NewLimiter(poolReadsPerSecond, poolReadsPerSecond),
 	}
 	g.benchmarks.fullBenchmarks = rate.NewLimiter(fullBenchmarksPerSecond, g.cfg.Benchmark.Parallel)
+	g.receiptLookups = rate.NewLimiter(receiptLookupsPerSecond, 1)
 	g.networks = newNetworkTable(g)
 }
 

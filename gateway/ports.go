@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -137,6 +138,9 @@ type Deps struct {
 	Elsewhere func(ctx context.Context, worker, session []byte, held []uint64) []actors.Task
 	// Doors, if set, returns the WebSocket URLs of the other members' gateways. It MUST NOT block.
 	Doors func() []string
+	// Events, if set, is the event log, from which the gateway answers requests for lost receipts. Its reads MUST
+	// yield only durable events.
+	Events logread.StreamReader
 	// Log defaults to slog.Default.
 	Log *slog.Logger
 }

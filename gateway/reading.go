@@ -85,6 +85,8 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 		s.handleCredits(m.Credits)
 	case *workerv1.FromWorker_Drain:
 		s.work.handleDrain()
+	case *workerv1.FromWorker_ReceiptRequest:
+		return s.handleReceiptRequest(m.ReceiptRequest)
 	case *workerv1.FromWorker_BenchmarkAnswer:
 		s.qualifier.bench.handleAnswer(m.BenchmarkAnswer)
 	case *workerv1.FromWorker_ProfileV2:

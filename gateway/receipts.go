@@ -43,8 +43,8 @@ func (b *receiptBatch) free() {
 }
 
 // signReceipt returns the signed receipt for a batch and frees the batch.
-func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrchestrator {
-	m := proof.SignRecorded(g.cfg.Key, worker, time.Now().UnixMicro(), b.buf.b[:b.size])
+func (g *Gateway) signReceipt(worker []byte, b *receiptBatch, at time.Time) *workerv1.FromOrchestrator {
+	m := proof.SignRecorded(g.cfg.Key, worker, at.UnixMicro(), b.buf.b[:b.size])
 	b.free()
 	g.count.receipts.Add(1)
 	return &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Receipts{Receipts: m}}
@@ -124,7 +124,7 @@ func (q *receiptQueue) flushLocked() {
 	// all sessions have ended, so the pool is open while the queue has not stopped.
 	q.gw.pool.Go(func() {
 		for _, b := range batches {
-			q.send(q.gw.signReceipt(q.key[:], b))
+			q.send(q.gw.signReceipt(q.key[:], b, time.Now()))
 		}
 	})
 }
@@ -164,7 +164,7 @@ func (q *receiptQueue) save() {
 // the connection closes.
 func (q *receiptQueue) signRemaining() (encoded [][]byte) {
 	for _, b := range q.take() {
-		if m, err := wire.AppendFromOrchestrator(nil, q.gw.signReceipt(q.key[:], b)); err == nil {
+		if m, err := wire.AppendFromOrchestrator(nil, q.gw.signReceipt(q.key[:], b, time.Now())); err == nil {
 			encoded = append(encoded, m)
 		}
 	}

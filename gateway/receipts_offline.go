@@ -8,7 +8,7 @@ import (
 )
 
 // offlineReceipts keeps the unsigned receipts of disconnected workers for a short time, in case
-// they reconnect.
+// they reconnect. Workers that send no ReceiptRequest have no other way to get them.
 type offlineReceipts struct {
 	mu   sync.Mutex
 	m    map[[32]byte]*offlineBatches // guarded by mu

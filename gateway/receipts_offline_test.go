@@ -61,7 +61,7 @@ func BenchmarkReceipt(b *testing.B) {
 				Checksum: proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, n, [32]byte{}),
 			})
 		}
-		d.signReceipt(worker, &x)
+		d.signReceipt(worker, &x, time.Now())
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/proof.MaxRecorded, "ns/result")
 }

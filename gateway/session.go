@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -36,6 +37,8 @@ type session struct {
 	// These parts are independent of work, and have locks of their own.
 	receipts receiptQueue
 	bytes    sessionBudget
+
+	answering atomic.Bool // a ReceiptRequest is being answered
 
 	peers   []string // the addresses of the other gateways, for Welcome
 	weighed bool     // the session is in Gateway.networks; guarded by the session's lock

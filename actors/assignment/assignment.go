@@ -9,7 +9,9 @@
 package assignment
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -139,6 +141,12 @@ func Done(s State) bool { return s.Phase >= Returned }
 
 // InFlight reports whether a worker holds the slot.
 func (s State) InFlight() bool { return s.Phase == Dispatched || s.Phase == Running }
+
+// AwaitsResult reports whether the slot may still accept a result of the worker's attempt with this token.
+func (s State) AwaitsResult(worker []byte, token uint64) bool {
+	matches := func(a *eventv1.AssignmentDispatched) bool { return a.Token == token && bytes.Equal(a.Worker, worker) }
+	return s.InFlight() && matches(s.current) || !Done(s) && slices.ContainsFunc(s.lapsed, matches)
+}
 
 // deadlineUs returns the deadline of the attempt that is in flight.
 func (s *State) deadlineUs() int64 {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -124,6 +125,10 @@ type Config struct {
 	// goroutine that reads the socket, so it MUST NOT wait for the agent. It MUST NOT modify its
 	// argument.
 	OnReceipt func(Receipt)
+	// OpenJournal, if set, opens for reading and writing the file in which the agent lists the results that still lack
+	// an orchestrator's receipt, so that the worker's next process can request those. Unless create is set, it returns
+	// fs.ErrNotExist for a missing file. It MUST NOT wait for the agent, which closes the file.
+	OpenJournal func(orchestrator []byte, create bool) (*os.File, error)
 	// OnSession, if set, is called each time the orchestrator admits the worker.
 	OnSession func(tier uint32)
 	// HTTP downloads blobs from orchestrators, but never from mirrors. The default client follows a

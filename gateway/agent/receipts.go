@@ -27,80 +27,6 @@ type Receipt struct {
 	Rejected *workerv1.Rejected
 }
 
-// maxUnreceipted is the number of results that are remembered until their receipts arrive, which
-// normally takes seconds. Beyond this the oldest are forgotten.
-const maxUnreceipted = 16_384
-
-// sentResult is a result whose receipt has not arrived yet.
-type sentResult struct {
-	job      string
-	slot     uint32
-	checksum [32]byte
-	recorded bool // the orchestrator has acknowledged it as recorded, so a receipt is due
-}
-
-// outbox remembers sent results until their receipts arrive, across sessions. The caller provides
-// the locking.
-type outbox struct {
-	results  map[uint64]*sentResult // by token
-	order    []uint64               // tokens, oldest first; includes removed ones
-	awaiting int                    // number of recorded results without a receipt
-	idle     chan struct{}          // created by allReceipted, closed when awaiting is 0
-}
-
-func (o *outbox) put(token uint64, s sentResult) {
-	if o.results == nil {
-		o.results = make(map[uint64]*sentResult)
-	}
-	if _, ok := o.results[token]; !ok {
-		o.order = append(o.order, token)
-	}
-	o.results[token] = &s
-	for len(o.results) > maxUnreceipted || len(o.order) > 2*maxUnreceipted {
-		o.remove(o.order[0])
-		o.order = o.order[1:]
-	}
-}
-
-// remove deletes a result and returns it. It returns nil for an unknown token.
-func (o *outbox) remove(token uint64) *sentResult {
-	s := o.results[token]
-	if s == nil {
-		return nil
-	}
-	delete(o.results, token)
-	if s.recorded {
-		o.awaiting--
-		o.notifyIfIdle()
-	}
-	return s
-}
-
-// markRecorded notes that a receipt is due for the result.
-func (o *outbox) markRecorded(token uint64) {
-	if s := o.results[token]; s != nil && !s.recorded {
-		s.recorded = true
-		o.awaiting++
-	}
-}
-
-// allReceipted returns a channel that is closed when no receipt is due.
-func (o *outbox) allReceipted() <-chan struct{} {
-	if o.idle == nil {
-		o.idle = make(chan struct{})
-	}
-	c := o.idle
-	o.notifyIfIdle()
-	return c
-}
-
-func (o *outbox) notifyIfIdle() {
-	if o.idle != nil && o.awaiting == 0 {
-		close(o.idle)
-		o.idle = nil
-	}
-}
-
 // handleReceipts verifies a batch of receipts and passes it to Config.OnReceipt. A batch that fails
 // verification is dropped. A correctly signed batch that does not match the sent results is passed
 // on, because it proves that the orchestrator mixes up results.
@@ -120,6 +46,72 @@ func (s *session) handleReceipts(m *workerv1.Receipts) {
 			"orchestrator", hex.EncodeToString(s.serverKey))
 	}
 	a.deliverReceipt(Receipt{Orchestrator: s.serverKey, Recorded: m, Results: body, Strange: mismatches + unknown})
+	a.tasks.trimOutbox() // The journal lists the results until their receipt is stored.
+}
+
+func (tt *taskTable) trimOutbox() {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	tt.outbox.trim()
+}
+
+// receiptRequestInterval is the time between two requests for the receipt of the same result.
+const receiptRequestInterval = 5 * time.Second
+
+// requestReceipts asks for all receipts that the session will not bring by itself. They belong to results of earlier
+// sessions, and to those whose task has ended without the outcome RECORDED. The log may have such a result all the
+// same, if an orchestrator wrote it and then crashed, or never learned that the write had succeeded.
+func (s *session) requestReceipts() {
+	if !s.limits.GetReceiptRequests() {
+		return
+	}
+	tt := s.agent.tasks
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	if tt.session != s || tt.outbox.requesting {
+		return
+	}
+	for _, sent := range tt.outbox.results {
+		sent.requested = false
+	}
+	tt.requestNextReceipts(s)
+}
+
+// requestNextReceipts sends the next request of a round that requestReceipts has begun, or ends the round. The caller
+// holds mu.
+func (tt *taskTable) requestNextReceipts(s *session) {
+	var results []*workerv1.SentResult
+	for token, sent := range tt.outbox.results {
+		if len(results) == wire.MaxRequestedReceipts {
+			break
+		}
+		if sent.recorded || sent.requested || tt.byToken[token] != nil {
+			continue
+		}
+		sent.requested = true
+		results = append(results, &workerv1.SentResult{Job: sent.job, Slot: sent.slot, Token: token})
+	}
+	tt.outbox.requesting = len(results) > 0
+	tt.outbox.notifyIfIdle()
+	if len(results) > 0 {
+		request := &workerv1.ReceiptRequest{Results: results}
+		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ReceiptRequest{ReceiptRequest: request}})
+	}
+}
+
+// handleReceiptAnswer forgets the results that will never have a receipt, and continues the round of requests.
+func (s *session) handleReceiptAnswer(m *workerv1.ReceiptAnswer) {
+	tt := s.agent.tasks
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	if !tt.outbox.requesting {
+		return
+	}
+	for _, token := range m.GetUnrecorded() {
+		tt.outbox.remove(token)
+	}
+	tt.outbox.trim()
+	tt.requestNextReceipts(s)
 }
 
 // countForged counts a receipt that failed verification.
@@ -135,6 +127,7 @@ const receiptWait = time.Second
 
 // awaitReceipts waits until every recorded result has its receipt, for at most receiptWait.
 func (s *session) awaitReceipts(sessionCtx context.Context) {
+	s.requestReceipts()
 	s.agent.tasks.mu.Lock()
 	done := s.agent.tasks.outbox.allReceipted()
 	s.agent.tasks.mu.Unlock()
@@ -156,7 +149,7 @@ func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatch
 	for _, r := range results {
 		sent := tt.outbox.remove(r.GetToken())
 		switch {
-		case sent == nil:
+		case sent == nil || sent.inherited:
 			unknown++
 		case sent.job != r.GetJob(), sent.slot != r.GetSlot(),
 			string(sent.checksum[:]) != string(r.GetChecksum()),

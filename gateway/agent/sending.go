@@ -105,6 +105,9 @@ func (s *session) takeOutgoing() (acks []uint64, results []outgoingResult) {
 		results = append(results, r)
 		queued += len(r.payload) + len(r.message.GetProof())
 	}
+	if len(results) > 0 {
+		tt.outbox.journal.flush()
+	}
 	acks = slices.Collect(maps.Keys(s.acks))
 	clear(s.acks)
 	return acks, results

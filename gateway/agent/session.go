@@ -227,6 +227,8 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 			s.handleAdmitted(k.Admitted)
 		case *workerv1.FromOrchestrator_Receipts:
 			s.handleReceipts(k.Receipts)
+		case *workerv1.FromOrchestrator_ReceiptAnswer:
+			s.handleReceiptAnswer(k.ReceiptAnswer)
 		case *workerv1.FromOrchestrator_Drain:
 			s.agent.noteDrain(k.Drain)
 			if len(k.Drain.GetDoors()) > 0 && !s.moving {
@@ -243,6 +245,7 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 func (s *session) handleAdmitted(m *workerv1.Admitted) {
 	if !s.admitted.Swap(true) {
 		s.agent.health.setError(nil)
+		s.requestReceipts() // Those that the orchestrator had kept for this worker have arrived by now.
 	}
 	s.tier.Store(m.GetTier())
 	if s.gpuBenchmarked.Swap(false) {
@@ -332,6 +335,8 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 	}
 	tick := time.NewTicker(interval / 2)
 	defer tick.Stop()
+	receiptsDue := time.NewTicker(receiptRequestInterval)
+	defer receiptsDue.Stop()
 	done := ctx.Done()
 	// Time during which this process was paused does not count as the orchestrator's silence.
 	lastCheck, resumedAt := time.Now(), time.Now()
@@ -345,6 +350,8 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 			return
 		case <-s.agent.limitChanged():
 			s.agent.tasks.applyStartLimit()
+		case <-receiptsDue.C:
+			s.requestReceipts()
 		case <-paceDue:
 			s.requestPaceCheck()
 		case <-s.paceCheck:

@@ -81,6 +81,7 @@ func newTaskTable(a *Agent) *taskTable {
 	d := &taskTable{agent: a, runners: a.cfg.Runners, byToken: make(map[uint64]*heldTask)}
 	d.pause.holds = make(map[string]string)
 	d.wake.L = &d.mu
+	d.outbox.journal = journal{open: a.cfg.OpenJournal, log: a.cfg.Log}
 	return d
 }
 
@@ -474,6 +475,7 @@ func (tt *taskTable) attach(s *session) {
 	defer tt.mu.Unlock()
 	tt.session = s
 	tt.draining = false
+	tt.outbox.beginSession(s.serverKey)
 	s.requestPaceCheck()
 	tt.resumed = make(map[string]*heldTask)
 	for _, it := range tt.byToken {
@@ -558,6 +560,7 @@ func (tt *taskTable) checkIdle() {
 func (tt *taskTable) close() {
 	tt.mu.Lock()
 	tt.closed = true
+	tt.outbox.close()
 	tt.mu.Unlock()
 	tt.wake.Broadcast()
 }

@@ -18,6 +18,8 @@ const (
 	MaxProof = 64 << 10
 	// MaxReceipts is the maximum size in bytes of the body of a Receipts message.
 	MaxReceipts = 128 << 10
+	// MaxRequestedReceipts is the maximum number of results in a ReceiptRequest.
+	MaxRequestedReceipts = 256
 	// MaxDetail is the maximum size in bytes of a human-readable text.
 	MaxDetail = 4096
 
@@ -92,6 +94,12 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.check(k.TaskResult.GetOutputOffset() <= k.TaskResult.GetOutputSize(), "output_offset")
 	case *workerv1.FromWorker_TaskFailed:
 		b.atMost(len(k.TaskFailed.GetDetail()), MaxDetail, "detail")
+	case *workerv1.FromWorker_ReceiptRequest:
+		results := k.ReceiptRequest.GetResults()
+		b.check(len(results) > 0 && len(results) <= MaxRequestedReceipts, "results")
+		for _, r := range results {
+			b.atMost(len(r.GetJob()), maxName, "job")
+		}
 	case *workerv1.FromWorker_Drain:
 		b.atMost(len(k.Drain.GetReason()), MaxDetail, "reason")
 	default:
@@ -162,6 +170,8 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		n := len(k.Receipts.GetBody())
 		b.check(n > 0 && n <= MaxReceipts, "body")
 		b.size(len(k.Receipts.GetSignature()), signatureSize, "signature")
+	case *workerv1.FromOrchestrator_ReceiptAnswer:
+		b.atMost(len(k.ReceiptAnswer.GetUnrecorded()), MaxRequestedReceipts, "unrecorded")
 	case *workerv1.FromOrchestrator_Error:
 		b.atMost(len(k.Error.GetDetail()), MaxDetail, "detail")
 	default:

@@ -2,6 +2,7 @@ package workercmd
 
 import (
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
@@ -22,6 +23,9 @@ func keepReceipts(
 		if err := store.Keep(storedReceipt(r, worker, time.Now())); err != nil {
 			log.Error("cannot store receipt", "folder", dir, "error", err)
 		}
+	}
+	cfg.OpenJournal = func(orchestrator []byte, create bool) (*os.File, error) {
+		return store.OpenJournal(orchestrator, worker, create)
 	}
 	return store.Close, nil
 }

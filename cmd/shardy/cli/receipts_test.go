@@ -272,6 +272,16 @@ func (c *receiptsFixture) reopened() *receiptsFixture {
 	return &again
 }
 
+func TestResultWithTwoReceiptsIsListedOnce(t *testing.T) {
+	c := newReceiptsFixture(t)
+	c.keepRecorded(0, agreed, true, "job-twice")
+	c.keepRecorded(0, agreed, true, "job-twice", "job-once")
+	out := c.shardy(0, "--receipts-dir", filepath.Join(c.dir, "kept"))
+	if strings.Count(out, "job-twice") != 1 || strings.Count(out, "job-once") != 1 {
+		t.Errorf("want one row for each job:\n%s", out)
+	}
+}
+
 func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 	t.Parallel()
 	c := newReceiptsFixture(t)

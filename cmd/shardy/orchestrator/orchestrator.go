@@ -270,6 +270,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
 		Paused: o.host.Paused, Attested: new(keyring).Verify, Pools: o.pools, RequireInvitation: o.policy.requiresInvitation,
 		MinWorkerVersion: func() string { return o.policy.Load().GetMinWorkerVersion() },
+		Events:           o.storage.history(),
 	}
 	if o.ledger.attestations != nil {
 		deps.Attested = o.ledger.attestations.Verify

@@ -41,6 +41,7 @@ const (
 	segmentsPerDir = 8 // a segment file is rotated at this fraction of Config.MaxBytes
 	headerSize     = 8 // entry header: length and CRC-32C, both big endian
 	suffix         = ".receipts"
+	journalSuffix  = ".journal"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -116,6 +117,22 @@ func (s *Store) Keep(k *workerv1.KeptReceipt) error {
 	err = errors.Join(err, s.failed)
 	s.failed = nil
 	return err
+}
+
+// OpenJournal opens the file in which a worker lists the results that still lack an orchestrator's receipt. The caller
+// defines its content. Unless create is set, a missing file is an error.
+func (s *Store) OpenJournal(orchestrator, worker []byte, create bool) (*os.File, error) {
+	name := hex.EncodeToString(orchestrator)
+	path := filepath.Join(s.dir, name, hex.EncodeToString(worker)+journalSuffix)
+	if !create {
+		return os.OpenFile(path, os.O_RDWR, 0)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, err := s.open(name); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 }
 
 // encode returns the on-disk entry for a receipt.

@@ -23,6 +23,7 @@ export class WorkerConnection {
       const now = Date.now(), s = this.session;
       if (now - lastCheck > sleepThreshold) this.reconnect("the device was asleep");
       else if (s?.unresponsive) this.reconnect("the orchestrator is not responding");
+      else s?.requestReceipts();
       lastCheck = now;
     }, 10_000);
   }
@@ -136,6 +137,7 @@ export class WorkerConnection {
       for (const end = Date.now() + time; busy() && !s.closed && Date.now() < end;) await new Promise((resolve) => setTimeout(resolve, 50));
     };
     await wait(() => taskTable.tasks.size > 0, drainTimeout);
+    s.requestReceipts();
     await wait(() => taskTable.awaitingReceipts, 1000);
     this.closeSession(s);
   }

@@ -75,12 +75,13 @@ export interface PartialPayload { sha256: Bytes; size: number }
 
 export type FromOrchestrator =
   | { kind: "challenge"; nonce: Bytes; server: Bytes; pools: boolean }
-  | { kind: "welcome"; resume: bigint[]; longQueues: boolean; partialResult: PartialPayload; pool: string }
+  | { kind: "welcome"; resume: bigint[]; longQueues: boolean; receiptRequests: boolean; partialResult: PartialPayload; pool: string }
   | Benchmark | Admitted | Rejected | Assign | Settled
   | { kind: "cancel"; tokens: bigint[] }
   | { kind: "drain"; reason: string; hasGateways: boolean }
   | { kind: "error"; code: number; detail: string }
   | { kind: "receipts"; body: Bytes; signature: Bytes; raw: Bytes }
+  | { kind: "receiptAnswer"; unrecorded: bigint[] }
   | { kind: "unknown" };
 
 const defaultMaxOutput = 16 << 20;
@@ -90,7 +91,10 @@ export function decode(data: Bytes): FromOrchestrator {
   const outer = new Message(data), kind = outer.last, raw = outer.bytes(kind), m = new Message(raw);
   switch (kind) {
     case 1: return { kind: "challenge", nonce: m.bytes(1, 32), server: m.bytes(2, 32), pools: m.uint64(3) !== 0n };
-    case 2: return { kind: "welcome", resume: m.repeated(3), longQueues: m.message(2).uint64(5) !== 0n, partialResult: partial(m.message(5)), pool: m.text(6) };
+    case 2: return {
+      kind: "welcome", resume: m.repeated(3), longQueues: m.message(2).uint64(5) !== 0n, receiptRequests: m.message(2).uint64(7) !== 0n,
+      partialResult: partial(m.message(5)), pool: m.text(6),
+    };
     case 3: return {
       kind: "benchmark", measures: m.uint32(1), nonce: m.bytes(2), module: m.bytes(3, 32), input: m.bytes(4), fuel: m.uint64(5), prepare: m.uint64(6) !== 0n, again: m.text(7),
     };
@@ -109,6 +113,7 @@ export function decode(data: Bytes): FromOrchestrator {
     case 9: return { kind: "drain", reason: m.text(1), hasGateways: m.bytes(2).length > 0 };
     case 10: return { kind: "error", code: m.uint32(1), detail: m.text(2) };
     case 11: return { kind: "receipts", body: m.bytes(1), signature: m.bytes(2, 64), raw };
+    case 12: return { kind: "receiptAnswer", unrecorded: m.repeated(1) };
   }
   return { kind: "unknown" };
 }
@@ -158,4 +163,6 @@ export const outgoing = {
   )]),
   failed: (token: bigint, detail: string) => encode([9, encode([1, token], [2, detail.slice(0, 256)])]),
   drain: (reason: string) => encode([10, encode([1, reason])]),
+  receiptRequest: (results: { job: string; slot: number; token: bigint }[]) =>
+    encode([11, join(...results.map((r) => encode([1, encode([1, r.job], [2, r.slot], [3, r.token])])))]),
 };

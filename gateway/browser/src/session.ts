@@ -71,6 +71,7 @@ export class Session implements Sender {
   private announcedAt = 0; // when pendingAssign arrived
   private proofSentAt = 0;
   private longQueues = false; // the orchestrator supports credits that follow the workload
+  private receiptRequests = false; // the orchestrator answers requests for receipts
   private sentCredits = 0;
   private review?: ReturnType<typeof setTimeout>;
   private gpuBenchmarked = false; // a GPU benchmark ran since the last Admitted message
@@ -148,6 +149,11 @@ export class Session implements Sender {
     this.send(outgoing.drain("the worker is stopping"));
   }
 
+  /** requestReceipts asks for the receipts that may have been lost, if the orchestrator supports that. */
+  requestReceipts(): void {
+    if (this.receiptRequests && !this.closed) this.context.taskTable.requestReceipts();
+  }
+
   /** close closes the connection normally. The orchestrator reassigns any remaining tasks. */
   close(): void {
     this.socket.close(1000);
@@ -178,6 +184,7 @@ export class Session implements Sender {
       case "challenge": return this.sendProof(m);
       case "welcome":
         this.longQueues = m.longQueues;
+        this.receiptRequests = m.receiptRequests;
         this.poolName = m.pool;
         taskTable.meter.connected(at - this.proofSentAt);
         return this.handleWelcome(m.resume, m.partialResult);
@@ -189,6 +196,7 @@ export class Session implements Sender {
         this.gpuBenchmarked = false;
         this.sendCredits();
         this.adjustCredits();
+        this.requestReceipts();
         break;
       case "assign":
         this.pendingAssign = m;
@@ -197,6 +205,7 @@ export class Session implements Sender {
       case "cancel": taskTable.drop(m.tokens); return;
       case "settled": return this.handleSettled(m);
       case "receipts": return this.handleReceipts(m);
+      case "receiptAnswer": return taskTable.continueRequests(m.unrecorded);
       case "rejected": return this.handleRejected(m);
       case "drain": this.drainReason = m.reason; break;
       case "error":

@@ -31,9 +31,16 @@ export interface Task {
 interface SignedResult extends Result { sum: Bytes; signature: Bytes; queued: number }
 
 /** SentResult holds the values that the receipt for a result must contain. */
-interface SentResult { job: string; slot: number; checksum: string; recorded: boolean }
+interface SentResult {
+  job: string;
+  slot: number;
+  checksum: string;
+  recorded: boolean; // the current connection has acknowledged it as recorded, so a receipt is due
+  requested?: boolean; // the current round of requests has covered it
+}
 
 const maxUnreceipted = 4096; // limit on results remembered until their receipt arrives
+const maxRequestedReceipts = 256; // limit on the results in one request
 
 /** computation returns a text that is equal for the assignments of a job that must have the same result. */
 const computation = (a: Assign): string =>
@@ -49,6 +56,7 @@ export class TaskTable {
   private readonly resumed = new Set<Task>(); // the unfinished tasks of earlier connections
   private lastStart = 0; // when a run last started
   private sender?: Sender;
+  private requesting = false; // a request for receipts awaits its answer
 
   constructor(
     private readonly identity: Identity,
@@ -221,19 +229,40 @@ export class TaskTable {
 
   /** awaitingReceipts reports whether a recorded result still lacks its receipt. */
   get awaitingReceipts(): boolean {
-    return [...this.sent.values()].some((s) => s.recorded);
+    return this.requesting || [...this.sent.values()].some((s) => s.recorded);
+  }
+
+  /**
+   * requestReceipts asks for all receipts that the connection will not bring by itself: those for the results of
+   * earlier connections, and for those whose task has ended without the outcome Recorded.
+   */
+  requestReceipts(): void {
+    if (this.requesting) return;
+    for (const sent of this.sent.values()) sent.requested = false;
+    this.continueRequests([]);
+  }
+
+  /** continueRequests forgets the results that will never have a receipt, and sends the round's next request. */
+  continueRequests(unrecorded: bigint[]): void {
+    for (const token of unrecorded) this.sent.delete(token);
+    if (!this.sender) return;
+    const next = [...this.sent].filter(([token, s]) => !s.recorded && !s.requested && !this.tasks.has(token)).slice(0, maxRequestedReceipts);
+    for (const [, sent] of next) sent.requested = true;
+    this.requesting = next.length > 0;
+    if (this.requesting) this.sender.send(outgoing.receiptRequest(next.map(([token, s]) => ({ job: s.job, slot: s.slot, token }))));
   }
 
   /**
    * checkReceipts compares receipts with the results that were sent, and returns the number that do
-   * not match.
+   * not match. An unknown token accuses nobody: the result may be from before the page was loaded.
    */
   checkReceipts(body: Message): number {
     let mismatches = 0;
     for (const r of body.messages(3)) {
       const token = r.uint64(3), sent = this.sent.get(token);
       this.sent.delete(token);
-      if (sent?.job !== r.text(1) || sent.slot !== r.uint32(2) || sent.checksum !== hex(r.bytes(4)) || !r.uint64(5)) mismatches++;
+      if (!sent) continue;
+      if (sent.job !== r.text(1) || sent.slot !== r.uint32(2) || sent.checksum !== hex(r.bytes(4)) || !r.uint64(5)) mismatches++;
     }
     return mismatches;
   }
@@ -262,6 +291,8 @@ export class TaskTable {
     const keep = new Set(resumed);
     this.drop(this.held.filter((token) => !keep.has(token)));
     this.sender = sender;
+    this.requesting = false;
+    for (const sent of this.sent.values()) sent.recorded = false;
     const open = [...this.tasks.values()];
     for (const t of open) if (!t.result && t.failure === undefined) this.resumed.add(t);
     const acks = open.filter((t) => !t.result).map((t) => t.assign.token);

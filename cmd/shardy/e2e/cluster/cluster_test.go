@@ -17,6 +17,7 @@ import (
 // load is a stream of jobs and a pipeline that run while a test injects faults.
 type load struct {
 	cluster  *testCluster
+	workers  []*site.Worker // if set, they must get all their receipts
 	tasks    []*site.Task
 	program  examples.Program
 	pipeline string
@@ -43,6 +44,7 @@ func (l *load) finish() *site.History {
 	if got := c.PipelineOutput(l.pipeline); examples.Digest(c.Assemble(l.program, got)) != c.Reference(l.program, true) {
 		c.Error("the pipeline's output is wrong")
 	}
+	c.AwaitReceipts(l.workers...)
 	h := c.stopAndCheck()
 	c.CheckOutputs(h, l.tasks)
 	if n, want := c.CheckVerifiedOnce(h), len(l.tasks)+len(l.program.Chunks()); n != want {
@@ -71,10 +73,11 @@ func TestMembersKilledAndPausedOnPlainLog(t *testing.T) {
 
 func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 	c := startCluster(t, 3, plain)
-	c.startWorkers(4)
+	workers := c.startWorkers(4)
 	c.StartWorker("dropper", c.nodes[0].addr, "--dishonest", "drop")
 	rng := site.Rand(t)
 	l := c.startLoad(t, soaktest.Size(25, 25, 60))
+	l.workers = workers
 	for round := range rounds {
 		time.Sleep(time.Duration(500+rng.IntN(1500)) * time.Millisecond)
 		x := c.nodes[rng.IntN(len(c.nodes))]
@@ -102,6 +105,21 @@ func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 		}
 	}
 	l.finish()
+}
+
+// TestAnotherMemberSignsLostReceipts kills a member for good while it collects results for their receipts.
+func TestAnotherMemberSignsLostReceipts(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2, false)
+	lost := c.nodes[1]
+	workers := []*site.Worker{c.StartWorker("worker-a", lost.addr), c.StartWorker("worker-b", lost.addr)}
+	c.AwaitAdmitted(workers...)
+	primes := c.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 20)
+	c.Submit(primes, "jobs", tasks, nil)
+	c.AwaitVerified(tasks)
+	lost.Kill()
+	c.AwaitReceipts(workers...)
 }
 
 // TestRollingRestart restarts each member in turn. Clients and workers switch to other members, and

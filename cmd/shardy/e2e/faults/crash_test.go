@@ -56,6 +56,7 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 		}
 	}
 	s.AwaitIdle(uint32(len(workers))) // The jobs may have finished before every worker reconnected.
+	s.AwaitReceipts(workers...)
 	s.Stop()
 	h := s.ReadHistory()
 	s.CheckOutputs(h, tasks)
@@ -72,6 +73,23 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	}
 	t.Logf("event counts: %v; stripped assignments: %v", h.Counts, h.Stripped)
 	s.CheckLog()
+}
+
+// TestReceiptsOutlastKills kills the orchestrator while it collects results for their receipts. One worker keeps
+// running, and the other is killed too.
+func TestReceiptsOutlastKills(t *testing.T) {
+	t.Parallel()
+	s := site.Open(t, site.QuickPolicy())
+	workers := s.StartWorkers(2)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 20)
+	s.Submit(primes, "jobs", tasks, nil)
+	s.AwaitVerified(tasks)
+	s.Server.Kill()
+	workers[0].Kill()
+	s.Start()
+	workers[0] = s.StartWorker(workers[0].Name, s.Addr)
+	s.AwaitReceipts(workers...)
 }
 
 // TestWorkerLostDuringDowntimeIsShownDisconnected checks that a worker that exits while the

@@ -151,6 +151,29 @@ func TestTabClosedInMidTask(t *testing.T) {
 	s.CheckOutputs(s.ReadHistory(), tasks)
 }
 
+// TestTabRequestsLostReceipts kills the orchestrator while it collects a tab's results for their receipt.
+func TestTabRequestsLostReceipts(t *testing.T) {
+	soaktest.Only(t)
+	browser := browsertest.Start(t)
+	s := site.Open(t, site.QuickPolicy())
+	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
+	s.StartWorkers(1)
+	tab := join(s, browser)
+	awaitState(tab, "Ready")
+	s.AwaitIdle(2)
+	key := keyOf(tab)
+	tasks := site.SmallTasks(site.Rand(t), 10)
+	s.Submit(module, "jobs", tasks, nil)
+	s.AwaitVerified(tasks)
+	s.Server.Kill()
+	s.Start()
+	for stored, complete := 1, false; !complete; stored++ {
+		tab.Await(fmt.Sprintf(`Number(document.getElementById("receipts").textContent) >= %d`, stored))
+		file := tab.Download(`document.getElementById("save-receipts").click()`, key[:16]+".receipts")
+		complete = s.HasAllReceipts(key, file)
+	}
+}
+
 // TestTabReconnects simulates a network change while a tab is computing, and then kills the
 // orchestrator. The tab must reconnect each time, and must keep its tasks across the network
 // change.

@@ -187,6 +187,7 @@ type FromWorker struct {
 	//	*FromWorker_TaskResult
 	//	*FromWorker_TaskFailed
 	//	*FromWorker_Drain
+	//	*FromWorker_ReceiptRequest
 	Kind          isFromWorker_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -319,6 +320,15 @@ func (x *FromWorker) GetDrain() *Drain {
 	return nil
 }
 
+func (x *FromWorker) GetReceiptRequest() *ReceiptRequest {
+	if x != nil {
+		if x, ok := x.Kind.(*FromWorker_ReceiptRequest); ok {
+			return x.ReceiptRequest
+		}
+	}
+	return nil
+}
+
 type isFromWorker_Kind interface {
 	isFromWorker_Kind()
 }
@@ -363,6 +373,10 @@ type FromWorker_Drain struct {
 	Drain *Drain `protobuf:"bytes,10,opt,name=drain,proto3,oneof"`
 }
 
+type FromWorker_ReceiptRequest struct {
+	ReceiptRequest *ReceiptRequest `protobuf:"bytes,11,opt,name=receipt_request,json=receiptRequest,proto3,oneof"` // See Limits.receipt_requests.
+}
+
 func (*FromWorker_Hello) isFromWorker_Kind() {}
 
 func (*FromWorker_Proof) isFromWorker_Kind() {}
@@ -383,6 +397,8 @@ func (*FromWorker_TaskFailed) isFromWorker_Kind() {}
 
 func (*FromWorker_Drain) isFromWorker_Kind() {}
 
+func (*FromWorker_ReceiptRequest) isFromWorker_Kind() {}
+
 // FromOrchestrator is a message from the orchestrator to a worker.
 type FromOrchestrator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -399,6 +415,7 @@ type FromOrchestrator struct {
 	//	*FromOrchestrator_Drain
 	//	*FromOrchestrator_Error
 	//	*FromOrchestrator_Receipts
+	//	*FromOrchestrator_ReceiptAnswer
 	Kind          isFromOrchestrator_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -540,6 +557,15 @@ func (x *FromOrchestrator) GetReceipts() *Receipts {
 	return nil
 }
 
+func (x *FromOrchestrator) GetReceiptAnswer() *ReceiptAnswer {
+	if x != nil {
+		if x, ok := x.Kind.(*FromOrchestrator_ReceiptAnswer); ok {
+			return x.ReceiptAnswer
+		}
+	}
+	return nil
+}
+
 type isFromOrchestrator_Kind interface {
 	isFromOrchestrator_Kind()
 }
@@ -589,6 +615,10 @@ type FromOrchestrator_Receipts struct {
 	Receipts *Receipts `protobuf:"bytes,11,opt,name=receipts,proto3,oneof"`
 }
 
+type FromOrchestrator_ReceiptAnswer struct {
+	ReceiptAnswer *ReceiptAnswer `protobuf:"bytes,12,opt,name=receipt_answer,json=receiptAnswer,proto3,oneof"` // The reply to ReceiptRequest.
+}
+
 func (*FromOrchestrator_Challenge) isFromOrchestrator_Kind() {}
 
 func (*FromOrchestrator_Welcome) isFromOrchestrator_Kind() {}
@@ -610,6 +640,8 @@ func (*FromOrchestrator_Drain) isFromOrchestrator_Kind() {}
 func (*FromOrchestrator_Error) isFromOrchestrator_Kind() {}
 
 func (*FromOrchestrator_Receipts) isFromOrchestrator_Kind() {}
+
+func (*FromOrchestrator_ReceiptAnswer) isFromOrchestrator_Kind() {}
 
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -881,10 +913,11 @@ type Limits struct {
 	PingIntervalMs uint32 `protobuf:"varint,4,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"`
 	// The worker may queue many tasks, because the orchestrator sends inputs no faster than the worker
 	// reads them, and honours TaskResult.queued_ms.
-	LongQueues    bool `protobuf:"varint,5,opt,name=long_queues,json=longQueues,proto3" json:"long_queues,omitempty"`
-	HandBack      bool `protobuf:"varint,6,opt,name=hand_back,json=handBack,proto3" json:"hand_back,omitempty"` // The orchestrator honours TaskFailed.handed_back.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LongQueues      bool `protobuf:"varint,5,opt,name=long_queues,json=longQueues,proto3" json:"long_queues,omitempty"`
+	HandBack        bool `protobuf:"varint,6,opt,name=hand_back,json=handBack,proto3" json:"hand_back,omitempty"`                      // The orchestrator honours TaskFailed.handed_back.
+	ReceiptRequests bool `protobuf:"varint,7,opt,name=receipt_requests,json=receiptRequests,proto3" json:"receipt_requests,omitempty"` // The orchestrator answers ReceiptRequest. Otherwise a worker must not send one.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -955,6 +988,13 @@ func (x *Limits) GetLongQueues() bool {
 func (x *Limits) GetHandBack() bool {
 	if x != nil {
 		return x.HandBack
+	}
+	return false
+}
+
+func (x *Limits) GetReceiptRequests() bool {
+	if x != nil {
+		return x.ReceiptRequests
 	}
 	return false
 }
@@ -2210,8 +2250,8 @@ func (x *TaskSettled) GetReceipt() []byte {
 }
 
 // Receipts is the orchestrator's signed statement that it has recorded results. A worker can use it
-// to prove that it was left unpaid. It follows the results' TaskSettled within seconds. Every
-// recorded result gets a receipt, unless the connection ends first.
+// to prove that it was left unpaid. It follows the results' TaskSettled within seconds. If the
+// connection ends first, the worker sends a ReceiptRequest in its next session.
 type Receipts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // An encoded ReceiptsBody.
@@ -2266,9 +2306,9 @@ func (x *Receipts) GetSignature() []byte {
 
 type ReceiptsBody struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
-	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Results       []*RecordedResult      `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"` // At most 256.
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`          // The worker's public key.
+	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"` // A time within a minute after the results were recorded, unless the worker was disconnected.
+	Results       []*RecordedResult      `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`        // At most 256.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2400,6 +2440,159 @@ func (x *RecordedResult) GetAttested() bool {
 	return false
 }
 
+// ReceiptRequest asks for the receipts of results that the worker has sent in any session. The
+// orchestrator ignores a request while it is answering another of the same session.
+type ReceiptRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*SentResult          `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"` // From 1 to 256.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceiptRequest) Reset() {
+	*x = ReceiptRequest{}
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceiptRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceiptRequest) ProtoMessage() {}
+
+func (x *ReceiptRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceiptRequest.ProtoReflect.Descriptor instead.
+func (*ReceiptRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ReceiptRequest) GetResults() []*SentResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// SentResult identifies a result by the fields of its TaskAssign.
+type SentResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SentResult) Reset() {
+	*x = SentResult{}
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SentResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SentResult) ProtoMessage() {}
+
+func (x *SentResult) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SentResult.ProtoReflect.Descriptor instead.
+func (*SentResult) Descriptor() ([]byte, []int) {
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SentResult) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *SentResult) GetSlot() uint32 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *SentResult) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+// ReceiptAnswer ends the reply to a ReceiptRequest, and follows the Receipts for the results that
+// are in the log. A result that is in neither message is undecided, and may be requested again.
+type ReceiptAnswer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unrecorded    []uint64               `protobuf:"varint,1,rep,packed,name=unrecorded,proto3" json:"unrecorded,omitempty"` // The tokens of the results that are not in the log, and never will be.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceiptAnswer) Reset() {
+	*x = ReceiptAnswer{}
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceiptAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceiptAnswer) ProtoMessage() {}
+
+func (x *ReceiptAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceiptAnswer.ProtoReflect.Descriptor instead.
+func (*ReceiptAnswer) Descriptor() ([]byte, []int) {
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ReceiptAnswer) GetUnrecorded() []uint64 {
+	if x != nil {
+		return x.Unrecorded
+	}
+	return nil
+}
+
 // Drain announces that the worker gets no new tasks in this session. Either side may send it.
 type Drain struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -2412,7 +2605,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2617,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2630,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Drain) GetReason() string {
@@ -2464,7 +2657,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2669,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2682,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Error) GetCode() ErrorCode {
@@ -2510,7 +2703,7 @@ var File_shardy_worker_v1_worker_proto protoreflect.FileDescriptor
 
 const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/worker/v1/worker.proto\x12\x10shardy.worker.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xed\x04\n" +
+	"\x1dshardy/worker/v1/worker.proto\x12\x10shardy.worker.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xba\x05\n" +
 	"\n" +
 	"FromWorker\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x17.shardy.worker.v1.HelloH\x00R\x05hello\x12/\n" +
@@ -2526,8 +2719,9 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\vtask_failed\x18\t \x01(\v2\x1c.shardy.worker.v1.TaskFailedH\x00R\n" +
 	"taskFailed\x12/\n" +
 	"\x05drain\x18\n" +
-	" \x01(\v2\x17.shardy.worker.v1.DrainH\x00R\x05drainB\x06\n" +
-	"\x04kind\"\xbd\x05\n" +
+	" \x01(\v2\x17.shardy.worker.v1.DrainH\x00R\x05drain\x12K\n" +
+	"\x0freceipt_request\x18\v \x01(\v2 .shardy.worker.v1.ReceiptRequestH\x00R\x0ereceiptRequestB\x06\n" +
+	"\x04kind\"\x87\x06\n" +
 	"\x10FromOrchestrator\x12;\n" +
 	"\tchallenge\x18\x01 \x01(\v2\x1b.shardy.worker.v1.ChallengeH\x00R\tchallenge\x125\n" +
 	"\awelcome\x18\x02 \x01(\v2\x19.shardy.worker.v1.WelcomeH\x00R\awelcome\x12W\n" +
@@ -2542,7 +2736,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05drain\x18\t \x01(\v2\x17.shardy.worker.v1.DrainH\x00R\x05drain\x12/\n" +
 	"\x05error\x18\n" +
 	" \x01(\v2\x17.shardy.worker.v1.ErrorH\x00R\x05error\x128\n" +
-	"\breceipts\x18\v \x01(\v2\x1a.shardy.worker.v1.ReceiptsH\x00R\breceiptsB\x06\n" +
+	"\breceipts\x18\v \x01(\v2\x1a.shardy.worker.v1.ReceiptsH\x00R\breceipts\x12H\n" +
+	"\x0ereceipt_answer\x18\f \x01(\v2\x1f.shardy.worker.v1.ReceiptAnswerH\x00R\rreceiptAnswerB\x06\n" +
 	"\x04kind\"]\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
@@ -2565,7 +2760,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"invitation\"5\n" +
 	"\aPartial\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xe8\x01\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\x93\x02\n" +
 	"\x06Limits\x12&\n" +
 	"\x0fmax_frame_bytes\x18\x01 \x01(\x04R\rmaxFrameBytes\x12\x1f\n" +
 	"\vmax_credits\x18\x02 \x01(\rR\n" +
@@ -2574,7 +2769,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
 	"longQueues\x12\x1b\n" +
-	"\thand_back\x18\x06 \x01(\bR\bhandBack\"\xda\x02\n" +
+	"\thand_back\x18\x06 \x01(\bR\bhandBack\x12)\n" +
+	"\x10receipt_requests\x18\a \x01(\bR\x0freceiptRequests\"\xda\x02\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
@@ -2701,7 +2897,18 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x1a\n" +
 	"\bchecksum\x18\x04 \x01(\fR\bchecksum\x12\x1a\n" +
-	"\battested\x18\x05 \x01(\bR\battested\"5\n" +
+	"\battested\x18\x05 \x01(\bR\battested\"H\n" +
+	"\x0eReceiptRequest\x126\n" +
+	"\aresults\x18\x01 \x03(\v2\x1c.shardy.worker.v1.SentResultR\aresults\"H\n" +
+	"\n" +
+	"SentResult\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
+	"\x04slot\x18\x02 \x01(\rR\x04slot\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\"/\n" +
+	"\rReceiptAnswer\x12\x1e\n" +
+	"\n" +
+	"unrecorded\x18\x01 \x03(\x04R\n" +
+	"unrecorded\"5\n" +
 	"\x05Drain\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05doors\x18\x02 \x03(\tR\x05doors\"P\n" +
@@ -2746,7 +2953,7 @@ func file_shardy_worker_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(TaskOutcome)(0),           // 0: shardy.worker.v1.TaskOutcome
 	(ErrorCode)(0),             // 1: shardy.worker.v1.ErrorCode
@@ -2775,17 +2982,20 @@ var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
 	(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
 	(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
-	(*Drain)(nil),              // 27: shardy.worker.v1.Drain
-	(*Error)(nil),              // 28: shardy.worker.v1.Error
-	(*v1.Profile)(nil),         // 29: shardy.event.v1.Profile
-	(v1.ChallengeKind)(0),      // 30: shardy.event.v1.ChallengeKind
-	(*v1.Proven)(nil),          // 31: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),    // 32: shardy.event.v1.RejectionReason
-	(*v1.OutputSpec)(nil),      // 33: shardy.event.v1.OutputSpec
-	(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
-	(v1.ResultStatus)(0),       // 35: shardy.event.v1.ResultStatus
-	(v1.ElementType)(0),        // 36: shardy.event.v1.ElementType
-	(*v1.Diagnosis)(nil),       // 37: shardy.event.v1.Diagnosis
+	(*ReceiptRequest)(nil),     // 27: shardy.worker.v1.ReceiptRequest
+	(*SentResult)(nil),         // 28: shardy.worker.v1.SentResult
+	(*ReceiptAnswer)(nil),      // 29: shardy.worker.v1.ReceiptAnswer
+	(*Drain)(nil),              // 30: shardy.worker.v1.Drain
+	(*Error)(nil),              // 31: shardy.worker.v1.Error
+	(*v1.Profile)(nil),         // 32: shardy.event.v1.Profile
+	(v1.ChallengeKind)(0),      // 33: shardy.event.v1.ChallengeKind
+	(*v1.Proven)(nil),          // 34: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),    // 35: shardy.event.v1.RejectionReason
+	(*v1.OutputSpec)(nil),      // 36: shardy.event.v1.OutputSpec
+	(*v1.ProofSpec)(nil),       // 37: shardy.event.v1.ProofSpec
+	(v1.ResultStatus)(0),       // 38: shardy.event.v1.ResultStatus
+	(v1.ElementType)(0),        // 39: shardy.event.v1.ElementType
+	(*v1.Diagnosis)(nil),       // 40: shardy.event.v1.Diagnosis
 }
 var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.worker.v1.FromWorker.hello:type_name -> shardy.worker.v1.Hello
@@ -2797,39 +3007,42 @@ var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	19, // 6: shardy.worker.v1.FromWorker.task_progress:type_name -> shardy.worker.v1.TaskProgress
 	20, // 7: shardy.worker.v1.FromWorker.task_result:type_name -> shardy.worker.v1.TaskResult
 	21, // 8: shardy.worker.v1.FromWorker.task_failed:type_name -> shardy.worker.v1.TaskFailed
-	27, // 9: shardy.worker.v1.FromWorker.drain:type_name -> shardy.worker.v1.Drain
-	5,  // 10: shardy.worker.v1.FromOrchestrator.challenge:type_name -> shardy.worker.v1.Challenge
-	9,  // 11: shardy.worker.v1.FromOrchestrator.welcome:type_name -> shardy.worker.v1.Welcome
-	11, // 12: shardy.worker.v1.FromOrchestrator.benchmark_challenge:type_name -> shardy.worker.v1.BenchmarkChallenge
-	13, // 13: shardy.worker.v1.FromOrchestrator.admitted:type_name -> shardy.worker.v1.Admitted
-	14, // 14: shardy.worker.v1.FromOrchestrator.rejected:type_name -> shardy.worker.v1.Rejected
-	16, // 15: shardy.worker.v1.FromOrchestrator.task_assign:type_name -> shardy.worker.v1.TaskAssign
-	22, // 16: shardy.worker.v1.FromOrchestrator.task_cancel:type_name -> shardy.worker.v1.TaskCancel
-	23, // 17: shardy.worker.v1.FromOrchestrator.task_settled:type_name -> shardy.worker.v1.TaskSettled
-	27, // 18: shardy.worker.v1.FromOrchestrator.drain:type_name -> shardy.worker.v1.Drain
-	28, // 19: shardy.worker.v1.FromOrchestrator.error:type_name -> shardy.worker.v1.Error
-	24, // 20: shardy.worker.v1.FromOrchestrator.receipts:type_name -> shardy.worker.v1.Receipts
-	7,  // 21: shardy.worker.v1.Proof.partial_input:type_name -> shardy.worker.v1.Partial
-	8,  // 22: shardy.worker.v1.Welcome.limits:type_name -> shardy.worker.v1.Limits
-	7,  // 23: shardy.worker.v1.Welcome.partial_result:type_name -> shardy.worker.v1.Partial
-	29, // 24: shardy.worker.v1.ProfileV2.profile:type_name -> shardy.event.v1.Profile
-	30, // 25: shardy.worker.v1.BenchmarkChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
-	31, // 26: shardy.worker.v1.Admitted.proven:type_name -> shardy.event.v1.Proven
-	32, // 27: shardy.worker.v1.Rejected.reason:type_name -> shardy.event.v1.RejectionReason
-	33, // 28: shardy.worker.v1.TaskAssign.output:type_name -> shardy.event.v1.OutputSpec
-	34, // 29: shardy.worker.v1.TaskAssign.proof:type_name -> shardy.event.v1.ProofSpec
-	17, // 30: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
-	35, // 31: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
-	36, // 32: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
-	37, // 33: shardy.worker.v1.TaskResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	0,  // 34: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
-	26, // 35: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
-	1,  // 36: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	30, // 9: shardy.worker.v1.FromWorker.drain:type_name -> shardy.worker.v1.Drain
+	27, // 10: shardy.worker.v1.FromWorker.receipt_request:type_name -> shardy.worker.v1.ReceiptRequest
+	5,  // 11: shardy.worker.v1.FromOrchestrator.challenge:type_name -> shardy.worker.v1.Challenge
+	9,  // 12: shardy.worker.v1.FromOrchestrator.welcome:type_name -> shardy.worker.v1.Welcome
+	11, // 13: shardy.worker.v1.FromOrchestrator.benchmark_challenge:type_name -> shardy.worker.v1.BenchmarkChallenge
+	13, // 14: shardy.worker.v1.FromOrchestrator.admitted:type_name -> shardy.worker.v1.Admitted
+	14, // 15: shardy.worker.v1.FromOrchestrator.rejected:type_name -> shardy.worker.v1.Rejected
+	16, // 16: shardy.worker.v1.FromOrchestrator.task_assign:type_name -> shardy.worker.v1.TaskAssign
+	22, // 17: shardy.worker.v1.FromOrchestrator.task_cancel:type_name -> shardy.worker.v1.TaskCancel
+	23, // 18: shardy.worker.v1.FromOrchestrator.task_settled:type_name -> shardy.worker.v1.TaskSettled
+	30, // 19: shardy.worker.v1.FromOrchestrator.drain:type_name -> shardy.worker.v1.Drain
+	31, // 20: shardy.worker.v1.FromOrchestrator.error:type_name -> shardy.worker.v1.Error
+	24, // 21: shardy.worker.v1.FromOrchestrator.receipts:type_name -> shardy.worker.v1.Receipts
+	29, // 22: shardy.worker.v1.FromOrchestrator.receipt_answer:type_name -> shardy.worker.v1.ReceiptAnswer
+	7,  // 23: shardy.worker.v1.Proof.partial_input:type_name -> shardy.worker.v1.Partial
+	8,  // 24: shardy.worker.v1.Welcome.limits:type_name -> shardy.worker.v1.Limits
+	7,  // 25: shardy.worker.v1.Welcome.partial_result:type_name -> shardy.worker.v1.Partial
+	32, // 26: shardy.worker.v1.ProfileV2.profile:type_name -> shardy.event.v1.Profile
+	33, // 27: shardy.worker.v1.BenchmarkChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
+	34, // 28: shardy.worker.v1.Admitted.proven:type_name -> shardy.event.v1.Proven
+	35, // 29: shardy.worker.v1.Rejected.reason:type_name -> shardy.event.v1.RejectionReason
+	36, // 30: shardy.worker.v1.TaskAssign.output:type_name -> shardy.event.v1.OutputSpec
+	37, // 31: shardy.worker.v1.TaskAssign.proof:type_name -> shardy.event.v1.ProofSpec
+	17, // 32: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
+	38, // 33: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
+	39, // 34: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
+	40, // 35: shardy.worker.v1.TaskResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	0,  // 36: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
+	26, // 37: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
+	28, // 38: shardy.worker.v1.ReceiptRequest.results:type_name -> shardy.worker.v1.SentResult
+	1,  // 39: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_shardy_worker_v1_worker_proto_init() }
@@ -2848,6 +3061,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 		(*FromWorker_TaskResult)(nil),
 		(*FromWorker_TaskFailed)(nil),
 		(*FromWorker_Drain)(nil),
+		(*FromWorker_ReceiptRequest)(nil),
 	}
 	file_shardy_worker_v1_worker_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromOrchestrator_Challenge)(nil),
@@ -2861,6 +3075,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 		(*FromOrchestrator_Drain)(nil),
 		(*FromOrchestrator_Error)(nil),
 		(*FromOrchestrator_Receipts)(nil),
+		(*FromOrchestrator_ReceiptAnswer)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2868,7 +3083,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_worker_v1_worker_proto_rawDesc), len(file_shardy_worker_v1_worker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

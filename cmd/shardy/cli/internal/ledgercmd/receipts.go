@@ -80,6 +80,14 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*verify.ReceiptRow, error) {
 		dir = receipts.Beside(f.keyFile)
 	}
 	var rows []*verify.ReceiptRow
+	// A worker that was killed may have requested and stored the receipt for a result a second time.
+	type resultKey struct {
+		kind, orchestrator, worker, job, checksum string
+		slot                                      uint32
+		token                                     uint64
+		attested                                  bool
+	}
+	seen := map[resultKey]bool{}
 	entries, invalid := 0, 0
 	torn, err := receipts.Read(dir, func(k *workerv1.KeptReceipt) bool {
 		entries++
@@ -88,7 +96,15 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*verify.ReceiptRow, error) {
 			invalid++
 		}
 		for _, r := range more {
+			key := resultKey{
+				kind: r.Kind, orchestrator: r.Orchestrator, worker: r.Worker, job: r.Job, checksum: r.Checksum,
+				slot: r.Slot, token: r.Token, attested: r.Attested,
+			}
+			if r.Kind == "recorded" && seen[key] {
+				continue
+			}
 			if (f.job == "" || r.Job == f.job) && strings.HasPrefix(r.Orchestrator, strings.ToLower(f.orchestrator)) {
+				seen[key] = true
 				rows = append(rows, r)
 			}
 		}
