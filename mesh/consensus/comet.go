@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 
 	dbm "github.com/cometbft/cometbft-db"
@@ -62,6 +63,9 @@ func startComet(b *ballot) (*comet, error) {
 	c.reactor = cmt.NewReactor(c.state, false)
 	c.reactor.SetEventBus(c.bus)
 	c.reactor.SetSwitch(&cometSwitch{links: c.links})
+	if err := c.restoreClaims(filepath.Dir(wal)); err != nil {
+		return nil, err
+	}
 	last, err := b.in.votes.lastVote(b.at.Height)
 	if err != nil {
 		return nil, err
@@ -81,6 +85,31 @@ func startComet(b *ballot) (*comet, error) {
 		l.sendStatus()
 	}
 	return c, nil
+}
+
+// restoreClaims makes the replay of the WAL in dir count the same votes as the earlier run did. CometBFT
+// counts a faulty validator's second vote only after a peer has claimed a majority for that block, but
+// does not write claims to its WAL. A replay could thus miss a majority, and forget the lock on a block
+// that this validator has precommitted.
+func (c *comet) restoreClaims(dir string) error {
+	votes, err := votesInWAL(dir)
+	if err != nil {
+		return err
+	}
+	sets := c.state.GetRoundState().Votes
+	for i, v := range votes {
+		if !c.gate.recall(v) {
+			continue
+		}
+		// A claim needs the vote sets of its round. Any vote from a new peer creates them, even this
+		// invalid one.
+		claimant := p2p.ID(fmt.Sprint("replay ", i))
+		_, _ = sets.AddVote(&types.Vote{Type: v.Type, Round: v.Round}, claimant, false)
+		if err := sets.SetPeerMaj23(v.Round, v.Type, claimant, v.BlockID); err != nil {
+			return fmt.Errorf("%w: %w", ErrLibrary, err)
+		}
+	}
+	return nil
 }
 
 // cometConfig returns CometBFT's configuration. Its timeouts grow with every round, so the

@@ -168,6 +168,24 @@ func (g *gate) admitVote(v *types.Vote) (bool, error) {
 	return useful, nil
 }
 
+// recall restores the gate's knowledge of a vote that an earlier run has admitted. It reports whether
+// the vote conflicts with an earlier one, and must therefore have been admitted after a claim.
+func (g *gate) recall(v *types.Vote) (claimed bool) {
+	s, block := g.step(v.Round, v.Type), v.BlockID.Key()
+	first := s.first[v.ValidatorIndex]
+	if first == nil {
+		s.first[v.ValidatorIndex] = v
+	}
+	if first == nil || first.BlockID.Equals(v.BlockID) {
+		return false
+	}
+	if s.claimed[block] == nil {
+		s.claimed[block] = map[int32]bool{}
+	}
+	s.claimed[block][v.ValidatorIndex] = true
+	return true
+}
+
 func roundVoteOf(v *types.Vote) *ledgerv1.RoundVote {
 	parts := v.BlockID.PartSetHeader
 	return &ledgerv1.RoundVote{Proposal: v.BlockID.Hash, Parts: parts.Total, PartsRoot: parts.Hash, Signature: v.Signature}

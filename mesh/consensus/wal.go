@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	cmt "github.com/cometbft/cometbft/consensus"
+	"github.com/cometbft/cometbft/types"
 
 	"github.com/shardy-network/orchestrator/events/durable"
 )
@@ -47,7 +48,7 @@ func repairWAL(dir string, synced int64) (string, error) {
 	head, rotated := filepath.Join(dir, walHead), rotatedFiles(dir)
 	var intact int64
 	for _, name := range rotated {
-		valid, size, err := scanWAL(name)
+		valid, size, err := scanWAL(name, nil)
 		if err != nil {
 			return "", err
 		}
@@ -56,7 +57,7 @@ func repairWAL(dir string, synced int64) (string, error) {
 		}
 		intact += valid
 	}
-	valid, _, err := scanWAL(head)
+	valid, _, err := scanWAL(head, nil)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", err
 	}
@@ -75,16 +76,42 @@ func repairWAL(dir string, synced int64) (string, error) {
 	return head, durable.SyncDir(dir)
 }
 
-// scanWAL returns the length of the valid records at the start of a file, and the file's size.
-func scanWAL(name string) (valid, size int64, err error) {
+// votesInWAL returns the votes in the repaired WAL in dir, in the order in which they were handled.
+func votesInWAL(dir string) ([]*types.Vote, error) {
+	var votes []*types.Vote
+	collect := func(m cmt.WALMessage) {
+		// The type of a record is not exported, but its encoding is. Both calls repeat conversions that
+		// have just succeeded in the decoder.
+		record, _ := cmt.WALToProto(m)
+		if info := record.GetMsgInfo(); info != nil && info.Msg.GetVote() != nil {
+			if v, err := types.VoteFromProto(info.Msg.GetVote().Vote); err == nil {
+				votes = append(votes, v)
+			}
+		}
+	}
+	for _, name := range append(rotatedFiles(dir), filepath.Join(dir, walHead)) {
+		if _, _, err := scanWAL(name, collect); err != nil {
+			return nil, err
+		}
+	}
+	return votes, nil
+}
+
+// scanWAL returns the length of the valid records at the start of a file, and the file's size. It
+// passes each of those records to visit, unless that is nil.
+func scanWAL(name string, visit func(cmt.WALMessage)) (valid, size int64, err error) {
 	raw, err := os.ReadFile(name)
 	if err != nil {
 		return 0, 0, err
 	}
 	r := bytes.NewReader(raw)
 	for d := cmt.NewWALDecoder(r); ; {
-		if _, err := d.Decode(); err != nil {
+		record, err := d.Decode()
+		if err != nil {
 			return valid, r.Size(), nil
+		}
+		if visit != nil {
+			visit(record.Msg)
 		}
 		valid, _ = r.Seek(0, io.SeekCurrent) // It cannot fail.
 	}
