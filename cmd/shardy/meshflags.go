@@ -28,6 +28,7 @@ type meshFlags struct {
 	genesisFile                     string
 	listen, announce, bootstrap     []string
 	mdns, private, freshLog         bool
+	skipUpgradeWait                 bool
 	trust, endpoint                 string
 	heartbeat                       time.Duration
 	snapshotBlocks, keepBlocks      uint64
@@ -57,6 +58,8 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 		"HEIGHT:HASH of a block from a source you trust; allows starting from a snapshot at or after that block")
 	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false,
 		"if the record of this validator's votes (mesh/votes) is missing, vote at once instead of waiting for the other validators to commit a block; safe only if this key has never voted")
+	flags.BoolVar(&f.skipUpgradeWait, "mesh-skip-upgrade-wait", false,
+		"after an upgrade from 04078c50 or earlier, vote without waiting until every validator is upgraded; safe only if the absent validators are lost for good or have no later block")
 	flags.DurationVar(&f.heartbeat, "mesh-heartbeat", 3*time.Second,
 		"timeout for an unresponsive leader; use 2s for dedicated hosts in one location, 5s or more for distant hosts")
 	flags.Uint64Var(&f.snapshotBlocks, "mesh-snapshot-blocks", 1000,
@@ -96,20 +99,21 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 		}
 	}
 	c := &orchestrator.MeshConfig{
-		Listen:         f.listen,
-		Announce:       f.announce,
-		Bootstrap:      f.bootstrap,
-		MDNS:           f.mdns,
-		Private:        f.private,
-		FreshLog:       f.freshLog,
-		Heartbeat:      f.heartbeat,
-		SnapshotBlocks: f.snapshotBlocks,
-		KeepBlocks:     f.keepBlocks,
-		SegmentBytes:   int64(min(f.segmentBytes, math.MaxInt64)),
-		Observe:        f.observe,
-		Ahead:          f.escrowAhead,
-		AnchorEvery:    f.anchorEvery,
-		Share:          f.settleShare,
+		Listen:          f.listen,
+		Announce:        f.announce,
+		Bootstrap:       f.bootstrap,
+		MDNS:            f.mdns,
+		Private:         f.private,
+		FreshLog:        f.freshLog,
+		SkipUpgradeWait: f.skipUpgradeWait,
+		Heartbeat:       f.heartbeat,
+		SnapshotBlocks:  f.snapshotBlocks,
+		KeepBlocks:      f.keepBlocks,
+		SegmentBytes:    int64(min(f.segmentBytes, math.MaxInt64)),
+		Observe:         f.observe,
+		Ahead:           f.escrowAhead,
+		AnchorEvery:     f.anchorEvery,
+		Share:           f.settleShare,
 	}
 	c.Prices.PerMegafuel = f.perMegafuel
 	c.Prices.Least = f.minPrice

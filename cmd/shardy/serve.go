@@ -178,7 +178,7 @@ func groupServeFlags(cmd *cobra.Command) {
 	cmdline.GroupFlags(cmd, "Log Server", "log-listen", "log-users", "log-tls-cert", "log-tls-key", "log-client-ca",
 		"log-advertise", "log-read-only", "log-address-file")
 	cmdline.GroupFlags(cmd, "Mesh", "mesh", "mesh-genesis", "mesh-listen", "mesh-announce", "mesh-bootstrap",
-		"mesh-mdns", "mesh-private", "mesh-trust", "mesh-fresh-log", "mesh-heartbeat", "mesh-snapshot-blocks",
+		"mesh-mdns", "mesh-private", "mesh-trust", "mesh-fresh-log", "mesh-skip-upgrade-wait", "mesh-heartbeat", "mesh-snapshot-blocks",
 		"mesh-keep-blocks", "mesh-segment-bytes", "mesh-observe", "mesh-endpoint")
 	cmdline.GroupFlags(cmd, "Settlement", "price-per-megafuel", "price-least", "price-most", "escrow-ahead",
 		"anchor-every", "settle-share")

@@ -88,7 +88,8 @@ func (b *ballot) open() error {
 	}
 	// A validator that still runs SmartBFT may hold a certificate for this height that nobody else
 	// has seen. A parent that was certified with this protocol shows that the upgrade is over.
-	if hasOldVoteLog(b.e.cfg.Dir) && (b.at.Height == 1 || b.parent.GetCertificate().GetView() != viewOf(b.at.Height-1)) {
+	upgraded := b.at.Height > 1 && b.parent.GetCertificate().GetView() == viewOf(b.at.Height-1)
+	if !upgraded && !b.e.cfg.SkipUpgradeWait && hasOldVoteLog(b.e.cfg.Dir) {
 		b.awaited = b.peers
 	}
 	if err := b.await(b.awaited); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	cmt "github.com/cometbft/cometbft/consensus"
+	"github.com/cometbft/cometbft/types"
 
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -276,15 +277,29 @@ func TestIdleLedgerStaysIdle(t *testing.T) {
 	})
 }
 
+func (s *stage) addOldVoteLogs() {
+	for _, p := range s.players {
+		s.must(os.MkdirAll(voteLogDir(p.dir), 0o700))
+		s.must(os.WriteFile(filepath.Join(voteLogDir(p.dir), "0000000000000001.wal"), nil, 0o600))
+	}
+}
+
+func TestUpgradeWithoutALostValidator(t *testing.T) {
+	t.Parallel()
+	play(t, 4, func(s *stage) {
+		s.addOldVoteLogs()
+		s.skipWait = true
+		s.boot(playerD)
+		s.judge()
+	})
+}
+
 // TestUpgradeAwaitsEveryValidator checks that validators with the vote log of an earlier release do
 // not vote until all are present, say whom they await, and do not wait again after that.
 func TestUpgradeAwaitsEveryValidator(t *testing.T) {
 	t.Parallel()
 	play(t, 4, func(s *stage) {
-		for _, p := range s.players {
-			s.must(os.MkdirAll(voteLogDir(p.dir), 0o700))
-			s.must(os.WriteFile(filepath.Join(voteLogDir(p.dir), "0000000000000001.wal"), nil, 0o600))
-		}
+		s.addOldVoteLogs()
 		s.boot(playerD)
 		tx := s.submit()
 		if s.within(3*beat, func() bool { return s.committed(tx) }) {
@@ -390,3 +405,49 @@ func TestRestartAfterAPrevoteThatTheWALLacks(t *testing.T) {
 type panicking struct{ *toy }
 
 func (panicking) Verify(Place, *ledgerv1.Block) error { panic("cannot verify") }
+
+// TestLockSurvivesACrashAfterConflictingPrevotes has D lock a block with the help of the leader's
+// second prevote, which CometBFT counts only after a peer's claim of a majority. The WAL does not record
+// claims. D must still be locked after a restart.
+func TestLockSurvivesACrashAfterConflictingPrevotes(t *testing.T) {
+	t.Parallel()
+	play(t, 4, func(s *stage) {
+		twin := s.addTwin(playerA)
+		signedBy := func(f frame, i int) bool {
+			return voteIn(f) != nil && int(voteIn(f).ValidatorIndex) == s.indexOf(s.players[i])
+		}
+		var locked, prevoted *types.Vote
+		watch := func(f frame) {
+			switch {
+			case signedBy(f, playerD) && isPrecommit(f) && voteIn(f).Round == 0:
+				locked = voteIn(f)
+			case signedBy(f, playerD) && !isPrecommit(f) && voteIn(f).Round == 1:
+				prevoted = voteIn(f)
+			}
+		}
+		s.only(func(from, to int, f frame) bool {
+			watch(f)
+			wrongPeer := func(a, b int) bool { return a == playerA && b == playerD || a == twin && b != playerD }
+			return !wrongPeer(from, to) && !wrongPeer(to, from) && !isPrecommit(f) && !(to == playerC && signedBy(f, playerA))
+		})
+		s.boot()
+		s.submit(playerA, twin, playerD)
+		time.Sleep(beat / 2)
+		s.crash(playerA, twin, playerD)
+		// Round 0 fails, and round 1 has no proposal, so only a lock makes D prevote for a block.
+		s.only(func(_, to int, f frame) bool {
+			watch(f)
+			return !isBlock(f) && !signedBy(f, playerA)
+		})
+		s.boot(playerA, twin)
+		s.submit()
+		time.Sleep(2 * beat)
+		s.locked(func() {
+			if locked == nil || locked.BlockID.IsZero() || prevoted == nil || !prevoted.BlockID.Equals(locked.BlockID) {
+				s.t.Errorf("D precommitted %v, and then prevoted %v", locked, prevoted)
+			}
+		})
+		s.only(nil)
+		s.judge()
+	})
+}

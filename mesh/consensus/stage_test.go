@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -36,11 +38,12 @@ const (
 //
 // Players are numbered in the order of their keys, so player 0 leads the first blocks.
 type stage struct {
-	t       *testing.T
-	dir     string
-	genesis *ledgerv1.ValidatorSet
-	players []*player
-	txs     int
+	t        *testing.T
+	dir      string
+	genesis  *ledgerv1.ValidatorSet
+	players  []*player
+	txs      int
+	skipWait bool // sets Config.SkipUpgradeWait
 
 	mu       sync.Mutex
 	rule     rule
@@ -162,6 +165,7 @@ func (s *stage) start(p *player) {
 	end := &stageEnd{s: s, p: p, queues: map[int]chan timedFrame{}, done: make(chan struct{})}
 	engine, err := Open(Config{
 		Chain: toyChain, Key: testKey(p.seed), Dir: p.dir, Application: app, Transport: end, Puller: stagePuller{s: s, p: p},
+		SkipUpgradeWait:     s.skipWait,
 		Log:                 testLog(p.number),
 		OnEquivocation:      func(e *ledgerv1.VotePair) { s.accuse(Key(e.Validator), nil) },
 		OnRoundEquivocation: func(e *ledgerv1.RoundVotePair) { s.accuse(Key(e.Validator), e) },
@@ -280,8 +284,19 @@ func (s *stage) await(tx []byte) {
 		raw, _ := os.ReadFile(signedFile(s.players[i].dir))
 		last, _, _ := decodeSigned(raw)
 		s.t.Logf("player %d last signed in %+v: %+v", i, last.Step, s.players[i].engine.Status())
+		s.logWAL(filepath.Join(voteLogDir(s.players[i].dir), fmt.Sprint("h", s.players[i].ledger.Height()+1), walHead))
 	}
 	s.t.Fatal("the ledger has halted")
+}
+
+// logWAL logs the records of a WAL, from which a halt can be understood.
+func (s *stage) logWAL(name string) {
+	raw, _ := os.ReadFile(name)
+	d := cmt.NewWALDecoder(bytes.NewReader(raw))
+	for record, err := d.Decode(); err == nil; record, err = d.Decode() {
+		text, _, _ := strings.Cut(fmt.Sprint(record.Msg), "\n")
+		s.t.Logf("  %s %.120s", record.Time.Format("04:05.000"), text)
+	}
 }
 
 // judge checks that a new transaction is committed, and that all chains agree.

@@ -38,6 +38,8 @@ type Config struct {
 	FreshLog bool
 	// Restored reports that the key comes from a backup, so that it may have voted although Dir is empty.
 	Restored bool
+	// SkipUpgradeWait lets a validator vote after an upgrade although others are absent; see consensus.Config.
+	SkipUpgradeWait bool
 
 	// Trusted identifies a block that the operator trusts. The node may start from a snapshot of
 	// that block.

@@ -42,6 +42,8 @@ type MeshConfig struct {
 	// may start without a vote log (see package consensus).
 	Trusted  chain.Trusted
 	FreshLog bool
+	// SkipUpgradeWait lets a validator vote after an upgrade although others are absent (see package consensus).
+	SkipUpgradeWait bool
 	// Heartbeat is the timeout for an unresponsive leader. The default is 3 seconds.
 	Heartbeat time.Duration
 	// SnapshotBlocks, KeepBlocks and SegmentBytes are passed to package chain. Zero selects its
@@ -93,8 +95,6 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	l.node, err = node.Open(ctx, node.Config{
-		OnHangupReset: hangup.Subscribe,
-
 		Key:     l.storage.key,
 		Genesis: c.Genesis,
 		Dir:     l.meshDir(),
@@ -103,16 +103,18 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 			MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger,
 			Ports: mesh.Ports{Capacity: l.lastCapacity, Offer: l.ownOffer},
 		},
-		Attested:       l.attestations.Verify,
-		Meet:           500 * time.Millisecond,
-		Heartbeat:      c.Heartbeat,
-		FreshLog:       c.FreshLog,
-		Restored:       l.storage.restored != nil,
-		Trusted:        c.Trusted,
-		SnapshotBlocks: c.SnapshotBlocks,
-		KeepBlocks:     c.KeepBlocks,
-		SegmentBytes:   c.SegmentBytes,
-		Logger:         l.cfg.Logger,
+		Attested:        l.attestations.Verify,
+		Meet:            500 * time.Millisecond,
+		Heartbeat:       c.Heartbeat,
+		FreshLog:        c.FreshLog,
+		SkipUpgradeWait: c.SkipUpgradeWait,
+		OnHangupReset:   hangup.Subscribe,
+		Restored:        l.storage.restored != nil,
+		Trusted:         c.Trusted,
+		SnapshotBlocks:  c.SnapshotBlocks,
+		KeepBlocks:      c.KeepBlocks,
+		SegmentBytes:    c.SegmentBytes,
+		Logger:          l.cfg.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("mesh: %w", err)
