@@ -39,6 +39,8 @@ func (d *draft) accused(e *ledgerv1.Equivocation) ([]byte, *refusal) {
 	switch k := e.Kind.(type) {
 	case *ledgerv1.Equivocation_Votes:
 		return k.Votes.Validator, d.checkDoubleVote(k.Votes.First, k.Votes.Second)
+	case *ledgerv1.Equivocation_RoundVotes:
+		return k.RoundVotes.Validator, d.checkRoundVotes(k.RoundVotes)
 	case *ledgerv1.Equivocation_Checkpoints:
 		return k.Checkpoints.Orchestrator, checkForkedLog(k.Checkpoints.First, k.Checkpoints.Second)
 	case *ledgerv1.Equivocation_Results:
@@ -55,8 +57,22 @@ func (d *draft) checkDoubleVote(a, b *ledgerv1.Vote) *refusal {
 		return refuse(badEvidence, "the votes are not for one view of one height")
 	case bytes.Equal(a.Block, b.Block):
 		return refuse(badEvidence, "the votes are for the same block")
-	case a.Height < d.height && d.height-a.Height > d.params.EvidenceBlocks:
-		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_OLD_EVIDENCE, "votes of height %d", a.Height)
+	}
+	return d.checkVotesRecent(a.Height)
+}
+
+// checkRoundVotes returns a refusal unless the votes of p differ, and are recent enough to be evidence.
+func (d *draft) checkRoundVotes(p *ledgerv1.RoundVotePair) *refusal {
+	a, b := p.First, p.Second
+	if bytes.Equal(a.Proposal, b.Proposal) && a.Parts == b.Parts && bytes.Equal(a.PartsRoot, b.PartsRoot) {
+		return refuse(badEvidence, "the votes are for the same proposal")
+	}
+	return d.checkVotesRecent(p.Height)
+}
+
+func (d *draft) checkVotesRecent(height uint64) *refusal {
+	if height < d.height && d.height-height > d.params.EvidenceBlocks {
+		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_OLD_EVIDENCE, "votes of height %d", height)
 	}
 	return nil
 }

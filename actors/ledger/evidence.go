@@ -62,6 +62,13 @@ func verifyEquivocation(chain string, e *ledgerv1.Equivocation) error {
 				return fmt.Errorf("%w: vote of %x", ErrEvidence, k.Votes.Validator)
 			}
 		}
+	case *ledgerv1.Equivocation_RoundVotes:
+		p := k.RoundVotes
+		for _, v := range []*ledgerv1.RoundVote{p.First, p.Second} {
+			if !seal.Verify(p.Validator, seal.RoundVoteText(chain, p, v), v.Signature) {
+				return fmt.Errorf("%w: vote of %x in a round", ErrEvidence, p.Validator)
+			}
+		}
 	case *ledgerv1.Equivocation_Checkpoints:
 		for _, note := range [][]byte{k.Checkpoints.First, k.Checkpoints.Second} {
 			if err := verifyCheckpoint(note, k.Checkpoints.Orchestrator); err != nil {

@@ -43,6 +43,9 @@ func rulesOf(a *ledgerv1.Action) Rules {
 	case *ledgerv1.Action_RulesChange:
 		return RulesPerWorker
 	}
+	if a.GetEquivocation().GetRoundVotes() != nil {
+		return RulesPerWorker
+	}
 	return RulesPerJob
 }
 

@@ -92,6 +92,9 @@ func checkEquivocationShape(e *ledgerv1.Equivocation) error {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		return firstError(checkKey(k.Votes.GetValidator()), checkVoteShape(k.Votes.GetFirst()), checkVoteShape(k.Votes.GetSecond()))
+	case *ledgerv1.Equivocation_RoundVotes:
+		p := k.RoundVotes
+		return firstError(checkKey(p.GetValidator()), checkDigest(p.GetParent()), checkRoundVoteShape(p.GetFirst()), checkRoundVoteShape(p.GetSecond()))
 	case *ledgerv1.Equivocation_Checkpoints:
 		return firstError(checkKey(k.Checkpoints.GetOrchestrator()), checkNoteSize(k.Checkpoints.GetFirst()), checkNoteSize(k.Checkpoints.GetSecond()))
 	case *ledgerv1.Equivocation_Results:
@@ -143,6 +146,14 @@ func checkApprovalsShape(signatures []*ledgerv1.ValidatorSignature) error {
 
 func checkVoteShape(v *ledgerv1.Vote) error {
 	return errIf(len(v.GetBlock()) != sha256.Size || len(v.GetMetadata()) != sha256.Size || len(v.GetSignature()) != ed25519.SignatureSize, errVote)
+}
+
+// checkRoundVoteShape requires all fields of a vote for a proposal, and none of a vote against it,
+// whose signature would not cover them.
+func checkRoundVoteShape(v *ledgerv1.RoundVote) error {
+	against := len(v.GetProposal()) == 0 && v.GetParts() == 0 && len(v.GetPartsRoot()) == 0
+	complete := len(v.GetProposal()) == sha256.Size && v.GetParts() > 0 && len(v.GetPartsRoot()) == sha256.Size
+	return errIf(!against && !complete || len(v.GetSignature()) != ed25519.SignatureSize, errVote)
 }
 
 func checkKey(b []byte) error     { return errIf(len(b) != ed25519.PublicKeySize, errKey) }

@@ -106,6 +106,8 @@ func equivocationSubjects(e *ledgerv1.Equivocation) (job string, accounts [][]by
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		return "", [][]byte{k.Votes.GetValidator()}
+	case *ledgerv1.Equivocation_RoundVotes:
+		return "", [][]byte{k.RoundVotes.GetValidator()}
 	case *ledgerv1.Equivocation_Checkpoints:
 		return "", [][]byte{k.Checkpoints.GetOrchestrator()}
 	case *ledgerv1.Equivocation_Results:

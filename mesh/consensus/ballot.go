@@ -95,6 +95,7 @@ func (b *ballot) open() error {
 	if err := b.await(b.awaited); err != nil {
 		return err
 	}
+	b.e.nextBatch() // Peers would ban this validator for passing on what it drops.
 	b.forwardOverdue()
 	b.broadcast(frameIdle, nil)
 	return nil
@@ -143,7 +144,7 @@ func (b *ballot) advance() error {
 	switch {
 	case d != nil && b.votes[b.e.self] == nil:
 		return b.vote(d)
-	case d == nil && b.comet == nil && len(b.awaited) == 0 && b.e.pending.size() > 0:
+	case d == nil && b.comet == nil && len(b.awaited) == 0 && len(b.e.nextBatch()) > 0:
 		c, err := startComet(b)
 		b.comet = c
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -178,6 +179,19 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	}
 	e.wakeInstance()
 	return nil
+}
+
+// nextBatch returns the transactions that this validator would propose. It first drops those that
+// Check no longer accepts, because they would make every proposal fail.
+func (e *Engine) nextBatch() [][]byte {
+	for {
+		txs := e.pending.oldest(e.cfg.BatchCount, e.cfg.BatchBytes, math.MaxUint64)
+		revoked := slices.DeleteFunc(slices.Clone(txs), func(tx []byte) bool { return e.cfg.Application.Check(tx) == nil })
+		if len(revoked) == 0 {
+			return txs
+		}
+		e.pending.drop(revoked)
+	}
 }
 
 // Validators returns the validator set that agrees on the next block.

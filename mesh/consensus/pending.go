@@ -65,20 +65,43 @@ func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error)
 	}
 }
 
-// committed removes the transactions of a block.
-func (p *pendingPool) committed(txs [][]byte) {
+func idsOf(txs [][]byte) []txID {
 	ids := make([]txID, len(txs))
 	for i, tx := range txs {
 		ids[i] = sha256.Sum256(tx)
 	}
+	return ids
+}
+
+// drop removes transactions. They may be added again.
+func (p *pendingPool) drop(txs [][]byte) {
+	ids := idsOf(txs)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.removeLocked(ids)
+}
+
+func (p *pendingPool) removeLocked(ids []txID) {
 	full := len(p.byID) >= p.limit
 	for _, id := range ids {
 		if e := p.byID[id]; e != nil {
 			p.order.Remove(e)
 			delete(p.byID, id)
 		}
+	}
+	if full && len(p.byID) < p.limit {
+		close(p.notFull)
+		p.notFull = make(chan struct{})
+	}
+}
+
+// committed removes the transactions of a block, and remembers them.
+func (p *pendingPool) committed(txs [][]byte) {
+	ids := idsOf(txs)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.removeLocked(ids)
+	for _, id := range ids {
 		if _, known := p.recent[id]; known {
 			continue
 		}
@@ -90,10 +113,6 @@ func (p *pendingPool) committed(txs [][]byte) {
 		delete(p.recent, p.ring[p.ringPos])
 		p.ring[p.ringPos] = id
 		p.ringPos = (p.ringPos + 1) % rememberedTxs
-	}
-	if full && len(p.byID) < p.limit {
-		close(p.notFull)
-		p.notFull = make(chan struct{})
 	}
 }
 

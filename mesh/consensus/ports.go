@@ -38,8 +38,8 @@ type Application interface {
 	// Check rejects a transaction that would make the next block invalid. Checks that depend on
 	// state belong to execution, where a failed transaction is recorded and does no harm. The one
 	// exception is the version of the ledger's rules: a rejection can be reversed by a later block,
-	// and an acceptance by a change of the validators. Check is called repeatedly for the same bytes and SHOULD cache its
-	// result.
+	// and an acceptance by a change of the validators. Check is called repeatedly for the same bytes
+	// and SHOULD cache its result.
 	Check(tx []byte) error
 	// Propose builds the header of the block that follows the last committed one, including the
 	// state root that results from txs. All of txs have passed Check.

@@ -3,8 +3,6 @@ package consensus
 import (
 	"context"
 	"errors"
-	"math"
-	"slices"
 	"time"
 
 	abci "github.com/cometbft/cometbft/abci/types"
@@ -38,17 +36,9 @@ func (p *proposals) build() (_ []byte, err error) {
 	defer recoverAs(&err)
 	e, at := p.b.e, p.b.at
 	at.Proposer = e.self
+	txs := e.nextBatch()
 	e.chain.Lock()
 	defer e.chain.Unlock()
-	txs := e.pending.oldest(e.cfg.BatchCount, e.cfg.BatchBytes, math.MaxUint64)
-	// A transaction that Check no longer accepts would make every proposal of this validator fail.
-	txs = slices.DeleteFunc(txs, func(tx []byte) bool {
-		revoked := e.cfg.Application.Check(tx) != nil
-		if revoked {
-			e.pending.committed([][]byte{tx})
-		}
-		return revoked
-	})
 	header, err := e.cfg.Application.Propose(at, txs, time.Now())
 	if err != nil {
 		return nil, err

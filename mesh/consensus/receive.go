@@ -32,7 +32,7 @@ func (e *Engine) receive(from Key, raw []byte) error {
 	in := e.running.Load()
 	switch {
 	case f.kind == frameTxs:
-		return e.receiveTxs(f.body)
+		return e.receiveTxs(f)
 	case in != nil:
 		return in.deliver(from, f)
 	case f.kind == frameStatus:
@@ -42,8 +42,8 @@ func (e *Engine) receive(from Key, raw []byte) error {
 }
 
 // receiveTxs submits a peer's transactions, without waiting for capacity in the pool.
-func (e *Engine) receiveTxs(payload []byte) error {
-	txs, err := decodePayload(payload)
+func (e *Engine) receiveTxs(f frame) error {
+	txs, err := decodePayload(f.body)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFrame, err)
 	}
@@ -51,9 +51,9 @@ func (e *Engine) receiveTxs(payload []byte) error {
 	cancel()
 	for _, tx := range txs {
 		switch err := e.Submit(now, tx); {
-		case errors.Is(err, ErrRefused):
+		case errors.Is(err, ErrRefused) && f.height == e.Height()+1: // At another height, Check may differ.
 			return fmt.Errorf("%w: %w", ErrFrame, err)
-		case errors.Is(err, ErrFull):
+		case errors.Is(err, ErrRefused), errors.Is(err, ErrFull):
 			return nil
 		}
 	}

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -448,6 +449,41 @@ func TestLockSurvivesACrashAfterConflictingPrevotes(t *testing.T) {
 			}
 		})
 		s.only(nil)
+		s.judge()
+	})
+}
+
+// revoking refuses one transaction once the chain has a block.
+type revoking struct {
+	*toy
+	tx []byte
+}
+
+func (a revoking) Check(tx []byte) error {
+	if a.Height() > 0 && bytes.Equal(tx, a.tx) {
+		return errors.New("revoked")
+	}
+	return a.toy.Check(tx)
+}
+
+// TestRevokedTransactionIsDropped checks that a pending transaction which a block has made invalid
+// keeps no validator in the rounds.
+func TestRevokedTransactionIsDropped(t *testing.T) {
+	t.Parallel()
+	play(t, 4, func(s *stage) {
+		for _, p := range s.players {
+			p.wrap = func(t *toy) Application { return revoking{toy: t, tx: toyTx(1)} }
+		}
+		s.boot()
+		s.only(func(_, _ int, f frame) bool { return f.kind != frameTxs })
+		s.submit(playerB, playerC)
+		s.await(s.submit())
+		time.Sleep(beat)
+		for _, p := range s.players {
+			if _, err := os.Stat(filepath.Join(voteLogDir(p.dir), "h2")); err == nil || p.engine.Status().Pending > 0 {
+				s.t.Errorf("player %d has begun another block", p.number)
+			}
+		}
 		s.judge()
 	})
 }

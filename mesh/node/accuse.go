@@ -88,6 +88,11 @@ func (a *accuser) reportDoubleVote(p *ledgerv1.VotePair) {
 	a.report(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})
 }
 
+// reportRoundVotes is like reportDoubleVote for the votes within a round.
+func (a *accuser) reportRoundVotes(p *ledgerv1.RoundVotePair) {
+	a.report(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_RoundVotes{RoundVotes: p}})
+}
+
 func (a *accuser) report(e *ledgerv1.Equivocation) {
 	select {
 	case a.reports <- e:
@@ -124,6 +129,7 @@ func (a *accuser) notify() {
 }
 
 // add validates and records an accusation. It does nothing if one against the same key is pending.
+// Evidence from a round is counted separately, because it waits until the ledger has the rules for it.
 func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 	accused := accusedBy(e)
 	if bytes.Equal(accused, a.n.key) {
@@ -131,15 +137,21 @@ func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if slices.ContainsFunc(a.accusations, func(c *accusation) bool { return bytes.Equal(c.accused, accused) }) {
+	duplicates := func(c *accusation) bool {
+		return bytes.Equal(c.accused, accused) && (c.evidence.GetRoundVotes() == nil) == (e.GetRoundVotes() == nil)
+	}
+	if slices.ContainsFunc(a.accusations, duplicates) {
 		return nil
 	}
 	_, receipt, err := a.simulate(e)
 	switch {
-	case err != nil:
+	case err != nil && !errors.Is(err, ledger.ErrRules):
 		return err
 	case a.tombstoned(accused):
 		return &Refusal{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN, Detail: "the key is tombstoned"}
+	case err != nil:
+		a.n.log.Warn("a validator has voted twice in one round, and will be punished after the switch to later rules; see shardy ledger rules",
+			"key", fmt.Sprintf("%x", accused))
 	case receipt.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // The account may be funded later.
 	case receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		return &Refusal{Code: receipt.Code, Detail: receipt.Detail}
@@ -168,6 +180,8 @@ func accusedBy(e *ledgerv1.Equivocation) []byte {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		return k.Votes.GetValidator()
+	case *ledgerv1.Equivocation_RoundVotes:
+		return k.RoundVotes.GetValidator()
 	case *ledgerv1.Equivocation_Checkpoints:
 		return k.Checkpoints.GetOrchestrator()
 	case *ledgerv1.Equivocation_Results:
@@ -264,6 +278,8 @@ func (a *accuser) advance(ctx context.Context, c *accusation) bool {
 	}
 	tx, receipt, err := a.simulate(c.evidence)
 	switch {
+	case errors.Is(err, ledger.ErrRules):
+		return false
 	case err != nil:
 		a.n.log.Error("accusation dropped", "error", err)
 		return true

@@ -71,7 +71,7 @@ func (n *Node) openEngine() (*consensus.Engine, error) {
 		Chain: n.chain.ID(), Key: n.cfg.Key, Dir: filepath.Join(n.cfg.Dir, "votes"),
 		Application: ordered.Application{Chain: n.chain}, Transport: consensus.NewStreams(n.mesh.Host(), n.log), Puller: n.client,
 		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, Restored: n.cfg.Restored, OnEquivocation: n.accuser.reportDoubleVote, OnFailure: n.fail, Log: n.log,
-		OnHangupReset: n.cfg.OnHangupReset, SkipUpgradeWait: n.cfg.SkipUpgradeWait,
+		OnRoundEquivocation: n.accuser.reportRoundVotes, OnHangupReset: n.cfg.OnHangupReset, SkipUpgradeWait: n.cfg.SkipUpgradeWait,
 	})
 }
 

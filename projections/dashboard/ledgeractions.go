@@ -111,6 +111,9 @@ func (t actionDescriber) describeEquivocation(e *ledgerv1.Equivocation) richText
 	case *ledgerv1.Equivocation_Votes:
 		v := k.Votes
 		return richText{textf("Proves that validator "), accountSpan(v.GetValidator(), t.names), textf(" voted for two blocks at height %s", formatCount(v.GetFirst().GetHeight()))}
+	case *ledgerv1.Equivocation_RoundVotes:
+		v := k.RoundVotes
+		return richText{textf("Proves that validator "), accountSpan(v.GetValidator(), t.names), textf(" voted twice in one round at height %s", formatCount(v.GetHeight()))}
 	case *ledgerv1.Equivocation_Checkpoints:
 		return richText{textf("Proves that orchestrator "), accountSpan(k.Checkpoints.GetOrchestrator(), t.names), textf(" signed two different logs of the same size")}
 	case *ledgerv1.Equivocation_Results:

@@ -227,6 +227,10 @@ func (t actionDescriber) addEquivocation(v *actionView, e *ledgerv1.Equivocation
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		v.Pair = []statement{voteStatement("First vote", k.Votes.GetFirst()), voteStatement("Second vote", k.Votes.GetSecond())}
+	case *ledgerv1.Equivocation_RoundVotes:
+		p := k.RoundVotes
+		v.Properties = []property{{"Height", countCell(p.GetHeight())}, {"Round", countCell(p.GetRound())}}
+		v.Pair = []statement{roundVoteStatement("First vote", p.GetFirst()), roundVoteStatement("Second vote", p.GetSecond())}
 	case *ledgerv1.Equivocation_Checkpoints:
 		v.Pair = []statement{checkpointStatement("First checkpoint", k.Checkpoints.GetFirst()), checkpointStatement("Second checkpoint", k.Checkpoints.GetSecond())}
 	case *ledgerv1.Equivocation_Results:
@@ -243,6 +247,14 @@ func voteStatement(title string, v *ledgerv1.Vote) statement {
 		{"Validators", textCell("version " + formatCount(v.GetValidatorsVersion()))},
 		{"Signature", hexCell(v.GetSignature(), "")},
 	}}
+}
+
+func roundVoteStatement(title string, v *ledgerv1.RoundVote) statement {
+	proposal := textCell("none")
+	if len(v.GetProposal()) > 0 {
+		proposal = hexCell(v.GetProposal(), "")
+	}
+	return statement{Title: title, Properties: []property{{"Proposal", proposal}, {"Signature", hexCell(v.GetSignature(), "")}}}
 }
 
 func resultStatement(title string, r *ledgerv1.Result) statement {

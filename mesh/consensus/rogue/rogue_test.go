@@ -2,6 +2,7 @@ package rogue
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"log/slog"
@@ -9,6 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -176,6 +181,31 @@ func (s *testNetwork) awaitTombstone() {
 		}
 		return true
 	})
+}
+
+// TestConflictingPrevotesArePunished checks that a validator which votes twice in a round is slashed,
+// although the evidence must first wait for the switch of the ledger's rules.
+func TestConflictingPrevotesArePunished(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := open(t)
+	s.must(s.rogue.Set(Prevote, true))
+	s.await("an accusation", func() bool {
+		s.pay(1)
+		return s.honest[0].Status().Accusing > 0
+	})
+	s.must(s.rogue.Set(Prevote, false))
+	body, err := proto.Marshal(&ledgerv1.RulesChangeBody{Version: uint32(ledger.LatestRules)})
+	s.must(err)
+	change := &ledgerv1.RulesChange{Body: body}
+	for i := 1; i < 4; i++ {
+		key := chaintest.Key(i)
+		signature := ed25519.Sign(key, seal.RulesText(chaintest.ChainID, body))
+		change.Approvals = append(change.Approvals, &ledgerv1.ValidatorSignature{Validator: chaintest.Public(key), Signature: signature})
+	}
+	_, err = s.honest[0].Submit(t.Context(), s.maker.Transaction(chaintest.Key(1000), &ledgerv1.Action{Kind: &ledgerv1.Action_RulesChange{RulesChange: change}}))
+	s.must(err)
+	s.awaitTombstone()
+	s.checkAgreement(s.honest...)
 }
 
 // TestEveryFault enables each fault of the rogue in turn. The three honest validators must keep

@@ -1045,6 +1045,7 @@ type Equivocation struct {
 	//	*Equivocation_Votes
 	//	*Equivocation_Checkpoints
 	//	*Equivocation_Results
+	//	*Equivocation_RoundVotes
 	Kind          isEquivocation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1114,6 +1115,15 @@ func (x *Equivocation) GetResults() *ResultPair {
 	return nil
 }
 
+func (x *Equivocation) GetRoundVotes() *RoundVotePair {
+	if x != nil {
+		if x, ok := x.Kind.(*Equivocation_RoundVotes); ok {
+			return x.RoundVotes
+		}
+	}
+	return nil
+}
+
 type isEquivocation_Kind interface {
 	isEquivocation_Kind()
 }
@@ -1130,11 +1140,17 @@ type Equivocation_Results struct {
 	Results *ResultPair `protobuf:"bytes,3,opt,name=results,proto3,oneof"`
 }
 
+type Equivocation_RoundVotes struct {
+	RoundVotes *RoundVotePair `protobuf:"bytes,4,opt,name=round_votes,json=roundVotes,proto3,oneof"` // Needs version 2 of the rules.
+}
+
 func (*Equivocation_Votes) isEquivocation_Kind() {}
 
 func (*Equivocation_Checkpoints) isEquivocation_Kind() {}
 
 func (*Equivocation_Results) isEquivocation_Kind() {}
+
+func (*Equivocation_RoundVotes) isEquivocation_Kind() {}
 
 // VotePair is two commit votes of one validator for different blocks at the same height and view.
 type VotePair struct {
@@ -2159,11 +2175,13 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x129\n" +
 	"\x06reason\x18\x02 \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\"?\n" +
 	"\x05Slash\x126\n" +
-	"\bdecision\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.DecisionR\bdecision\"\xca\x01\n" +
+	"\bdecision\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.DecisionR\bdecision\"\x8e\x02\n" +
 	"\fEquivocation\x122\n" +
 	"\x05votes\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.VotePairH\x00R\x05votes\x12D\n" +
 	"\vcheckpoints\x18\x02 \x01(\v2 .shardy.ledger.v1.CheckpointPairH\x00R\vcheckpoints\x128\n" +
-	"\aresults\x18\x03 \x01(\v2\x1c.shardy.ledger.v1.ResultPairH\x00R\aresultsB\x06\n" +
+	"\aresults\x18\x03 \x01(\v2\x1c.shardy.ledger.v1.ResultPairH\x00R\aresults\x12B\n" +
+	"\vround_votes\x18\x04 \x01(\v2\x1f.shardy.ledger.v1.RoundVotePairH\x00R\n" +
+	"roundVotesB\x06\n" +
 	"\x04kind\"\x86\x01\n" +
 	"\bVotePair\x12\x1c\n" +
 	"\tvalidator\x18\x01 \x01(\fR\tvalidator\x12,\n" +
@@ -2305,21 +2323,22 @@ var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	14, // 21: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
 	18, // 22: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
 	19, // 23: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
-	15, // 24: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
-	15, // 25: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
-	17, // 26: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
-	17, // 27: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
-	8,  // 28: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
-	8,  // 29: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
-	28, // 30: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	21, // 31: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
-	28, // 32: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	28, // 33: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	16, // 24: shardy.ledger.v1.Equivocation.round_votes:type_name -> shardy.ledger.v1.RoundVotePair
+	15, // 25: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
+	15, // 26: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
+	17, // 27: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
+	17, // 28: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
+	8,  // 29: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
+	8,  // 30: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
+	28, // 31: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	21, // 32: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
+	28, // 33: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	28, // 34: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_transaction_proto_init() }
@@ -2346,6 +2365,7 @@ func file_shardy_ledger_v1_transaction_proto_init() {
 		(*Equivocation_Votes)(nil),
 		(*Equivocation_Checkpoints)(nil),
 		(*Equivocation_Results)(nil),
+		(*Equivocation_RoundVotes)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
