@@ -38,6 +38,9 @@ type Config struct {
 	// Bootstrap lists the multiaddrs, with /p2p, of peers that are redialled whenever they are
 	// disconnected.
 	Bootstrap []string
+	// BootstrapURLs lists the bootstrap endpoints (see BootstrapPath) of other orchestrators. Each is asked until a
+	// connection to one of its addresses succeeds.
+	BootstrapURLs []string
 	// Book is the path of the peer store, a file that remembers peers across restarts. Default: no
 	// file is kept.
 	Book string

@@ -147,6 +147,9 @@ func (m *Mesh) start() error {
 	} {
 		m.wg.Go(func() { f(ctx) })
 	}
+	for _, url := range m.cfg.BootstrapURLs {
+		m.wg.Go(func() { m.bootstrapLoop(ctx, url) })
+	}
 	return nil
 }
 

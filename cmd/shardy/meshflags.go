@@ -57,7 +57,7 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.trust, "mesh-trust", "",
 		"HEIGHT:HASH of a block from a source you trust; allows starting from a snapshot at or after that block")
 	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false,
-		"if the record of this validator's votes (mesh/votes) is missing, vote at once instead of waiting for the other validators to commit a block; safe only if this key has never voted")
+		"if the record of this validator's votes (mesh/votes) is missing, vote after catching up instead of waiting for the other validators to commit a block; safe only if this key has not voted on the next block")
 	flags.BoolVar(&f.skipUpgradeWait, "mesh-skip-upgrade-wait", false,
 		"after an upgrade from 04078c50 or earlier, vote without waiting until every validator is upgraded; safe only if the absent validators are lost for good or have no later block")
 	flags.DurationVar(&f.heartbeat, "mesh-heartbeat", 3*time.Second,

@@ -156,6 +156,15 @@ func (c *Client) Target(ctx context.Context) (uint64, error) {
 	return answers[faults].status.Height, nil
 }
 
+// Heights returns the heights that the given peers claim to have reached. It omits those that do not respond.
+func (c *Client) Heights(ctx context.Context, ids []peer.ID) map[peer.ID]uint64 {
+	heights := map[peer.ID]uint64{}
+	for _, r := range c.statuses(ctx, ids) {
+		heights[r.id] = r.status.Height
+	}
+	return heights
+}
+
 type statusReport struct {
 	id     peer.ID
 	status *ledgerv1.ChainStatus

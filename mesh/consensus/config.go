@@ -54,6 +54,8 @@ type Config struct {
 	// Restored reports that this key's files were restored from a backup. An empty chain then does not show
 	// that the key has never voted, so without a vote log and without FreshLog even a sole validator observes.
 	Restored bool
+	// History is what else is known about the key's votes.
+	History History
 	// SkipUpgradeWait is the operator's assurance that no absent validator holds a block that the others
 	// lack. With it, the first block after an upgrade does not wait for every validator; see Engine.Awaited.
 	SkipUpgradeWait bool

@@ -1,67 +1,226 @@
 package consensus
 
 import (
+	"bytes"
 	"errors"
-	"math"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// eligibility decides whether a validator may vote although its vote log is missing.
-type eligibility struct {
-	voteLogChecked bool   // whether checkVoteLog has run
-	restored       bool   // the key comes from a backup without a vote log, and has not voted since
-	minHeight      uint64 // after losing the vote log, do not vote until this height is final
+// History is what is known about a key's earlier votes apart from its vote log, which may be lost or outdated.
+type History struct {
+	// Voted reports that the key has voted on a chain with this ID, which had then reached at least Height.
+	Voted  bool
+	Height uint64
+	// Fetched is the number of blocks that the Application has stored since the process started.
+	Fetched uint64
+	// Record, if not nil, MUST durably set Voted for later processes. It is called before the key signs.
+	Record func() error
 }
 
-// mayVote reports whether this key may vote on the next block. The chain is known to have reached
-// the height target.
+// signatureSearch is the number of recent certificates in which a validator looks for its own signature. A
+// certificate may omit the slowest validators, so the last one is not enough.
+const signatureSearch = 256
+
+// standing holds the facts that decide whether a validator may vote.
+type standing struct {
+	sole     bool   // it is the only validator
+	hasLog   bool   // its vote log exists, and no certificate shows that it is outdated
+	fresh    bool   // Config.FreshLog
+	voted    bool   // a record, a restore or a discarded vote log shows that the key may have voted
+	twin     bool   // another process signs with the key
+	height   uint64 // of the chain
+	target   uint64 // the height that peers have reached
+	recorded uint64 // History.Height
+	own      uint64 // the height of the chain on disk when the process started
+	signed   uint64 // the last recent block whose certificate has the key's signature, or 0
+
+	inOffice bool // the current validator set has certified a block
+	newHead  bool // the last block was proposed after the votes were lost
+}
+
+// objection returns the reason why the validator must not vote, with its remedy, or "".
+//
+// A validator without its vote log could contradict its last votes. Those were for at most the block after the last
+// one that it saw, so it is safe to vote after a block that it cannot have seen. A sole validator cannot wait for such a
+// block, and only its operator can know that no later block exists.
+func (s standing) objection() string {
+	switch {
+	case s.twin:
+		return "another process signs new blocks with this key; stop one of the two, and restart the other"
+	case s.height < s.recorded:
+		return fmt.Sprintf("this key has voted up to block %d, but the chain here ends at block %d; name a peer that has "+
+			"the blocks with --mesh-bootstrap, or see shardy genesis continue", s.recorded, s.height)
+	case s.hasLog:
+		return ""
+	case s.height < s.target:
+		return fmt.Sprintf("it has no vote log, and has not reached its peers' block %d yet", s.target)
+	case s.fresh || s.newHead:
+		return ""
+	case s.sole && (s.voted || s.signed > s.own):
+		return fmt.Sprintf("its vote log is missing or outdated, and it is the only validator at block %d. Name the "+
+			"ledger's other orchestrators with --mesh-bootstrap, and add --mesh-fresh-log once if no later block can exist", s.height)
+	case !s.sole && (s.voted || s.signed > 0 || s.inOffice):
+		return "its vote log is missing or outdated; it votes again after the others have made a block, which any transaction causes"
+	}
+	return ""
+}
+
+// eligibility is the supervisor's state for deciding whether the key may vote.
+type eligibility struct {
+	own uint64 // see standing
+	// A block counts as new if it is above the height known, which peers had reached at the time since, and was
+	// proposed after that time. Either test alone could fail: peers may lag behind, and clocks may differ.
+	since time.Time
+	known uint64
+
+	lost    bool // a vote log was discarded, and the key has not voted since
+	damaged bool // that log was unreadable, not outdated
+	twin    bool
+}
+
+// mayVote reports whether this key may vote on the next block, and publishes the reason if a validator may not. The
+// chain is known to have reached the height target.
 func (s *supervisor) mayVote(target uint64) bool {
-	s.checkVoteLog(target)
-	m := s.e.members()
-	if !m.has(s.e.self) {
+	e := s.e
+	if s.since.IsZero() {
+		s.awaitNewBlock(target)
+	}
+	if !e.members().has(e.self) {
+		e.objection.Store("")
 		return false
 	}
-	return len(m.keys) == 1 && !s.restored || s.e.height.Load() >= s.minHeight
-}
-
-// checkVoteLog handles a missing vote log, once, when the engine starts. Either this key has never
-// voted, or its last votes are lost and a new vote might contradict them. In both cases, voting is
-// safe once a block beyond the current height is final, so checkVoteLog sets minHeight to that
-// block. A node that becomes a validator while the engine runs need not wait.
-func (s *supervisor) checkVoteLog(target uint64) {
-	if s.voteLogChecked {
-		return
-	}
-	h := max(s.e.height.Load(), target)
-	lost := !s.e.cfg.FreshLog && !hasVoteLog(s.e.cfg.Dir)
-	s.restored = lost && s.e.cfg.Restored
-	if h == 0 && s.restored { // The check is repeated until a peer has shown the chain.
-		if s.minHeight == 0 {
-			s.e.log.Warn("restored without a vote log; not voting until peers have supplied the chain, or --mesh-fresh-log is given")
+	now := s.standing(target)
+	objection := now.objection()
+	if record := e.cfg.History.Record; record != nil && (objection == "" || now.signed > 0) {
+		if err := record(); err != nil {
+			e.failPermanently(fmt.Errorf("record that the key votes: %w", err))
 		}
-		s.minHeight = math.MaxUint64
-		return
 	}
-	s.voteLogChecked = true
-	if h == 0 || !lost {
-		return
+	if before := e.objection.Swap(objection); objection != "" && objection != before {
+		e.log.Warn("this validator does not vote", "reason", objection)
 	}
-	s.minHeight = h + 1
-	if s.restored {
-		s.e.log.Warn("restored without a vote log; not voting until another block is final. "+
-			"A ledger's only validator needs --mesh-fresh-log once it has every block", "height", s.minHeight)
-		return
+	if objection != "" || e.failure.Load() != nil {
+		return false
 	}
-	s.e.log.Warn("vote log is missing; not voting until another block is final", "height", s.minHeight)
+	s.lost = false
+	s.damaged = false
+	return true
 }
 
-// discardVoteLog moves an unreadable vote log aside and treats it as lost.
+func (s *supervisor) awaitNewBlock(target uint64) {
+	s.since = time.Now()
+	s.known = max(s.e.height.Load(), target)
+}
+
+// standing gathers the facts about this validator. It moves the vote log aside if that is outdated.
+func (s *supervisor) standing(target uint64) standing {
+	e := s.e
+	m := e.members()
+	now := standing{
+		sole: len(m.keys) == 1, fresh: e.cfg.FreshLog, height: e.height.Load(), target: target,
+		recorded: e.cfg.History.Height, own: s.own,
+	}
+	signed := e.lastSigned()
+	now.signed = signed.GetHeight()
+	if HasVoteLog(e.cfg.Dir) && now.signed > s.loggedHeight() {
+		s.loseVoteLog(fmt.Errorf("block %d has a vote of this key that the log lacks, so the directory is a copy", now.signed))
+	}
+	now.hasLog = HasVoteLog(e.cfg.Dir)
+	now.voted = s.lost || e.cfg.History.Voted || e.cfg.Restored
+	if s.damaged && now.sole { // Its chain is intact, and nobody has seen its votes for the next block.
+		now.fresh = true
+	}
+	s.twin = s.twin || !now.hasLog && s.isNew(signed)
+	now.twin = s.twin
+	head, _ := e.certified(now.height)
+	now.inOffice = head.GetValidatorsVersion() == m.set.Version
+	now.newHead = s.isNew(head)
+	return now
+}
+
+func (s *supervisor) isNew(h *ledgerv1.Header) bool {
+	return h.GetHeight() > s.known && !time.UnixMicro(h.GetTimeUs()).Before(s.since)
+}
+
+// loggedHeight returns the highest height at which the vote log's owner can have signed.
+func (s *supervisor) loggedHeight() uint64 {
+	dir := s.e.cfg.Dir
+	if raw, err := os.ReadFile(signedFile(dir)); err == nil {
+		last, _, err := decodeSigned(raw)
+		if err != nil {
+			return s.e.height.Load() // Opening the log reports the damage.
+		}
+		if last.Step.Height > 0 {
+			return last.Step.Height
+		}
+	}
+	if hasOldVoteLog(dir) {
+		return s.own + 1
+	}
+	return s.own
+}
+
+// certified returns the header and the certificate of a block, or nil for the genesis and a pruned block.
+func (e *Engine) certified(height uint64) (*ledgerv1.Header, *ledgerv1.Certificate) {
+	if height == 0 {
+		return nil, nil
+	}
+	b, err := e.cfg.Application.Block(height)
+	if err != nil {
+		return nil, nil
+	}
+	h, _ := light.ParseHeader(e.cfg.Chain, b.GetBlock().GetHeader()) // The chain has verified it.
+	return h, b.GetCertificate()
+}
+
+// lastSigned returns the header of the last recent block whose certificate has this key's signature, or nil.
+func (e *Engine) lastSigned() *ledgerv1.Header {
+	height := e.height.Load()
+	for i := range min(height, signatureSearch) {
+		h, c := e.certified(height - i)
+		if h == nil {
+			break
+		}
+		// A certificate from a peer may have invalid signatures beside those of a quorum.
+		vote := seal.VoteOf(c, h.ValidatorsVersion)
+		if slices.ContainsFunc(c.GetSignatures(), func(s *ledgerv1.ValidatorSignature) bool {
+			return bytes.Equal(s.GetValidator(), e.self[:]) && seal.VerifyVote(e.cfg.Chain, vote, s.Validator, s.Signature)
+		}) {
+			return h
+		}
+	}
+	return nil
+}
+
+// discardVoteLog treats an unreadable vote log as lost.
 func (s *supervisor) discardVoteLog(err error) {
+	s.loseVoteLog(err)
+	s.damaged = true
+}
+
+// loseVoteLog moves the vote log aside, so that later processes do not rely on it either.
+func (s *supervisor) loseVoteLog(cause error) {
 	e := s.e
 	e.role.Store(Observer)
-	if moveErr := moveVoteLogAside(e.cfg.Dir); moveErr != nil {
-		e.failPermanently(errors.Join(err, moveErr))
+	s.lost = true
+	s.awaitNewBlock(e.announced.Load())
+	var err error
+	if record := e.cfg.History.Record; record != nil {
+		err = record()
+	}
+	if err == nil {
+		err = moveVoteLogAside(e.cfg.Dir)
+	}
+	if err != nil {
+		e.failPermanently(errors.Join(cause, err))
 		return
 	}
-	e.log.Error("vote log is unreadable and was moved aside", "err", err)
-	s.minHeight = max(e.height.Load(), e.announced.Load()) + 1
+	e.log.Error("the vote log is unusable and was moved aside", "err", cause)
 }

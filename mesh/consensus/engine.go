@@ -50,6 +50,8 @@ type Status struct {
 	Dropped  uint64 // outgoing frames that the transport refused, usually for a full queue
 	Restarts uint64 // how often the engine has stopped voting since Open
 	Err      error  // cause of the failure, if Role is Failed
+	// Objection is the reason why a member of the validator set only observes, with its remedy. It is empty otherwise.
+	Objection string
 }
 
 // Engine orders transactions together with the other validators, or follows their chain as an
@@ -71,6 +73,8 @@ type Engine struct {
 	running atomic.Pointer[instance] // nil while not voting
 	role    atomic.Value             // holds a Role
 	failure atomic.Pointer[error]
+
+	objection atomic.Value // holds a string; see Status.Objection
 
 	announced atomic.Uint64 // highest height passed to Heard
 	claimed   atomic.Uint64 // a height that a peer claims to have reached; unverified
@@ -225,6 +229,7 @@ func (e *Engine) Status() Status {
 		Role: e.role.Load().(Role), Height: e.height.Load(), Pending: e.pending.size(), Dropped: e.dropped.Load(),
 		Restarts: e.restarts.Load(),
 	}
+	s.Objection, _ = e.objection.Load().(string)
 	if err := e.failure.Load(); err != nil {
 		s.Role, s.Err = Failed, *err
 	}

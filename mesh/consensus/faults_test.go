@@ -134,25 +134,6 @@ func damageVoteLog(t *testing.T, dir string) {
 	}
 }
 
-// TestRestoredValidatorDoesNotStartTheChainAgain checks that a key from a backup, which comes with neither
-// blocks nor votes, does not take its empty chain for a new one.
-func TestRestoredValidatorDoesNotStartTheChainAgain(t *testing.T) {
-	for _, c := range []struct {
-		config Config
-		votes  bool
-	}{{Config{}, true}, {Config{Restored: true}, false}, {Config{Restored: true, FreshLog: true}, true}} {
-		c.config.Dir = t.TempDir()
-		s := &supervisor{e: &Engine{cfg: c.config, log: testLog(0)}}
-		s.checkVoteLog(0)
-		if got := s.minHeight == 0; got != c.votes {
-			t.Errorf("%+v: the validator waits for height %d", c.config, s.minHeight)
-		}
-		if s.checkVoteLog(7); !c.votes && s.minHeight != 8 {
-			t.Errorf("after peers have shown height 7, the validator waits for height %d", s.minHeight)
-		}
-	}
-}
-
 // TestSoleValidatorSurvivesAnUnreadableVoteLogAfterARestore checks that a restore stops mattering once the
 // validator has voted again.
 func TestSoleValidatorSurvivesAnUnreadableVoteLogAfterARestore(t *testing.T) {

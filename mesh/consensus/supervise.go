@@ -36,6 +36,7 @@ type supervisor struct {
 func (e *Engine) run(ctx context.Context) {
 	defer close(e.done)
 	s := &supervisor{e: e}
+	s.own = e.Height() - min(e.Height(), e.cfg.History.Fetched)
 	defer s.stop()
 	ticker := time.NewTicker(e.cfg.Heartbeat / ticksPerHeartbeat)
 	defer ticker.Stop()
@@ -116,7 +117,6 @@ func (s *supervisor) start(ctx context.Context) {
 		return
 	}
 	s.in = in
-	s.restored = false
 	e.running.Store(in)
 	in.wake() // It has missed the transactions and blocks that arrived before it was stored.
 	e.role.Store(Validator)

@@ -82,8 +82,8 @@ func voteLogDir(dir string) string { return filepath.Join(dir, "votes") }
 
 func signedFile(dir string) string { return filepath.Join(voteLogDir(dir), "signed") }
 
-// hasVoteLog reports whether the engine's directory contains a vote log.
-func hasVoteLog(dir string) bool {
+// HasVoteLog reports whether the engine's directory, Config.Dir, contains a vote log.
+func HasVoteLog(dir string) bool {
 	_, err := os.Stat(signedFile(dir))
 	return err == nil || hasOldVoteLog(dir)
 }

@@ -208,6 +208,7 @@ func TestDamagedAccusationFileIsSetAside(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	c := w.config(0)
+	w.must(os.MkdirAll(c.Dir, 0o700))
 	path := filepath.Join(c.Dir, "accusations")
 	if err := os.WriteFile(path, []byte("rot"), 0o600); err != nil {
 		t.Fatal(err)

@@ -26,6 +26,9 @@ type Config struct {
 	// Dir holds the directories chain, votes and download, and the files book (the peer store) and
 	// accusations. It is required.
 	Dir string
+	// VotedFile records that Key has voted. It belongs beside the key and outside Dir, whose loss it reveals. If it
+	// is empty, no record is kept.
+	VotedFile string
 
 	// Mesh configures the peer-to-peer network. Open overwrites Key, Chain and all Ports except
 	// Capacity, and sets Book and Logger if they are empty.
@@ -33,8 +36,8 @@ type Config struct {
 
 	// Heartbeat is how long to wait for a silent leader; see consensus.Config. The default is 3 s.
 	Heartbeat time.Duration
-	// FreshLog lets a validator vote immediately although its vote log is missing. It is safe only
-	// if this key has not voted at the chain's current height; see consensus.Config.
+	// FreshLog lets a validator vote, once it has caught up, although its vote log is missing. It is safe
+	// only if this key has not voted on the next block; see consensus.Config.
 	FreshLog bool
 	// Restored reports that the key comes from a backup, so that it may have voted although Dir is empty.
 	Restored bool

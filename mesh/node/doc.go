@@ -16,6 +16,8 @@
 //	node.go         startup and shutdown
 //	ports.go        callbacks from the mesh and from block sync
 //	supervise.go    catching up, running the engine, and restarting it when it is stuck
+//	survey.go       makes a validator ask its peers before it signs
+//	voted.go        records that the key has voted
 //	submit.go       transactions from this orchestrator and its clients
 //	pool.go         local transactions that are not yet committed
 //	progress.go     notices that pending transactions get into no block

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -64,7 +65,8 @@ func (w *world) config(i int) Config {
 		w.dirs[i] = w.t.TempDir()
 	}
 	c := Config{
-		Key: chaintest.Key(i), Genesis: w.maker.Genesis, Dir: w.dirs[i], Heartbeat: heartbeat, Meet: 2 * time.Second,
+		Key: chaintest.Key(i), Genesis: w.maker.Genesis, Dir: filepath.Join(w.dirs[i], "mesh"), VotedFile: filepath.Join(w.dirs[i], "voted.json"),
+		Heartbeat: heartbeat, Meet: 2 * time.Second,
 		Logger: testLog().With("node", i),
 		Mesh: mesh.Config{
 			Node: fmt.Sprintf("node-%d", i), NoDHT: true, RedialEvery: 100 * time.Millisecond, RedialCap: 500 * time.Millisecond,

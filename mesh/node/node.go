@@ -27,6 +27,10 @@ type Node struct {
 	server *blocksync.Server
 	client *blocksync.Client
 
+	voted       *votedRecord
+	startHeight uint64       // the height of the chain on disk when the node was opened
+	awaiting    atomic.Value // holds a string: the objection of the last survey, while the engine waits for it
+
 	engine       atomic.Pointer[consensus.Engine] // nil before the first start and during a restart
 	highestKnown atomic.Uint64                    // highest block height known to exist
 	sync         atomic.Pointer[Sync]
@@ -48,8 +52,8 @@ type Node struct {
 }
 
 // Open opens the chain, connects to peers, catches up, and starts the engine as a validator or
-// observer. It returns once the engine is running, or after twice Config.Meet, in which case
-// catching up continues in the background.
+// observer. It returns once the engine is running or has to wait for peers, or after twice
+// Config.Meet. Catching up then continues in the background.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -82,7 +86,12 @@ func (n *Node) start() (err error) {
 	if err := durable.Sweep(n.cfg.Dir); err != nil { // The chain's lock excludes other processes.
 		return err
 	}
-	n.highestKnown.Store(n.chain.Height())
+	n.voted, err = openVotedRecord(n.cfg.VotedFile, n.key, n.chain.ID())
+	if err != nil {
+		return err
+	}
+	n.startHeight = n.chain.Height()
+	n.highestKnown.Store(n.startHeight)
 	n.pool = newLocalPool(n.cfg.Waiting, string(n.key))
 	if n.accuser, err = newAccuser(n, filepath.Join(n.cfg.Dir, "accusations")); err != nil {
 		return err
@@ -145,6 +154,9 @@ func (n *Node) Close() error {
 	n.once.Do(func() {
 		n.cancel(ErrClosed)
 		n.work.Wait() // superviseEngine closes the engine before it returns.
+		if n.voted != nil {
+			n.updateVoted()
+		}
 		var errs []error
 		if n.server != nil {
 			errs = append(errs, n.server.Close())

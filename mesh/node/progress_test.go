@@ -14,8 +14,10 @@ func TestLedgerWithoutAQuorumIsReportedAsStalled(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4)
 	w.tune = func(_ int, c *Config) { c.Heartbeat = 300 * time.Millisecond }
-	a, b := w.open(0), w.open(1)
-	w.await("a connection", a.Mesh().HasTransactionPeers)
+	nodes := w.begin(4)
+	a, b := nodes[0], nodes[1]
+	w.close(2)
+	w.close(3)
 	if s := a.Status(); s.Stalled || s.PendingAge != 0 {
 		t.Fatalf("an idle ledger has the status %+v", s)
 	}

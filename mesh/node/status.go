@@ -48,6 +48,10 @@ type Status struct {
 	// per heartbeat. Stalled reports that it has reached 20 heartbeats.
 	PendingAge time.Duration
 	Stalled    bool
+	// NotVoting is the reason why a validator does not vote, with its remedy. Awaited lists the validators whose
+	// upgrade it waits for.
+	NotVoting string
+	Awaited   [][]byte
 }
 
 // Status returns the node's current status.
@@ -60,9 +64,14 @@ func (n *Node) Status() Status {
 	}
 	s.PendingAge = n.progress.age()
 	s.Stalled = s.PendingAge >= stallHeartbeats*n.cfg.Heartbeat
+	s.NotVoting, _ = n.awaiting.Load().(string)
 	if e := n.engine.Load(); e != nil {
 		es := e.Status()
 		s.Role, s.Pending, s.Dropped, s.Restarts, s.Failure = es.Role, es.Pending, es.Dropped, es.Restarts, es.Err
+		s.NotVoting = es.Objection
+		for _, key := range e.Awaited() {
+			s.Awaited = append(s.Awaited, key[:])
+		}
 		if !bytes.Equal(es.Leader[:], make([]byte, len(es.Leader))) {
 			s.Leader = es.Leader[:]
 		}

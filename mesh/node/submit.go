@@ -133,6 +133,7 @@ func (n *Node) resubmitLoop(ctx context.Context) {
 		}
 		n.pool.sweep(n.chain.State(), nil)
 		n.watchProgress()
+		n.updateVoted()
 		if n.isValidator() {
 			n.offerAll(ctx)
 		}

@@ -31,7 +31,7 @@ const (
 func (n *Node) superviseEngine(ctx context.Context) {
 	checks := stuckChecks
 	for ctx.Err() == nil {
-		n.catchUp(ctx)
+		n.joinPeers(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -57,7 +57,7 @@ func (n *Node) superviseEngine(ctx context.Context) {
 	}
 }
 
-// markOpened signals to Open that the engine is running or has failed to start.
+// markOpened signals to Open that the engine is running, has failed to start or has to wait for peers.
 func (n *Node) markOpened() {
 	select {
 	case <-n.opened:
@@ -66,9 +66,11 @@ func (n *Node) markOpened() {
 	}
 }
 
+func (n *Node) votesDir() string { return filepath.Join(n.cfg.Dir, "votes") }
+
 func (n *Node) openEngine() (*consensus.Engine, error) {
 	return consensus.Open(consensus.Config{
-		Chain: n.chain.ID(), Key: n.cfg.Key, Dir: filepath.Join(n.cfg.Dir, "votes"),
+		Chain: n.chain.ID(), Key: n.cfg.Key, Dir: n.votesDir(), History: n.history(),
 		Application: ordered.Application{Chain: n.chain}, Transport: consensus.NewStreams(n.mesh.Host(), n.log), Puller: n.client,
 		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, Restored: n.cfg.Restored, OnEquivocation: n.accuser.reportDoubleVote, OnFailure: n.fail, Log: n.log,
 		OnRoundEquivocation: n.accuser.reportRoundVotes, OnHangupReset: n.cfg.OnHangupReset, SkipUpgradeWait: n.cfg.SkipUpgradeWait,
@@ -124,8 +126,8 @@ func (n *Node) recordSyncResult(err error) {
 	n.sync.Store(&Sync{Phase: Behind, Err: err})
 }
 
-// expectsPeers reports whether a peer could have newer blocks. That is not the case for a sole
-// validator, or for the validators of a chain that has no blocks yet.
+// expectsPeers reports whether catching up should wait for a peer. A sole validator may have none,
+// and neither may the first validator of a new chain. joinPeers keeps both from signing too early.
 func (n *Node) expectsPeers() bool {
 	set := n.chain.Validators().GetValidators()
 	if n.isValidator() && (len(set) == 1 || n.chain.Height() == 0) {
@@ -171,7 +173,7 @@ func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 			n.sync.Store(&Sync{Phase: Current})
 			continue
 		}
-		if n.networkHeight(ctx) <= h {
+		if n.networkHeight(ctx) <= h && !n.followerIsAhead(ctx) {
 			behind = 0
 			continue
 		}
@@ -180,6 +182,13 @@ func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 			return
 		}
 	}
+}
+
+// followerIsAhead reports whether this node is a sole validator that may not vote, and a peer claims to have later
+// blocks. The engine asks only validators, so it would never fetch them.
+func (n *Node) followerIsAhead(ctx context.Context) bool {
+	s := n.Status()
+	return s.Validators == 1 && s.NotVoting != "" && n.surveyPeers(ctx, time.Now()).highest() > s.Height
 }
 
 // networkHeight returns the highest height known to exist, asking peers if necessary. It returns 0

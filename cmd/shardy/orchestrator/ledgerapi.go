@@ -103,7 +103,7 @@ func (l ledgerAPI) Standing() operator.LedgerStatus {
 	s := l.node.Status()
 	c := &operatorv1.ConsensusStatus{
 		Role: string(s.Role), Leader: s.Leader, Pending: uint64(max(s.Pending, s.Waiting)), Restarts: s.Restarts, Key: l.key,
-		PendingSeconds: s.PendingAge.Seconds(), Stalled: s.Stalled,
+		PendingSeconds: s.PendingAge.Seconds(), Stalled: s.Stalled, Awaited: s.Awaited, NotVoting: s.NotVoting,
 	}
 	if s.Failure != nil {
 		c.Failure = s.Failure.Error()

@@ -2,9 +2,7 @@ package orchestrator
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -14,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/cmd/internal/hangup"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/referee"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
@@ -81,6 +78,9 @@ type sharedLedger struct {
 	referee atomic.Pointer[referee.Referee]
 }
 
+// votedFile records that the orchestrator's key has voted. It lies beside that key, and so survives the loss of meshDir.
+const votedFile = "voted.json"
+
 // meshDir returns a path within the mesh's part of the data directory.
 func (l *sharedLedger) meshDir(parts ...string) string {
 	return filepath.Join(append([]string{storage.MeshDir(l.cfg.DataDir)}, parts...)...)
@@ -95,12 +95,13 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	l.node, err = node.Open(ctx, node.Config{
-		Key:     l.storage.key,
-		Genesis: c.Genesis,
-		Dir:     l.meshDir(),
+		Key:       l.storage.key,
+		Genesis:   c.Genesis,
+		Dir:       l.meshDir(),
+		VotedFile: filepath.Join(l.cfg.DataDir, votedFile),
 		Mesh: mesh.Config{
 			Node: l.cfg.Node, Version: l.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
-			MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger,
+			BootstrapURLs: urls, MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger,
 			Ports: mesh.Ports{Capacity: l.lastCapacity, Offer: l.ownOffer},
 		},
 		Attested:        l.attestations.Verify,
@@ -120,9 +121,6 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 		return fmt.Errorf("mesh: %w", err)
 	}
 	l.closers.add(l.node.Close)
-	for _, url := range urls {
-		l.closers.run(func(ctx context.Context) { l.bootstrap(ctx, url) })
-	}
 	return nil
 }
 
@@ -136,44 +134,6 @@ func splitBootstrap(all []string) (addresses, urls []string) {
 		addresses = append(addresses, a)
 	}
 	return addresses, urls
-}
-
-// bootstrap asks another orchestrator's API for mesh addresses, retrying until a connection
-// succeeds. After that, the mesh remembers its peers by itself.
-func (l *sharedLedger) bootstrap(ctx context.Context, url string) {
-	client := &http.Client{Timeout: 10 * time.Second}
-	for wait := 250 * time.Millisecond; ; wait = min(2*wait, 30*time.Second) {
-		err := l.connectVia(ctx, client, url)
-		if err == nil || ctx.Err() != nil {
-			return
-		}
-		if wait > time.Second {
-			l.cfg.Logger.Warn("cannot connect to any peer through this bootstrap address yet", "bootstrap", url, "error", err)
-		}
-		if ctxtime.Sleep(ctx, wait) != nil {
-			return
-		}
-	}
-}
-
-// connectVia fetches mesh addresses from another orchestrator's API and connects to the first
-// reachable one.
-func (l *sharedLedger) connectVia(ctx context.Context, client *http.Client, url string) error {
-	addresses, err := mesh.AskBootstrap(ctx, client, url, l.node.Chain().ID())
-	if err != nil {
-		return err
-	}
-	err = mesh.ErrBootstrap
-	for _, a := range addresses {
-		dial, cancel := context.WithTimeout(ctx, 10*time.Second)
-		cerr := l.node.Mesh().Connect(dial, a)
-		cancel()
-		if cerr == nil {
-			return nil
-		}
-		err = errors.Join(err, cerr)
-	}
-	return err
 }
 
 // capacityInterval is how often the worker capacity advertised to peers is refreshed.

@@ -134,26 +134,24 @@ func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
 	s.Submit(primes, "second", tasks[1:], nil)
 	before := earned(2)
 	s.MustRun("backup", to)
+	s.MustRun("backup", "verify", to)
 	s.Stop()
-	s.Must(os.Rename(filepath.Join(s.Dir, "mesh"), filepath.Join(s.LogDir, "mesh")))
 	s.Must(os.RemoveAll(s.Dir))
 	s.MustRun("restore", to, "--data-dir", s.Dir)
 
 	s.Start()
 	s.Poll("the orchestrator says why it does not vote", func() bool {
-		return strings.Contains(strings.Join(s.Group.LastLines("orchestrator", 100), "\n"), "restored without a vote log")
+		return strings.Contains(strings.Join(s.Group.LastLines("orchestrator", 100), "\n"), "add --mesh-fresh-log")
 	})
 	if r := transfer("--timeout", "2s"); r.Code == 0 {
 		t.Errorf("a block was made: %+v", r)
 	}
 	s.Stop()
 
-	s.Must(os.RemoveAll(filepath.Join(s.Dir, "mesh")))
-	s.Must(os.Rename(filepath.Join(s.LogDir, "mesh"), filepath.Join(s.Dir, "mesh")))
-	s.Must(os.Remove(filepath.Join(s.Dir, "mesh", "settlement")))
+	s.Flags = append(s.Flags, "--mesh-fresh-log")
 	s.Start()
 	if r := transfer(); r.Code != 0 {
-		t.Errorf("with its blocks and votes back, the validator makes no block: %+v", r)
+		t.Errorf("with the backup's blocks, the validator makes no block: %+v", r)
 	}
 	if after := earned(2); after != before || strings.Contains(before, " 0 (") || before == "" {
 		t.Errorf("a worker had %q, and has %q after the restored log was settled", before, after)
