@@ -59,7 +59,7 @@ func startComet(b *ballot) (*comet, error) {
 	executor := sm.NewBlockExecutor(states, logs, app, pool, sm.EmptyEvidencePool{}, blocks)
 	c.state = cmt.NewState(b.e.cfg.cometConfig(wal), genesis, executor, blocks, pool, sm.EmptyEvidencePool{})
 	c.state.SetLogger(logs)
-	c.state.SetPrivValidator(signer{in: b.in, height: b.rounds.height})
+	c.state.SetPrivValidator(signer{in: b.in, height: b.rounds.height, votes: c.state.GetRoundState().Votes})
 	c.reactor = cmt.NewReactor(c.state, false)
 	c.reactor.SetEventBus(c.bus)
 	c.reactor.SetSwitch(&cometSwitch{links: c.links})

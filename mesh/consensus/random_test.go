@@ -83,6 +83,8 @@ func (r *randomNetwork) addTwins() {
 func (r *randomNetwork) addLiar() {
 	r.addTwins()
 	r.lies = true
+	r.players[0].forgetful = true
+	r.players[r.twin].forgetful = true
 	if r.faults.IntN(3) == 0 {
 		r.players[r.twin].wrap = func(t *toy) Application { return wrongState{t} }
 	}

@@ -1,9 +1,12 @@
 package consensus
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"errors"
+	"fmt"
 
+	cmttypes "github.com/cometbft/cometbft/consensus/types"
 	"github.com/cometbft/cometbft/crypto"
 	cmted25519 "github.com/cometbft/cometbft/crypto/ed25519"
 	typespb "github.com/cometbft/cometbft/proto/tendermint/types"
@@ -14,6 +17,7 @@ import (
 type signer struct {
 	in     *instance
 	height int64
+	votes  *cmttypes.HeightVoteSet // the votes that CometBFT has counted
 }
 
 func (s signer) GetPubKey() (crypto.PubKey, error) { return cmted25519.PubKey(s.in.e.self[:]), nil }
@@ -34,23 +38,37 @@ func (s signer) SignVote(chain string, v *typespb.Vote) error {
 	signed.Timestamp = epoch
 	text := types.VoteSignBytes(chain, &signed)
 	signed.Signature = ed25519.Sign(s.in.e.cfg.Key, text)
-	encoded, err := signed.Marshal()
-	if err != nil {
-		return err
+	if last, _ := s.in.votes.signedAt(uint64(v.Height)); breaksLock(v, last.Lock, s.votes) {
+		s.in.fail(fmt.Errorf("%w: the WAL lacks the lock of round %d", errDamaged, last.Lock.Round))
 	}
 	kind := stepPrevote
 	if v.Type == typespb.PrecommitType {
 		kind = stepPrecommit
 	}
-	if err := s.record(v.Height, v.Round, kind, text, encoded); err != nil {
+	if err := s.record(v.Height, v.Round, kind, text, &signed); err != nil {
 		return err
 	}
 	*v = signed
 	return nil
 }
 
+// breaksLock reports whether v is a prevote against a locked block, although no later round has had
+// a majority of prevotes against that block. Agreement rests on this rule. CometBFT keeps it, unless a
+// replay of its WAL has gone wrong.
+func breaksLock(v *typespb.Vote, l lock, votes *cmttypes.HeightVoteSet) bool {
+	if v.Type != typespb.PrevoteType || l == (lock{}) || v.Round <= l.Round || bytes.Equal(v.BlockID.Hash, l.Block[:]) {
+		return false
+	}
+	for round := l.Round + 1; round <= v.Round; round++ {
+		if id, ok := votes.Prevotes(round).TwoThirdsMajority(); ok && !bytes.Equal(id.Hash, l.Block[:]) {
+			return false
+		}
+	}
+	return true
+}
+
 // record returns nil if the signature may be released. Refusals are normal while CometBFT replays its WAL.
-func (s signer) record(height int64, round int32, kind stepKind, text, vote []byte) error {
+func (s signer) record(height int64, round int32, kind stepKind, text []byte, vote *typespb.Vote) error {
 	if height != s.height || s.in.ended() {
 		return ErrClosed
 	}

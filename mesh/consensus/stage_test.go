@@ -59,12 +59,13 @@ type rule func(from, to int, f frame) []frame
 
 // player is one process. Two players have the same key if that key runs twice.
 type player struct {
-	number int
-	seed   int // of its key
-	key    Key
-	dir    string
-	faulty bool
-	wrap   func(*toy) Application // if set, replaces the ledger as the Application
+	number    int
+	seed      int // of its key
+	key       Key
+	dir       string
+	faulty    bool
+	forgetful bool                   // it discards its vote log at every start
+	wrap      func(*toy) Application // if set, replaces the ledger as the Application
 
 	// The stage's lock guards these fields, which only the test's goroutine changes.
 	end    *stageEnd // nil while the player is down
@@ -156,6 +157,9 @@ func (s *stage) boot(except ...int) {
 }
 
 func (s *stage) start(p *player) {
+	if p.forgetful {
+		s.must(os.RemoveAll(voteLogDir(p.dir)))
+	}
 	ledger, err := openToy(p.dir, p.key, s.genesis)
 	s.must(err)
 	var app Application = ledger
@@ -165,6 +169,7 @@ func (s *stage) start(p *player) {
 	end := &stageEnd{s: s, p: p, queues: map[int]chan timedFrame{}, done: make(chan struct{})}
 	engine, err := Open(Config{
 		Chain: toyChain, Key: testKey(p.seed), Dir: p.dir, Application: app, Transport: end, Puller: stagePuller{s: s, p: p},
+		FreshLog:            p.forgetful,
 		SkipUpgradeWait:     s.skipWait,
 		Log:                 testLog(p.number),
 		OnEquivocation:      func(e *ledgerv1.VotePair) { s.accuse(Key(e.Validator), nil) },

@@ -66,6 +66,13 @@ type signedState struct {
 	Step     step
 	Digest   [sha256.Size]byte // of the signed text
 	WALBytes int64             // the length of the WAL on which the signature depends
+	Lock     lock
+}
+
+// lock is the last block that a key has precommitted at a height. Its zero value means none.
+type lock struct {
+	Round int32
+	Block [sha256.Size]byte // the hash of CometBFT's block
 }
 
 // voteLog is an open vote log. It is safe for concurrent use.
@@ -166,8 +173,9 @@ func (l *voteLog) store(s signedState, vote []byte) error {
 }
 
 // record durably notes that the key signs text in a step. It returns errConflict for an earlier
-// step than the last one, and for another text in the same step.
-func (l *voteLog) record(at step, text, vote []byte) error {
+// step than the last one, and for another text in the same step. If the step is a vote in a round,
+// vote is that vote with its signature, and otherwise nil.
+func (l *voteLog) record(at step, text []byte, vote *typespb.Vote) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next := signedState{Step: at, Digest: sha256.Sum256(text)}
@@ -183,7 +191,20 @@ func (l *voteLog) record(at step, text, vote []byte) error {
 			return err
 		}
 	}
-	return l.store(next, vote)
+	if at.Height == l.last.Step.Height {
+		next.Lock = l.last.Lock
+	}
+	if vote == nil {
+		return l.store(next, nil)
+	}
+	if at.Kind == stepPrecommit && len(vote.BlockID.Hash) == sha256.Size {
+		next.Lock = lock{Round: at.Round, Block: [sha256.Size]byte(vote.BlockID.Hash)}
+	}
+	encoded, err := vote.Marshal()
+	if err != nil {
+		return err
+	}
+	return l.store(next, encoded)
 }
 
 // signedAt returns the last signature and its vote if they belong to a height, and otherwise zero values.

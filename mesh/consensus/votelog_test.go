@@ -1,10 +1,15 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"testing"
+
+	cmttypes "github.com/cometbft/cometbft/consensus/types"
+	typespb "github.com/cometbft/cometbft/proto/tendermint/types"
+	"github.com/cometbft/cometbft/types"
 )
 
 // TestVoteLogRefusesToSignTwice checks the rule for signatures across a restart, in a directory whose
@@ -63,4 +68,35 @@ func FuzzVoteLog(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+// TestSignerKeepsTheLock checks that a key which has precommitted a block prevotes against it only after
+// a later majority, even if CometBFT has forgotten the lock.
+func TestSignerKeepsTheLock(t *testing.T) {
+	r, dir := testRounds(t), t.TempDir()
+	votes := cmttypes.NewHeightVoteSet(r.id, r.height, r.validators)
+	sign := func(kind typespb.SignedMsgType, round int32, block string) error {
+		log, err := openVoteLog(dir, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		in := &instance{e: &Engine{cfg: Config{Key: testKey(0)}}, votes: log}
+		in.ctx, in.cancel = context.WithCancel(t.Context())
+		v := r.vote(0, blockID(block), func(v *types.Vote) { v.Type = kind; v.Round = round })
+		return signer{in: in, height: r.height, votes: votes}.SignVote(r.id, v.Vote.ToProto())
+	}
+	if err := errors.Join(sign(typespb.PrecommitType, 0, "x"), sign(typespb.PrevoteType, 1, "x")); err != nil {
+		t.Fatal(err)
+	}
+	if sign(typespb.PrevoteType, 2, "y") == nil {
+		t.Error("the key has prevoted against its lock")
+	}
+	for seed := 1; seed < 4; seed++ {
+		if _, err := votes.AddVote(r.vote(seed, blockID("y"), func(v *types.Vote) { v.Round = 1 }).Vote, "peer", false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := sign(typespb.PrevoteType, 2, "y"); err != nil {
+		t.Errorf("after a majority for another block: %v", err)
+	}
 }
