@@ -25,6 +25,9 @@ type Config struct {
 	Node string
 	// Key signs receipts. Workers receive its public half as server_key. Required.
 	Key ed25519.PrivateKey
+	// RestoredUs is the time of the log's last restore from a backup in Unix microseconds, or 0.
+	// Receipts state it.
+	RestoredUs int64
 	// GroupKey is the HMAC key for the hashes that replace addresses and owners in events. It must
 	// have at least 16 bytes, be the same on all members, and be kept for as long as the log.
 	// Required.

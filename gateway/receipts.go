@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/verification/attest"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -44,7 +45,7 @@ func (b *receiptBatch) free() {
 
 // signReceipt returns the signed receipt for a batch and frees the batch.
 func (g *Gateway) signReceipt(worker []byte, b *receiptBatch, at time.Time) *workerv1.FromOrchestrator {
-	m := proof.SignRecorded(g.cfg.Key, worker, at.UnixMicro(), b.buf.b[:b.size])
+	m := proof.SignRecorded(g.cfg.Key, worker, at.UnixMicro(), attest.AppendRestored(b.buf.b[:b.size], g.cfg.RestoredUs))
 	b.free()
 	g.count.receipts.Add(1)
 	return &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Receipts{Receipts: m}}

@@ -18,7 +18,6 @@ const (
 	oldEvidence  = ledgerv1.ReceiptCode_RECEIPT_CODE_OLD_EVIDENCE
 	seenEvidence = ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN
 	notApproved  = ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_APPROVED
-	wrongVersion = ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION
 	contradicts  = ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS
 )
 

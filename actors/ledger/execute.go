@@ -170,6 +170,10 @@ func (d *draft) executeAction(sender []byte, a *ledgerv1.Action) *refusal {
 		return d.changeValidators(k.ValidatorSet)
 	case *ledgerv1.Action_VoidSlash:
 		return d.void(k.VoidSlash)
+	case *ledgerv1.Action_RangeSettlement:
+		return d.settleRange(sender, k.RangeSettlement)
+	case *ledgerv1.Action_Acknowledgement:
+		return d.acknowledge(sender, k.Acknowledgement)
 	case *ledgerv1.Action_RulesChange:
 		return d.changeRules(k.RulesChange)
 	}

@@ -26,6 +26,9 @@
 //   - State changes that are scheduled for a later height, such as refunds, are stored in pages. A
 //     block runs at most MaxDuePages pages and leaves the rest to the next block, so that an
 //     attacker cannot make one block expensive by scheduling everything for it.
+//   - A range settlement carries no attestations, so the validators do not check that its payees have
+//     worked. The sender spends its own money, and its verdicts are evidence against it (see package
+//     claim). A slash still requires a settlement of its job alone, with the attestations.
 //   - A validator cannot unstake below the minimum stake until it has left the validator set.
 package ledger
 
@@ -136,9 +139,9 @@ func (s State) Escrow(owner []byte, job string) *ledgerv1.Escrow {
 }
 
 // Settled returns the record of an orchestrator's settlement of a job, or nil if there is none or
-// it has expired.
+// it has expired. A job that was paid in a range has no record.
 func (s State) Settled(orchestrator []byte, job string) *ledgerv1.Settled {
-	return lookup[ledgerv1.Settled](s, seal.SettledKey(orchestrator, job))
+	return decodeSettled(s.trie.Get(seal.SettledKey(orchestrator, job)))
 }
 
 // Penalty returns a penalty that is still frozen (open to appeal), or nil.

@@ -56,6 +56,18 @@ func nextReputation(ppm uint64, right bool) uint64 {
 	return ppm - ppm/32
 }
 
+// raiseReputation returns a reputation after some correct results. It stops changing after at most 350.
+func raiseReputation(ppm, results uint64) uint64 {
+	for ; results > 0; results-- {
+		next := nextReputation(ppm, true)
+		if next == ppm {
+			break
+		}
+		ppm = next
+	}
+	return ppm
+}
+
 // reward returns the payment for one replica: floor(price * (1 + bonus*stake/(stake+half))), where
 // the factor is rounded down to parts per million. stake and half are each at most MaxSupply, so
 // their sum cannot overflow.

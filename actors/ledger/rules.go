@@ -40,7 +40,10 @@ func (d *draft) rules() Rules { return d.base.rules }
 // action, field and kind of evidence that RulesPerJob lacks MUST be listed here.
 func rulesOf(a *ledgerv1.Action) Rules {
 	switch a.GetKind().(type) {
-	case *ledgerv1.Action_RulesChange:
+	case *ledgerv1.Action_RulesChange, *ledgerv1.Action_RangeSettlement, *ledgerv1.Action_Acknowledgement:
+		return RulesPerWorker
+	}
+	if a.GetJobEscrow().GetListed() || a.GetTaskVerified().GetSequence() != 0 {
 		return RulesPerWorker
 	}
 	if a.GetEquivocation().GetRoundVotes() != nil {
@@ -75,7 +78,7 @@ func (d *draft) changeRules(t *ledgerv1.RulesChange) *refusal {
 		return refuse(badEvidence, "%v", err) // Unreachable after Check.
 	}
 	if Rules(b.Version) <= d.rules() {
-		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION, "the rules already have version %d", d.rules())
+		return refuse(wrongVersion, "the rules already have version %d", d.rules())
 	}
 	// The validators are those that Admits has counted, whatever else the block contains.
 	if r := checkQuorum(d.base.validators, t.Approvals); r != nil {

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"bytes"
+	"iter"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
@@ -15,7 +16,7 @@ func (d *draft) escrow(sender []byte, e *ledgerv1.JobEscrow) *refusal {
 	trieKey := seal.EscrowKey(sender, e.Job)
 	a := d.account(sender)
 	switch {
-	case d.get(seal.SettledKey(sender, e.Job)) != nil:
+	case d.settled(sender, e.Job) != nil:
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED, "job %s", e.Job)
 	case d.get(trieKey) != nil:
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ESCROW_EXISTS, "job %s", e.Job)
@@ -25,8 +26,42 @@ func (d *draft) escrow(sender []byte, e *ledgerv1.JobEscrow) *refusal {
 		return refuse(overflow, "escrows")
 	}
 	a.Balance -= e.Amount
-	d.set(trieKey, encode(&ledgerv1.Escrow{Amount: e.Amount, Opened: d.height}))
+	locked := &ledgerv1.Escrow{Amount: e.Amount, Opened: d.height}
+	if e.Listed {
+		locked.Owner = sender
+		locked.Job = e.Job
+	}
+	d.set(trieKey, encode(locked))
 	return nil
+}
+
+// ListedEscrows yields the jobs for which owner has an escrow that was opened with JobEscrow.listed. It
+// scans the whole state.
+func (s State) ListedEscrows(owner []byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for trieKey, v := range s.trie.All(Hash{}) {
+			if !bytes.Contains(v, owner) {
+				continue
+			}
+			job := decode(v, new(ledgerv1.Escrow)).Job
+			if seal.EscrowKey(owner, job) == trieKey && !yield(job) {
+				return
+			}
+		}
+	}
+}
+
+// settled returns the record of the sender's settlement of a job, or nil.
+func (d *draft) settled(sender []byte, job string) *ledgerv1.Settled {
+	return decodeSettled(d.get(seal.SettledKey(sender, job)))
+}
+
+// decodeSettled returns nil for an absent entry and for an acknowledgement.
+func decodeSettled(value []byte) *ledgerv1.Settled {
+	if value == nil || bytes.Equal(value, acknowledgement) {
+		return nil
+	}
+	return decode(value, new(ledgerv1.Settled))
 }
 
 func (d *draft) refund(sender []byte, r *ledgerv1.Refund) *refusal {
@@ -68,8 +103,11 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	if d.account(sender).Tombstoned {
 		return refuse(forbidden, "the key has equivocated")
 	}
-	if d.get(seal.SettledKey(sender, job)) != nil {
+	if d.settled(sender, job) != nil {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED, "job %s", job)
+	}
+	if sequence := d.cursor(sender).Sequence; t.Sequence != sequence {
+		return refuse(wrongVersion, "the sender knows %d of its %d range settlements", t.Sequence, sequence)
 	}
 	v := d.get(seal.EscrowKey(sender, job))
 	if v == nil {
@@ -86,7 +124,9 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	if total > e.Amount {
 		return refuse(insufficientBalance, "%d to pay, %d in escrow", total, e.Amount)
 	}
-	d.pay(sender, t.Decision, rewards)
+	for i, result := range t.Decision.Agreeing {
+		d.payWorker(sender, result.Worker, &d.tx.totals.escrows, rewards[i], 1)
+	}
 	move(&d.tx.totals.escrows, &d.tx.totals.balances, e.Amount-total)
 	credit(d.account(sender), e.Amount-total)
 	d.set(seal.EscrowKey(sender, job), nil)
@@ -144,13 +184,8 @@ func containsWorker(results []*ledgerv1.Result, worker []byte) bool {
 func (d *draft) rewards(t *ledgerv1.Settlement) (each []uint64, total uint64, refused *refusal) {
 	each = make([]uint64, len(t.Decision.Agreeing))
 	for i, r := range t.Decision.Agreeing {
-		a := d.account(r.Worker)
-		bonus := d.params.StakeBonusPpm
-		if jailed(a) {
-			bonus = 0
-		}
-		earned, ok := reward(t.Price, a.Stake, bonus, d.params.StakeHalf)
-		if !ok || earned > MaxSupply {
+		earned, ok := rewardOf(d.params, d.account(r.Worker), t.Price)
+		if !ok {
 			return nil, 0, refuse(overflow, "reward of %x", r.Worker)
 		}
 		if total += earned; total > MaxSupply {
@@ -161,21 +196,30 @@ func (d *draft) rewards(t *ledgerv1.Settlement) (each []uint64, total uint64, re
 	return each, total, nil
 }
 
-// pay moves the rewards from escrow to the workers, less the treasury's share. The escrow must
-// cover them.
-func (d *draft) pay(sender []byte, dec *ledgerv1.Decision, rewards []uint64) {
-	fromValidator := light.Member(d.tx.validators, sender)
-	for i, r := range dec.Agreeing {
-		a := d.account(r.Worker)
-		cut := applyPPM(rewards[i], d.params.TreasuryPpm)
-		net := rewards[i] - cut
-		move(&d.tx.totals.escrows, &d.tx.totals.treasury, cut)
-		move(&d.tx.totals.escrows, &d.tx.totals.balances, net)
-		credit(a, net)
-		addSaturating(&a.Earned, net)
-		addSaturating(&a.Settled, 1)
-		if fromValidator {
-			a.ReputationPpm = nextReputation(a.ReputationPpm, true)
-		}
+// rewardOf returns price with the bonus for the worker's stake. It returns false if that exceeds
+// MaxSupply.
+func rewardOf(p *ledgerv1.Params, worker *ledgerv1.Account, price uint64) (uint64, bool) {
+	bonus := p.StakeBonusPpm
+	if jailed(worker) {
+		bonus = 0
 	}
+	earned, ok := reward(price, worker.Stake, bonus, p.StakeHalf)
+	return earned, ok && earned <= MaxSupply
+}
+
+// payWorker pays the reward for some results, less the treasury's share, and returns the amount that
+// the worker gets. The total at from MUST cover the reward.
+func (d *draft) payWorker(sender, worker []byte, from *uint64, reward, results uint64) (net uint64) {
+	a := d.account(worker)
+	cut := applyPPM(reward, d.params.TreasuryPpm)
+	net = reward - cut
+	move(from, &d.tx.totals.treasury, cut)
+	move(from, &d.tx.totals.balances, net)
+	credit(a, net)
+	addSaturating(&a.Earned, net)
+	addSaturating(&a.Settled, results)
+	if light.Member(d.tx.validators, sender) {
+		a.ReputationPpm = raiseReputation(a.ReputationPpm, results)
+	}
+	return net
 }

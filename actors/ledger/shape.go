@@ -59,6 +59,10 @@ func checkShape(a *ledgerv1.Action) error {
 	case *ledgerv1.Action_VoidSlash:
 		_, err := parseSlashVoid(k.VoidSlash)
 		return firstError(checkApprovalsShape(k.VoidSlash.GetApprovals()), err)
+	case *ledgerv1.Action_RangeSettlement:
+		return checkRangeShape(k.RangeSettlement)
+	case *ledgerv1.Action_Acknowledgement:
+		return checkAcknowledgementShape(k.Acknowledgement)
 	case *ledgerv1.Action_RulesChange:
 		_, err := parseRulesChange(k.RulesChange)
 		return firstError(checkApprovalsShape(k.RulesChange.GetApprovals()), err)

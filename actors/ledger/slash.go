@@ -61,11 +61,10 @@ func (d *draft) checkMaySlash(sender []byte) *refusal {
 // checkSlashEvidence returns a refusal unless the decision proves that the contradicted workers
 // were wrong.
 func (d *draft) checkSlashEvidence(sender []byte, dec *ledgerv1.Decision) *refusal {
-	v := d.get(seal.SettledKey(sender, dec.Job))
-	if v == nil {
+	settled := d.settled(sender, dec.Job)
+	if settled == nil {
 		return refuse(badEvidence, "the sender has not settled job %s", dec.Job)
 	}
-	settled := decode(v, new(ledgerv1.Settled))
 	switch {
 	case !bytes.Equal(settled.Checksum, dec.Checksum):
 		return refuse(badEvidence, "job %s was settled with another checksum", dec.Job)

@@ -32,7 +32,7 @@ func (d *draft) changeValidators(t *ledgerv1.ValidatorChange) *refusal {
 	}
 	current := d.tx.validators
 	if b.Version != current.Version+1 {
-		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION, "version %d after %d", b.Version, current.Version)
+		return refuse(wrongVersion, "version %d after %d", b.Version, current.Version)
 	}
 	if r := checkQuorum(current, t.Approvals); r != nil {
 		return r

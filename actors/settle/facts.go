@@ -21,15 +21,22 @@ var Types = []string{
 	"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled",
 	"AssignmentDispatched", "ResultReturned",
 	"PipelineSubmitted", "PipelineResumed", "WorkersDistrusted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled",
+	"DeploymentRestored",
 }
+
+// noVerdict is the reason of a refund for a job that is not a dead letter.
+const noVerdict = eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM
 
 // Hear applies a fact that the event log holds at position at in the given stream, and queues the
 // ledger operations that follow from it. It ignores positions that it has already processed.
 func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
-	if uint64(at) <= s.state.Position {
+	if !s.advance(at, stream, fact) {
 		return
 	}
-	s.state.Position = uint64(at)
+	if f, ok := fact.(*eventv1.DeploymentRestored); ok {
+		s.onRestored(f)
+		return
+	}
 	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
 		s.applyJobFact(id, fact)
 		return
@@ -45,12 +52,37 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	}
 }
 
+// Pass advances the Settler's position over a fact that must cause no operation.
+func (s *Settler) Pass(at events.Position, stream string, fact events.Fact) {
+	s.advance(at, stream, fact)
+}
+
+// advance moves the position to a fact, and returns false if it has been there before.
+func (s *Settler) advance(at events.Position, stream string, fact events.Fact) bool {
+	if uint64(at) <= s.state.Position {
+		return false
+	}
+	s.endReplay(uint64(at) - 1)
+	s.state.Position = uint64(at)
+	s.noteProgress(stream, fact)
+	return true
+}
+
 // Skip advances the Settler's log position to the given one without applying any fact, for example
 // to pass over records of other types than [Types].
-func (s *Settler) Skip(to events.Position) { s.state.Position = max(s.state.Position, uint64(to)) }
+func (s *Settler) Skip(to events.Position) {
+	s.state.Position = max(s.state.Position, uint64(to))
+	s.endReplay(s.state.Position)
+}
 
 // Relocate sets the position to that of the last applied fact in a copy of the log.
-func (s *Settler) Relocate(to events.Position) { s.state.Position = uint64(to) }
+func (s *Settler) Relocate(to events.Position) {
+	s.state.Position = uint64(to)
+	if s.state.Ranges.GetReplay() != nil {
+		s.state.Ranges = nil // The cursor's position is no longer known, so Observe rejects this state.
+		clear(s.payees)
+	}
+}
 
 func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
@@ -69,12 +101,14 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 		delete(s.jobs, id)
 		s.onVerdict(j, f)
 	case *eventv1.JobDeadLettered:
+		j.Dead = true
 		s.requestRefund(j, f.Reason)
 	case *eventv1.JobRequeued:
 		j.Round, j.FirstSlot, j.Slots = f.Round, f.FirstSlot, nil
+		j.Dead = false
 	case *eventv1.JobDiscarded, *eventv1.JobCancelled:
 		delete(s.jobs, id)
-		s.requestRefund(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
+		s.requestRefund(j, noVerdict)
 	}
 }
 
@@ -91,7 +125,7 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	if !pays || spec.GetPool() != "" || s.jobs[id] != nil || len(spec.GetModule()) != sha256.Size || !ok {
 		return
 	}
-	j := &ledgerv1.PendingJob{Id: id, Round: 1, Module: spec.Module, Input: input[:]}
+	j := &ledgerv1.PendingJob{Id: id, Round: 1, Module: spec.Module, Input: input[:], Interrupted: s.interrupted(spec.Pipeline)}
 	s.jobs[id] = j
 	if spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED {
 		// The job gets no escrow ahead. The escrows of a long pipeline would accumulate until they had
@@ -99,16 +133,28 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 		j.Pipeline = spec.Pipeline
 		return
 	}
-	if s.config.Ahead {
-		j.Escrowed = true
-		replicas := max(f.GetPolicy().GetMaxReplicas(), f.GetPolicy().GetRedundancy(), 1)
-		j.EscrowedReplicas = replicas
+	// A job that the cursor has passed may have been paid in a range, so it gets no new escrow.
+	exists := s.escrowed(id)
+	if !exists && (!s.config.Ahead || s.state.Ranges.GetReplay() != nil) {
+		return
+	}
+	j.Escrowed = true
+	j.EscrowedReplicas = max(f.GetPolicy().GetMaxReplicas(), f.GetPolicy().GetRedundancy(), 1)
+	if !exists {
 		s.queue(&ledgerv1.Deed{
 			Kind: ledgerv1.DeedKind_DEED_KIND_ESCROW, Job: id, Round: 1,
-			Escrow: s.escrowAmount(s.config.Prices.Price(spec.FuelLimit), int(replicas)),
+			Escrow: s.escrowAmount(s.config.Prices.Price(spec.FuelLimit), int(j.EscrowedReplicas)),
 		})
 	}
 }
+
+// escrowed reports whether the ledger is known to have an escrow for a job.
+func (s *Settler) escrowed(job string) bool {
+	return s.config.Escrowed != nil && s.config.Escrowed(job)
+}
+
+// settled reports whether the ledger is known to have paid a job alone.
+func (s *Settler) settled(job string) bool { return s.config.Settled != nil && s.config.Settled(job) }
 
 // requestRefund queues a refund of the job's escrow, at most once.
 func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterReason) {

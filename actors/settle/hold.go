@@ -30,17 +30,21 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 	p := s.pipelines[id]
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
+		s.trackSinceRestore(id, true)
 		if f.GetSpec().GetSample().GetMaxWrongPerMillion() > 0 {
 			s.trackPipeline(id).Ended = false
 		}
 	case *eventv1.PipelineResumed:
 		// The fact does not say whether the pipeline has a bound. Without one, nothing will be held.
-		s.trackPipeline(id).Ended = false
+		p = s.trackPipeline(id)
+		p.Ended = false
+		p.Resumptions++
 	case *eventv1.WorkersDistrusted:
 		if p != nil {
 			distrust(p, f.Workers)
 		}
 	case *eventv1.PipelineCompleted, *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
+		s.trackSinceRestore(id, false)
 		if p != nil {
 			p.Ended = true
 			s.forgetPipelines()

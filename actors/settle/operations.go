@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
+	"iter"
 	"math/bits"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -47,7 +49,19 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	}
 	slash := slashFor(j, f, d)
 	d.Agreeing = withOutrankedResults(j, f, d.Agreeing)
-	pay := &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_PAY, Job: j.Id, Round: j.Round, Decision: d, Price: s.config.Prices.Price(f.Fuel)}
+	offer.SetRestoredUs(d, s.state.RestoredUs)
+	partlyPaid := removePaid(j, d)
+	if partlyPaid {
+		slash = nil // It would need a settlement of the job alone, with all agreeing results.
+	}
+	if len(d.Agreeing) == 0 {
+		s.state.Paid++
+		return
+	}
+	pay := &ledgerv1.Deed{
+		Kind: ledgerv1.DeedKind_DEED_KIND_PAY, Job: j.Id, Round: j.Round, Decision: d, Price: s.config.Prices.Price(f.Fuel),
+		Interrupted: j.Interrupted, PartlyPaid: partlyPaid,
+	}
 	if j.Pipeline != "" {
 		pay.Then = slash
 		s.hold(j.Pipeline, pay)
@@ -56,7 +70,29 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	if !j.Escrowed {
 		pay.Escrow = s.escrowAmount(pay.Price, len(d.Agreeing))
 	}
-	s.queue(pay)
+	s.pay(pay, slash)
+}
+
+// pay makes a payment that has become due, and schedules its slash, which may be nil.
+func (s *Settler) pay(pay, slash *ledgerv1.Deed) {
+	escrowed := pay.Escrow == 0
+	switch {
+	case s.payRecomputed(pay):
+	case s.covered() && !escrowed:
+		s.state.Paid++
+		if !s.settled(pay.Job) {
+			return // The ledger would refuse the slash.
+		}
+	case s.canAddVerdict() && !escrowed && slash == nil && !s.settled(pay.Job):
+		s.addVerdict(pay)
+	default:
+		// A worker may hold a receipt for a result that a restore has lost. Earlier releases do not
+		// know the time of the restore, but accuse nobody if the payment has this flag.
+		if pay.Interrupted {
+			offer.Forfeit.Set(pay.Decision)
+		}
+		s.queue(pay)
+	}
 	if slash != nil {
 		s.scheduleSlash(slash)
 	}
@@ -95,6 +131,7 @@ func (s *Settler) onCorrection(job string) {
 		return d.Job == job && (d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_SLASH)
 	}
 	s.noteCorrection(job)
+	s.removeVerdict(job)
 	s.state.Doubts = slices.DeleteFunc(s.state.Doubts, of)
 	for _, t := range s.state.Sent {
 		if i := slices.IndexFunc(t.Deeds, of); i >= 0 {
@@ -121,7 +158,7 @@ func (s *Settler) markWithdrawn(d *ledgerv1.Deed) {
 // markUnpaid counts a verdict that the ledger cannot pay and requests a refund of its escrow.
 func (s *Settler) markUnpaid(j *ledgerv1.PendingJob) {
 	s.state.Unpaid++
-	s.requestRefund(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
+	s.requestRefund(j, noVerdict)
 }
 
 // slashFor returns the slash operation for a verdict, or nil if no worker can be slashed.
@@ -169,18 +206,33 @@ func (s *Settler) escrowPending(job string) bool {
 	return s.findPending(func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && d.Job == job }) != nil
 }
 
-// findPending returns a matching operation that is not yet in a block, or nil. It searches the
-// queue, and then each in-flight transaction, newest first.
+// findPending returns the first operation of s.pending that matches, or nil.
 func (s *Settler) findPending(matches func(*ledgerv1.Deed) bool) *ledgerv1.Deed {
-	if i := slices.IndexFunc(s.state.Queue, matches); i >= 0 {
-		return s.state.Queue[i]
-	}
-	for _, t := range slices.Backward(s.state.Sent) {
-		if i := slices.IndexFunc(t.Deeds, matches); i >= 0 {
-			return t.Deeds[i]
+	for d := range s.pending() {
+		if matches(d) {
+			return d
 		}
 	}
 	return nil
+}
+
+// pending yields the operations that are not yet in a block: those in the queue, and then those of
+// each in-flight transaction, newest first.
+func (s *Settler) pending() iter.Seq[*ledgerv1.Deed] {
+	return func(yield func(*ledgerv1.Deed) bool) {
+		for _, d := range s.state.Queue {
+			if !yield(d) {
+				return
+			}
+		}
+		for _, t := range slices.Backward(s.state.Sent) {
+			for _, d := range t.Deeds {
+				if !yield(d) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // attestedResults returns the attested results of the given slots whose checksum satisfies fits, at
@@ -258,13 +310,22 @@ func (s *Settler) Anchor(checkpoint []byte) {
 }
 
 // actions returns the ledger actions that carry out an operation.
-func actions(d *ledgerv1.Deed) []*ledgerv1.Action {
+func (s *Settler) actions(d *ledgerv1.Deed) []*ledgerv1.Action {
 	lock := &ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: d.Escrow}}}
 	switch d.Kind {
 	case ledgerv1.DeedKind_DEED_KIND_ESCROW:
+		lock.GetJobEscrow().Listed = s.PaysRanges()
 		return []*ledgerv1.Action{lock}
+	case ledgerv1.DeedKind_DEED_KIND_RANGE:
+		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_RangeSettlement{RangeSettlement: d.Part}}}
+	case ledgerv1.DeedKind_DEED_KIND_ACKNOWLEDGE:
+		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_Acknowledgement{Acknowledgement: d.Acknowledgement}}}
+	case ledgerv1.DeedKind_DEED_KIND_TRANSFER:
+		return transferActions(d)
 	case ledgerv1.DeedKind_DEED_KIND_PAY:
-		pay := &ledgerv1.Action{Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{Decision: d.Decision, Price: d.Price}}}
+		pay := &ledgerv1.Action{Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{
+			Decision: d.Decision, Price: d.Price, Sequence: s.state.Ranges.GetCursor().GetSequence(),
+		}}}
 		if d.Escrow > 0 {
 			return []*ledgerv1.Action{lock, pay}
 		}

@@ -24,6 +24,13 @@ func (s *Settler) Releasable() bool {
 	return slices.ContainsFunc(s.state.Pipelines, paymentsDue) && s.queuedReleased() < maxReleased
 }
 
+// Releasing reports whether payments have to be released before the next fact. A cursor says that all
+// payments up to a fact were made, so with ranges they must become due with the same fact whenever
+// the log is read.
+func (s *Settler) Releasing() bool {
+	return s.PaysRanges() && slices.ContainsFunc(s.state.Pipelines, paymentsDue)
+}
+
 func (s *Settler) queuedReleased() (n int) {
 	for _, d := range s.state.Queue {
 		if d.Released {
@@ -64,6 +71,7 @@ func (s *Settler) Release(read func(name [32]byte) ([]byte, error)) (used [][32]
 	}
 	s.state.Pipelines = append(waiting, served...)
 	s.forgetPipelines()
+	s.endReplay(s.state.Position)
 	return used, failure
 }
 
@@ -113,15 +121,14 @@ func (s *Settler) releasePayment(p *ledgerv1.HeldPipeline, pay *ledgerv1.Deed, c
 	pay.Then = nil
 	pay.Released = true
 	pay.Escrow = s.escrowAmount(pay.Price, len(d.Agreeing))
-	s.queue(pay)
-	if slash == nil {
-		return
+	if slash != nil {
+		// A distrusted worker neither counts as a witness nor receives a share of the penalty.
+		removeDistrusted(p, slash.Decision)
+		if !slashable(slash.Decision) {
+			slash = nil
+		}
 	}
-	// A distrusted worker neither counts as a witness nor receives a share of the penalty.
-	removeDistrusted(p, slash.Decision)
-	if slashable(slash.Decision) {
-		s.scheduleSlash(slash)
-	}
+	s.pay(pay, slash)
 }
 
 // removeDistrusted removes the workers that p distrusts from d.Agreeing, and returns their number.

@@ -25,6 +25,7 @@ func (s *Settler) Seal() [][]byte {
 		s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_ANCHOR, Checkpoint: s.state.Checkpoint})
 		s.state.Checkpoint = nil
 	}
+	s.queuePart()
 	var bodies [][]byte
 	for len(s.state.Sent) < MaxSent {
 		ops, acts := s.nextBatch()
@@ -64,9 +65,14 @@ func (s *Settler) validUntil() uint64 {
 }
 
 // nextBatch removes from the queue as many ready operations as fit into one transaction.
+//
+// The payment of a job states the cursor's sequence number, so it must not follow a part of a range
+// before that part is known to be executed.
 func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	var paid []*ledgerv1.Deed
+	isPart := func(d *ledgerv1.Deed) bool { return d.Part != nil }
+	afterPart := slices.ContainsFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool { return slices.ContainsFunc(t.Deeds, isPart) })
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if full || d.NotBefore > s.state.Height {
 			return false
@@ -75,7 +81,10 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 			paid = append(paid, d)
 			return true
 		}
-		more := actions(d)
+		if afterPart && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
+			return false
+		}
+		more := s.actions(d)
 		n := 0
 		for _, a := range more {
 			n += proto.Size(a) + 8
@@ -84,11 +93,12 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 			return false
 		}
 		size += n
+		afterPart = afterPart || isPart(d)
 		ops, acts = append(ops, d), append(acts, more...)
 		return true
 	})
 	for _, d := range paid {
-		s.markDone(d)
+		s.markSettled(d)
 	}
 	return ops, acts
 }
@@ -96,7 +106,7 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 // isSettled reports whether an operation is the payment or the escrow of a job that the ledger has paid.
 func (s *Settler) isSettled(d *ledgerv1.Deed) bool {
 	funds := d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW
-	return funds && s.config.Settled != nil && s.config.Settled(d.Job)
+	return funds && s.settled(d.Job)
 }
 
 // salt derives a transaction's salt from its operations, so that the same operations produce the
@@ -187,6 +197,9 @@ func (s *Settler) requeue(ops []*ledgerv1.Deed) {
 			s.markWithdrawn(d)
 			return true
 		}
+		if s.executedPart(d) {
+			return true
+		}
 		d.Tries++
 		j := s.jobs[d.Job]
 		return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && (j == nil || !j.Escrowed)
@@ -200,13 +213,20 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 	var retries []*ledgerv1.Deed
 	first := uint32(0)
 	for _, d := range t.Deeds {
-		last := first + uint32(len(actions(d)))
+		last := first + uint32(len(s.actions(d)))
 		failed := r.Action >= first && r.Action < last
 		first = last
 		switch {
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 			s.markDone(d)
 			continue
+		case d.Part != nil:
+			// A range is never given up. The caller compares its cost with the balance before it is sent
+			// again, and Observe explains a wrong sequence number.
+			if failed && !slices.Contains(passingFailures, r.Code) {
+				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
+				s.backOff(d)
+			}
 		// The balance did not cover an operation or the fee, so all operations back off.
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE:
 			if d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW {
@@ -217,7 +237,7 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
 				continue
 			}
-			d.NotBefore = s.state.Height + min(uint64(1)<<min(d.Tries, 10), maxDelay)
+			s.backOff(d)
 		case failed && r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED:
 			switch s.classifyFailure(d, r.Code) {
 			case obsolete:
@@ -234,12 +254,36 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 	return refused
 }
 
+// passingFailures are the codes after which a part of a range is sent again at once.
+var passingFailures = []ledgerv1.ReceiptCode{
+	ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED,
+	ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE,
+	ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION,
+}
+
+// backOff delays an operation by a number of blocks that doubles with each attempt.
+func (s *Settler) backOff(d *ledgerv1.Deed) {
+	d.NotBefore = s.state.Height + min(uint64(1)<<min(d.Tries, 10), maxDelay)
+}
+
 func (s *Settler) markDone(d *ledgerv1.Deed) {
-	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
+	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_TRANSFER {
 		s.state.Paid++
 	}
 	if d.Then != nil {
 		s.queue(d.Then)
+	}
+}
+
+// markSettled completes an operation whose job the ledger has paid in an earlier transaction.
+func (s *Settler) markSettled(d *ledgerv1.Deed) {
+	slash := d.Then
+	d.Then = nil
+	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && !s.payRecomputed(d) {
+		s.state.Paid++
+	}
+	if slash != nil {
+		s.queue(slash)
 	}
 }
 
@@ -264,7 +308,7 @@ func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) f
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED:
 		if d.Kind == pay {
-			s.markDone(d)
+			s.markSettled(d)
 		}
 		return obsolete
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_ESCROW_EXISTS:
@@ -282,6 +326,8 @@ func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) f
 			return retry
 		}
 		return obsolete
+	case ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION:
+		return retry // A part of a range has overtaken the payment.
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN:
 		if d.Kind == slash {
 			return obsolete

@@ -4,7 +4,8 @@
 // It guarantees that each verdict is paid once. The same facts and blocks, applied to the same
 // saved state (a checkpoint made by Encode), produce the same transactions; a transaction is
 // replaced only when the old one can no longer be executed; and a payment that the ledger reports
-// as already made counts as made. The package does not compute verdicts, sign or send. It trusts
+// as already made counts as made. If the ledger's rules allow it, jobs are paid in ranges of the log,
+// except those that have an escrow or a slash. The package does not compute verdicts, sign or send. It trusts
 // the workers' signatures (attestations) in the log, which the worker gateway has verified, unless
 // ledger.Check rejects them.
 //
@@ -12,6 +13,8 @@
 //
 //   - To send, call Seal, store the result of Encode, and only then sign and submit.
 //   - Call Release before Seal, and Spill regularly, if any pipeline has a bound.
+//   - Call StartRanges when the ledger's rules allow it. From then on, call Observe and StoreVerdicts
+//     before Seal, and call Release instead of Hear for as long as Releasing is true.
 //   - Pass every block to Committed in order.
 //   - After a restart, call Decode, resume the log after Position, and resubmit the transactions
 //     that Sent returns.
@@ -97,6 +100,11 @@ type Config struct {
 	// log again, as after a restore, then skips that payment. Otherwise it learns of each one from a
 	// failed transaction, which costs a fee.
 	Settled func(job string) bool
+	// Settlement, if set, returns the decision with which the ledger has paid a job of this sender alone,
+	// or nil. Results that are computed again after a restore are paid only if it is known.
+	Settlement func(job string) *ledgerv1.Decision
+	// Escrowed, if set, reports whether the ledger has an escrow of this sender for a job.
+	Escrowed func(job string) bool
 }
 
 // Validate returns an error that wraps ErrConfig if c is invalid.
@@ -121,6 +129,7 @@ type Settler struct {
 	state  *ledgerv1.SettlerState // everything except the open jobs
 
 	pipelines map[string]*ledgerv1.HeldPipeline // an index of state.Pipelines
+	payees    map[string]*ledgerv1.Payee        // an index of state.Ranges.Open.Payees
 }
 
 // New returns an empty Settler, positioned at the start of the log.
@@ -136,6 +145,7 @@ func New(c Config) (*Settler, error) {
 		jobs:      map[string]*ledgerv1.PendingJob{},
 		state:     new(ledgerv1.SettlerState),
 		pipelines: map[string]*ledgerv1.HeldPipeline{},
+		payees:    map[string]*ledgerv1.Payee{},
 	}, nil
 }
 
@@ -148,7 +158,7 @@ func Decode(c Config, checkpoint []byte) (*Settler, error) {
 	if err := proto.Unmarshal(checkpoint, s.state); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCheckpoint, err)
 	}
-	if !validState(s.state) {
+	if !validState(s.state) || !s.indexPayees() {
 		return nil, fmt.Errorf("%w: a digest or a key is missing", ErrCheckpoint)
 	}
 	for _, j := range s.state.Jobs {

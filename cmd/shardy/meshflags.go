@@ -38,6 +38,7 @@ type meshFlags struct {
 	escrowAhead                     bool
 	anchorEvery                     time.Duration
 	settleShare                     float64
+	settleKeepBytes                 uint64
 }
 
 func (f *meshFlags) register(flags *pflag.FlagSet) {
@@ -77,8 +78,10 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 		"put the payment in escrow when a job is submitted, so that workers can see it; by default, the escrow is created and paid out in one step after the verdict")
 	flags.DurationVar(&f.anchorEvery, "anchor-every", 30*time.Second,
 		"interval at which the event log's latest signed checkpoint is anchored on the ledger")
-	flags.Float64Var(&f.settleShare, "settle-share", 0.03,
-		"fraction of total CPU time that settlement may use while catching up, 0.01 to 1")
+	flags.Float64Var(&f.settleShare, "settle-share", 0,
+		"fraction of total CPU time that settlement may use while catching up, 0.01 to 1 (default 0.25, or 0.03 if jobs are paid one by one)")
+	flags.Uint64Var(&f.settleKeepBytes, "settle-keep-bytes", 1<<30,
+		"disk space in bytes for the verdicts of the latest payments, from which workers check their receipts")
 }
 
 // config builds the mesh configuration from the flags. It returns nil if --mesh is not set.
@@ -114,6 +117,7 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 		Ahead:           f.escrowAhead,
 		AnchorEvery:     f.anchorEvery,
 		Share:           f.settleShare,
+		KeepVerdicts:    int64(min(f.settleKeepBytes, math.MaxInt64)),
 	}
 	c.Prices.PerMegafuel = f.perMegafuel
 	c.Prices.Least = f.minPrice

@@ -181,7 +181,7 @@ func groupServeFlags(cmd *cobra.Command) {
 		"mesh-mdns", "mesh-private", "mesh-trust", "mesh-fresh-log", "mesh-skip-upgrade-wait", "mesh-heartbeat", "mesh-snapshot-blocks",
 		"mesh-keep-blocks", "mesh-segment-bytes", "mesh-observe", "mesh-endpoint")
 	cmdline.GroupFlags(cmd, "Settlement", "price-per-megafuel", "price-least", "price-most", "escrow-ahead",
-		"anchor-every", "settle-share")
+		"anchor-every", "settle-share", "settle-keep-bytes")
 }
 
 // load fills in unset flags from the environment and the config file, and builds the configuration.

@@ -103,6 +103,7 @@ type Client struct {
 	op.ChainBackupServiceClient
 	op.SystemServiceClient
 	op.LedgerServiceClient
+	op.VerdictServiceClient
 	op.MeshServiceClient
 	op.ClusterServiceClient
 	op.TokenServiceClient
@@ -168,6 +169,7 @@ func New(cfg Config) (*Client, error) {
 	c.ChainBackupServiceClient = op.NewChainBackupServiceClient(h, at, opts)
 	c.SystemServiceClient = op.NewSystemServiceClient(h, at, opts)
 	c.LedgerServiceClient = op.NewLedgerServiceClient(h, at, opts)
+	c.VerdictServiceClient = op.NewVerdictServiceClient(h, at, opts)
 	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)
 	c.ClusterServiceClient = op.NewClusterServiceClient(h, at, opts)
 	c.TokenServiceClient = op.NewTokenServiceClient(h, at, opts)

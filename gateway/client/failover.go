@@ -281,5 +281,6 @@ func isAdmission(req connect.AnyRequest) bool {
 }
 
 func isLedgerProcedure(procedure string) bool {
-	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/") || strings.HasPrefix(procedure, "/"+op.ChainBackupServiceName+"/")
+	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/") || strings.HasPrefix(procedure, "/"+op.ChainBackupServiceName+"/") ||
+		strings.HasPrefix(procedure, "/"+op.VerdictServiceName+"/")
 }

@@ -246,7 +246,8 @@ func addressOf(r *http.Request) netip.Prefix {
 
 // isPublicPath reports whether the path belongs to a service that needs no token.
 func isPublicPath(path string) bool {
-	return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") || strings.HasPrefix(path, "/"+op.ChainBackupServiceName+"/")
+	return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") || strings.HasPrefix(path, "/"+op.ChainBackupServiceName+"/") ||
+		strings.HasPrefix(path, "/"+op.VerdictServiceName+"/")
 }
 
 type anonymousRequestKey struct{}

@@ -152,6 +152,9 @@ type Deps struct {
 	Backups func(by string) op.BackupServiceHandler
 	// ChainBackup reads the ledger's chain. Optional: without it, ChainBackupService returns CodeUnimplemented.
 	ChainBackup op.ChainBackupServiceHandler
+	// Verdicts returns the content that VerdictService serves for a hash, or an error that wraps
+	// os.ErrNotExist. Optional: without it, that service finds nothing.
+	Verdicts func(hash [32]byte) ([]byte, error)
 	// SyncStaged makes the small blobs that were stored so far durable. A cluster member needs it,
 	// because a client may use an uploaded blob at another member. Optional.
 	SyncStaged func(ctx context.Context) error

@@ -173,6 +173,8 @@ func stateKeyOf(req *operatorv1.GetProofRequest) (ledger.Hash, error) {
 		return seal.ValidatorsKey(), nil
 	case *operatorv1.GetProofRequest_Anchor:
 		return seal.AnchorKey(p.Anchor), checkPublicKey("anchor", p.Anchor)
+	case *operatorv1.GetProofRequest_Cursor:
+		return seal.CursorKey(p.Cursor), checkPublicKey("cursor", p.Cursor)
 	case *operatorv1.GetProofRequest_Settled:
 		return seal.SettledKey(p.Settled.GetOrchestrator(), p.Settled.GetJob()), checkJobKey("settled", p.Settled)
 	case *operatorv1.GetProofRequest_Escrow:

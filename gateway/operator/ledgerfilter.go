@@ -72,6 +72,11 @@ func actionSubjects(a *ledgerv1.Action) (job string, accounts [][]byte) {
 	case *ledgerv1.Action_TaskVerified:
 		d := k.TaskVerified.GetDecision()
 		return d.GetJob(), workersOf(d)
+	case *ledgerv1.Action_RangeSettlement:
+		for _, p := range k.RangeSettlement.GetPayees() {
+			accounts = append(accounts, p.Worker)
+		}
+		return "", accounts
 	case *ledgerv1.Action_Refund:
 		return k.Refund.GetJob(), nil
 	case *ledgerv1.Action_ConsensusMismatch:

@@ -29,6 +29,7 @@ var services = []*service{
 	&clusterServiceDecl,
 	&meshServiceDecl,
 	&ledgerServiceDecl,
+	&verdictServiceDecl,
 }
 
 // localCalls checks the roles of callers in this process, which the services leave to their callers. Its methods

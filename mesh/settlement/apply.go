@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/projections"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -51,48 +52,53 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 	if err := s.updateHorizon(ctx, batch); err != nil {
 		return err
 	}
-	if err := s.spillHeld(); err != nil {
+	if err := s.locateCursor(ctx); err != nil {
 		return err
 	}
-	if err := s.applyBatch(batch, upTo); err != nil {
+	end := s.pace.startWork()
+	facts, err := projections.Facts(batch)
+	end()
+	if err != nil {
 		return err
+	}
+	for done := false; !done; {
+		if err := s.finishRelease(ctx); err != nil {
+			return err
+		}
+		if err := s.spill(); err != nil {
+			return err
+		}
+		var n int
+		n, done = s.applyRecords(batch, facts, upTo)
+		batch, facts = batch[n:], facts[n:]
 	}
 	s.pace.throttle(ctx)
 	return nil
 }
 
-// applyBatch applies all records of a batch, or none if it returns an error.
-func (s *Settlement) applyBatch(batch []events.Record, upTo events.Position) error {
+// applyRecords applies records until held payments have to be released, and returns their number. It
+// reports whether it has reached upTo.
+func (s *Settlement) applyRecords(batch []events.Record, facts []events.Fact, upTo events.Position) (n int, done bool) {
 	defer s.pace.startWork()()
-	facts, err := projections.Facts(batch)
-	if err != nil {
-		return err
-	}
 	s.mu.Lock()
-	for i := range batch {
-		s.applyRecord(&batch[i], facts[i])
+	defer s.mu.Unlock()
+	for ; n < len(batch) && !s.settler.Releasing(); n++ {
+		s.applyRecord(&batch[n], facts[n])
 	}
-	if n := len(batch); n > 0 {
-		last := &batch[n-1]
-		before := s.header.logMark.last
-		if n > 1 {
-			before = batch[n-2].Pos
-		}
-		s.header.logMark = logMark{before: before, last: last.Pos, id: last.ID}
-		s.lag = s.now().Sub(last.Time)
+	if n > 0 {
+		s.lag = s.now().Sub(batch[n-1].Time)
 		s.dirty = true
-	}
-	s.settler.Skip(upTo)
-	s.updateQueueState()
-	doubts := len(s.settler.Doubts(1)) > 0
-	s.mu.Unlock()
-	if len(batch) > 0 {
 		signal(s.wakeSender)
 	}
-	if doubts {
+	done = !s.settler.Releasing()
+	if done {
+		s.settler.Skip(upTo)
+	}
+	s.updateQueueState()
+	if len(s.settler.Doubts(1)) > 0 {
 		signal(s.wakeReferee)
 	}
-	return nil
+	return n, done
 }
 
 // applyRecord applies one record, or skips it if it is too old to be paid. s.mu must be held.
@@ -103,11 +109,13 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	case s.inHistory && !r.Time.Before(s.header.created):
 		s.inHistory = false // All further records are newer than the state file.
 	}
+	s.header.logMark = logMark{before: s.header.logMark.last, last: r.Pos, id: r.ID}
 	old := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
-	// A pipeline's facts are never too old, because they determine who is paid for its later jobs.
-	if old && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
+	// A pipeline's facts and a restore are never too old, because they determine who is paid for later jobs.
+	_, restored := fact.(*eventv1.DeploymentRestored)
+	if old && !restored && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
 		s.header.skipped++
-		s.settler.Skip(r.Pos)
+		s.settler.Pass(r.Pos, r.Stream, fact)
 		return
 	}
 	if fact != nil {
@@ -118,17 +126,26 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 // Reset always returns ErrRebuild.
 func (s *Settlement) Reset(context.Context) error { return ErrRebuild }
 
-// awaitCapacity blocks until fewer than maxWaiting operations are queued, Run fails or ctx is done.
+// full reports whether too much is waiting to be sent. s.mu must be held.
+func (s *Settlement) full() bool {
+	if s.settler.Releasing() {
+		// The open range cannot be closed before the release has ended, so its size must not block it.
+		return !s.settler.Releasable()
+	}
+	_, waiting, _ := s.settler.Open()
+	return waiting >= maxWaiting || s.settler.Ranges().Full
+}
+
+// awaitCapacity blocks until the Settlement is not full, Run fails or ctx is done.
 func (s *Settlement) awaitCapacity(ctx context.Context) error {
 	for {
 		s.mu.Lock()
-		_, waiting, _ := s.settler.Open()
-		hasCapacity, failed := s.hasCapacity, s.failed
+		full, hasCapacity, failed := s.full(), s.hasCapacity, s.failed
 		s.mu.Unlock()
 		if failed != nil {
 			return failed
 		}
-		if waiting < maxWaiting {
+		if !full {
 			return nil
 		}
 		select {
@@ -139,7 +156,7 @@ func (s *Settlement) awaitCapacity(ctx context.Context) error {
 	}
 }
 
-// updateQueueState updates waitingSince and wakes awaitCapacity if the queue has capacity. s.mu
+// updateQueueState updates waitingSince and the timer, and wakes awaitCapacity if the queue has capacity. s.mu
 // must be held.
 func (s *Settlement) updateQueueState() {
 	_, waiting, _ := s.settler.Open()
@@ -149,7 +166,8 @@ func (s *Settlement) updateQueueState() {
 	case s.waitingSince.IsZero():
 		s.waitingSince = s.now()
 	}
-	if waiting < maxWaiting {
+	s.timer.note(s.now(), s.settler.Ranges().Open)
+	if !s.full() {
 		close(s.hasCapacity)
 		s.hasCapacity = make(chan struct{})
 	}

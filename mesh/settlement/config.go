@@ -20,6 +20,17 @@ var (
 	ErrAnchor    = errors.New("log contradicts its anchor on the ledger, as it also does after a restore")
 )
 
+// These are the defaults of Config.Share. A job in a range costs only the reading of its events, and the
+// share lets settlement keep up with any load. A job that is paid alone also costs every node of the
+// ledger ten times as much, so the share limits their rate.
+const (
+	defaultRangeShare = 0.25
+	defaultJobShare   = 0.03
+)
+
+// minKeepVerdicts is the least Config.KeepVerdicts. It holds a large range.
+const minKeepVerdicts = 64 << 20
+
 // Config configures a Settlement. A zero number or duration selects the default.
 type Config struct {
 	Key    ed25519.PrivateKey // the orchestrator's key, whose account pays
@@ -52,9 +63,12 @@ type Config struct {
 	Hold        func(size uint64, root [32]byte) error
 	AnchorEvery time.Duration // interval between anchors; default 30 s
 
-	// Share is the fraction of the CPUs (GOMAXPROCS) that settlement may use, at most 1. The
-	// default is 0.03. It does not include the node's work on a transaction after Submit returns.
+	// Share is the fraction of the CPUs (GOMAXPROCS) that settlement may use, at most 1. It does
+	// not include the node's work on a transaction after Submit returns. The default is 0.25 while jobs
+	// are paid in ranges, and otherwise 0.03.
 	Share float64
+	// KeepVerdicts is the disk space in bytes for the verdicts of the latest ranges. The default is 1 GiB.
+	KeepVerdicts int64
 
 	// Linger is how long a payment or other ledger operation waits for others to share its
 	// transaction. The default is 1 s.
@@ -82,6 +96,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: the path of the state file is empty", ErrConfig)
 	case !(c.Share >= 0 && c.Share <= 1):
 		return fmt.Errorf("%w: CPU share is %g, want 0 to 1", ErrConfig, c.Share)
+	case c.KeepVerdicts != 0 && c.KeepVerdicts < minKeepVerdicts:
+		return fmt.Errorf("%w: the space for verdicts is %d bytes, want at least 64 MiB", ErrConfig, c.KeepVerdicts)
 	case c.RefereeTime < 0 || c.AnchorEvery < 0 || c.Linger < 0 || c.Resubmit < 0 || c.SaveEvery < 0:
 		return fmt.Errorf("%w: durations must not be negative", ErrConfig)
 	}
@@ -99,8 +115,8 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.Linger, time.Second)
 	setDefault(&c.Resubmit, 10*time.Second)
 	setDefault(&c.SaveEvery, 30*time.Second)
-	if c.Share == 0 {
-		c.Share = 0.03
+	if c.KeepVerdicts == 0 {
+		c.KeepVerdicts = 1 << 30
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()
@@ -124,6 +140,10 @@ func (c Config) settlerConfig() (settle.Config, error) {
 		BonusPpm: p.StakeBonusPpm, SlashOnQuorum: p.SlashOnQuorum, Life: life,
 	}
 	rules.Settled = func(job string) bool { return c.Ledger.State().Settled(rules.Sender, job) != nil }
+	rules.Escrowed = func(job string) bool {
+		state := c.Ledger.State()
+		return state.Supply().GetEscrows() > 0 && state.Escrow(rules.Sender, job) != nil
+	}
 	if err := rules.Validate(); err != nil {
 		return settle.Config{}, fmt.Errorf("%w: %w", ErrConfig, err)
 	}

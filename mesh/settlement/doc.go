@@ -8,6 +8,10 @@
 // up to a few thousand queued operations. Operations that the account cannot afford wait until it
 // is funded.
 //
+// If the ledger's rules allow it, jobs are paid in ranges of the log. A range closes Config.Linger after
+// a short run, and once a minute under a long load. Its verdicts are stored in the directory
+// Config.File + ".verdicts" before it is sent, and the oldest are removed at Config.KeepVerdicts.
+//
 // # Durability
 //
 // The settlement state is one file that is replaced atomically: write a new file, sync it, rename
@@ -30,8 +34,10 @@
 //
 // # Starting without a state file
 //
-// Without a file, the log is processed from the start and its verdicts are paid. Most may have been
-// paid before; those count as paid once the local ledger shows them, or rejects them with
+// Without a file, the log is processed from the start. The ledger's cursor says how far it has been
+// paid in ranges. A state that does not account for the cursor, such as an old copy, can pay nothing,
+// and Recover replaces it. The verdicts after the cursor are paid. They may have been
+// paid alone before; those count as paid once the local ledger shows them, or rejects them with
 // ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. Log records
 // that predate the state file are therefore skipped if they are older than the ledger's settlement
 // records. Records older than Config.Since are always skipped. Status.Passed counts both.
@@ -40,6 +46,9 @@
 // the time when the state file was created, because the chain may have been lost together with the
 // file and still be syncing. Anchoring the log produces such a block. Until then, earlier records
 // are not processed and Status.Stale is true.
+//
+// A new state also requests refunds for the escrows of jobs that the log lacks, as it does after a
+// restore.
 //
 // Reset, which any dashboard operator can request for a projection, returns ErrRebuild, because a
 // rebuild would cost fees and find nothing to pay. To start over deliberately, remove the file

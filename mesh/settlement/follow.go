@@ -79,7 +79,9 @@ func (s *Settlement) requeueExecuted(state ledger.State) {
 // applyBlock applies one block. Only the receipts of this Settlement's transactions are used.
 func (s *Settlement) applyBlock(b chain.Committed) {
 	end := s.pace.startWork()
+	state := s.config.Ledger.State()
 	s.mu.Lock()
+	s.observe(state)
 	var own []*ledgerv1.Receipt
 	for _, r := range b.Receipts {
 		i := s.findInFlight(r.GetTransaction())

@@ -1,6 +1,7 @@
 package settlement
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -11,20 +12,20 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// spillHeld moves held payments from memory to pages.
-func (s *Settlement) spillHeld() error {
+// spill moves held payments and verdicts from memory to pages.
+func (s *Settlement) spill() error {
 	defer s.pace.startWork()()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.settler.Spill(s.pages.write)
+	return errors.Join(s.settler.Spill(s.pages.write), s.settler.StoreVerdicts(s.verdicts.write))
 }
 
 // releaseHeld queues some of the held payments of pipelines that have ended.
-func (s *Settlement) releaseHeld() {
+func (s *Settlement) releaseHeld() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.settler.Releasable() {
-		return
+		return nil
 	}
 	defer s.pace.startWork()()
 	used, err := s.settler.Release(s.pages.read)
@@ -33,11 +34,36 @@ func (s *Settlement) releaseHeld() {
 	s.updateQueueState()
 	s.pageErr = nil
 	if err == nil {
-		return
+		return nil
 	}
 	s.pageErr = fmt.Errorf("%w; to rebuild them from the log, remove %s while the process is stopped", err, s.config.File)
 	if s.shouldLog("page") {
 		s.config.Logger.Error("cannot release held payments", "error", s.pageErr)
+	}
+	return s.pageErr
+}
+
+// finishRelease releases held payments for as long as the Settler needs that before the next record.
+func (s *Settlement) finishRelease(ctx context.Context) error {
+	for {
+		s.mu.Lock()
+		releasing := s.settler.Releasing()
+		s.mu.Unlock()
+		if !releasing {
+			return nil
+		}
+		if err := s.releaseHeld(); err != nil {
+			return err
+		}
+		if err := s.spill(); err != nil {
+			return err
+		}
+		signal(s.wakeSender)
+		signal(s.wakeReferee)
+		s.pace.throttle(ctx)
+		if err := s.awaitCapacity(ctx); err != nil {
+			return err
+		}
 	}
 }
 
@@ -49,7 +75,7 @@ func (s *Settlement) removeUsedPages(n int) {
 	s.usedPages = slices.Delete(s.usedPages, 0, n)
 }
 
-// pageDir is a directory with one file for each page of held payments. The first write creates it.
+// pageDir is a directory with files that are named by a hash. The first write creates it.
 type pageDir string
 
 func (d pageDir) path(name [32]byte) string {

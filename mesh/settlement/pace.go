@@ -19,11 +19,11 @@ const (
 // pacer limits work to a share of the CPUs. After working, a goroutine sleeps until the CPU time
 // used is within that share of the elapsed time.
 type pacer struct {
-	cores float64 // number of CPUs that may be kept busy
 	now   func() time.Time
 	spent func() time.Duration // CPU time used so far by the calling thread
 
 	mu     sync.Mutex // guards the fields below
+	cores  float64    // number of CPUs that may be kept busy
 	debt   time.Duration
 	at     time.Time
 	worked time.Duration // total CPU time counted
@@ -37,6 +37,13 @@ func newPacer(cores float64, now func() time.Time, spent func() time.Duration) *
 		spent = func() time.Duration { return now().Sub(begin) }
 	}
 	return &pacer{cores: cores, now: now, spent: spent, at: now()}
+}
+
+func (p *pacer) setCores(cores float64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.repay()
+	p.cores = cores
 }
 
 // startWork starts measuring the calling goroutine's CPU time. The same goroutine MUST call the

@@ -1,6 +1,7 @@
 package settlement
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -27,11 +28,13 @@ const (
 type inFlightTx struct {
 	id          ledger.Hash
 	body        []byte
-	until       uint64 // last height at which it is valid
-	need        uint64 // balance that it requires, excluding the fee
-	speculative bool   // it has an escrow without a payment (Config.Ahead), which may fail, so only the fee is required
-	stored      bool   // saved in the state file, so it may be signed
-	submissions int    // number of successful Submit calls
+	until       uint64                    // last height at which it is valid
+	locks       uint64                    // sum of its escrows
+	need        uint64                    // balance that it requires, excluding the fee
+	part        *ledgerv1.RangeSettlement // nil if it has none
+	speculative bool                      // it has an escrow without a payment (Config.Ahead), which may fail, so only the fee is required
+	stored      bool                      // saved in the state file, so it may be signed
+	submissions int                       // number of successful Submit calls
 	next        time.Time
 }
 
@@ -43,14 +46,16 @@ func newInFlightTx(body []byte) (*inFlightTx, error) {
 	}
 	out := &inFlightTx{id: seal.TransactionID(body), body: body, until: t.ValidUntil}
 	for i, a := range t.Actions {
+		out.part = cmp.Or(a.GetRangeSettlement(), out.part)
 		e := a.GetJobEscrow()
 		if e == nil {
 			continue
 		}
-		out.need = min(out.need+e.Amount, ledger.MaxSupply)
+		out.locks = min(out.locks+e.Amount, ledger.MaxSupply)
 		pays := i+1 < len(t.Actions) && t.Actions[i+1].GetTaskVerified().GetDecision().GetJob() == e.Job
 		out.speculative = out.speculative || !pays
 	}
+	out.need = out.locks
 	return out, nil
 }
 
@@ -73,7 +78,7 @@ func (s *Settlement) sendLoop(ctx context.Context) {
 // only then signs and submits them. It returns how long to sleep.
 func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	s.anchorIfDue()
-	s.releaseHeld()
+	_ = s.releaseHeld() // It logs the error, and Status reports it.
 	s.sealIfDue()
 	s.recoverPastReceipts()
 	if s.storeDue() {
@@ -97,13 +102,18 @@ func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 // sealIfDue builds transactions from the queued ledger operations, if sealDue reports that it is
 // time.
 func (s *Settlement) sealIfDue() {
-	height := s.config.Ledger.State().Height()
+	defer s.pace.startWork()()
+	state := s.config.Ledger.State()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.sealDue(height) {
+	if !s.observe(state) {
 		return
 	}
-	defer s.pace.startWork()()
+	s.queueAcknowledgements(state)
+	s.prepareRange()
+	if !s.sealDue(state.Height()) {
+		return
+	}
 	for _, body := range s.settler.Seal() {
 		s.addInFlight(body)
 	}
@@ -127,14 +137,15 @@ func (s *Settlement) addInFlight(body []byte) {
 // chain's height. s.mu must be held.
 func (s *Settlement) sealDue(height uint64) bool {
 	_, waiting, sent := s.settler.Open()
+	part := s.settler.Ranges().Sealable
 	switch {
-	case waiting == 0 && !s.anchor.pending, sent >= settle.MaxSent, s.hasUnstored():
+	case waiting == 0 && !s.anchor.pending && !part, sent >= settle.MaxSent, s.hasUnstored():
 		return false
 	case height < s.settler.Height() || height-s.settler.Height() > s.settlerConfig.Life/4:
 		// The local chain lacks blocks that the Settler has seen, or the Settler is so far behind
 		// that its transactions would expire early.
 		return false
-	case s.anchor.pending && s.shortfall == nil:
+	case part, s.anchor.pending && s.shortfall == nil:
 		return true
 	}
 	return !s.now().Before(s.sealTime())
@@ -200,7 +211,9 @@ func (s *Settlement) readyToSubmit() []*inFlightTx {
 			continue
 		}
 		if t.submissions == 0 {
-			need := fee
+			cost := state.Cost(t.part) // It depends on the workers' current stakes.
+			t.need = min(t.locks+cost, ledger.MaxSupply)
+			need := min(cost+fee, ledger.MaxSupply)
 			if !t.speculative {
 				need = min(t.need+fee, ledger.MaxSupply)
 			}
@@ -306,6 +319,16 @@ func (s *Settlement) sleepFor() time.Duration {
 	_, waiting, sent := s.settler.Open()
 	if waiting > 0 && sent < settle.MaxSent {
 		at(s.sealTime())
+	}
+	ranges := s.settler.Ranges()
+	if ranges.Closable {
+		at(s.timer.closeTime(s.config.Linger))
+	}
+	if ranges.Sealable {
+		at(now)
+	}
+	if len(s.acknowledged.jobs) > 0 {
+		at(s.acknowledged.next)
 	}
 	if s.settler.Releasable() {
 		if s.pageErr == nil {

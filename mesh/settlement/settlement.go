@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"time"
 
@@ -27,6 +26,7 @@ type Settlement struct {
 	settlerConfig settle.Config
 	storage       storage
 	pages         pageDir
+	verdicts      *verdictDir
 	pace          *pacer
 	now           func() time.Time
 	blocks        Blocks
@@ -57,6 +57,11 @@ type Settlement struct {
 	failed       error         // the error that ended Run
 	pageErr      error         // why the last attempt to release held payments failed
 	usedPages    [][32]byte    // pages that are removed once the state file no longer refers to them
+	verdictErr   error         // why the last attempt to store verdicts failed
+	timer        rangeTimer
+	acknowledged acknowledgements
+	decisions    blockDecisions // the block that settlementOf has read last
+	lost         chan struct{}  // see Lost
 	resubmits    uint64
 	lastLogged   map[string]time.Time // last log time per topic, for rate limiting
 }
@@ -88,11 +93,15 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 	}
 	s := &Settlement{
 		config: c, settlerConfig: rules, storage: store, now: now,
-		pages:      pageDir(c.File + ".held"),
-		pace:       newPacer(c.Share*float64(runtime.GOMAXPROCS(0)), now, spent),
-		wakeSender: make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),
+		pages:        pageDir(c.File + ".held"),
+		pace:         newPacer(0, now, spent),
+		verdicts:     newVerdictDir(c.File+".verdicts", c.KeepVerdicts),
+		acknowledged: acknowledgements{jobs: map[string]string{}},
+		lost:         make(chan struct{}),
+		wakeSender:   make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),
 		lastLogged: map[string]time.Time{},
 	}
+	s.settlerConfig.Settlement = s.settlementOf
 	s.anchor.next = now() // Verify the anchor at once, because the log may have been restored from a backup.
 	switch b, err := store.read(); {
 	case errors.Is(err, os.ErrNotExist):
@@ -110,6 +119,8 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 	if err := s.pages.removeExcept(s.settler.Pages()); err != nil {
 		return nil, fmt.Errorf("settlement: %w", err)
 	}
+	s.setPace()
+	s.updateQueueState()
 	s.blocks = c.Ledger.Follow(s.settler.Height() + 1)
 	signal(s.wakeSender)
 	signal(s.wakeReferee)
@@ -119,19 +130,37 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 // createState creates empty state. It writes the state file before any log record is processed, so
 // that the creation time is durable. Verdicts from before that time may already have been paid; see
 // applyRecord.
-func (s *Settlement) createState() (err error) {
-	if s.settler, err = settle.New(s.settlerConfig); err != nil {
+func (s *Settlement) createState() error {
+	if err := s.resetState(); err != nil {
 		return err
 	}
-	s.settler.Committed(s.config.Ledger.State().Height(), nil)
-	s.header = fileHeader{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.settlerConfig.Sender), created: s.now()}
-	s.inHistory, s.dirty = true, true
-	// Submit a log checkpoint at once, so that even an idle chain gets the block newer than the
-	// state file that updateHorizon waits for.
-	s.anchor.next = s.now()
 	if err := s.store(); err != nil {
 		return fmt.Errorf("settlement: %w", err)
 	}
+	return nil
+}
+
+// resetState replaces the state in memory with an empty one. Except during Open, s.storeMu and s.mu must
+// be held.
+func (s *Settlement) resetState() error {
+	settler, err := settle.New(s.settlerConfig)
+	if err != nil {
+		return err
+	}
+	settler.Committed(s.config.Ledger.State().Height(), nil)
+	s.settler = settler
+	s.header = fileHeader{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.settlerConfig.Sender), created: s.now()}
+	s.inHistory = true
+	s.dirty = true
+	s.horizon = horizon{}
+	s.inFlight = nil
+	s.usedPages = nil
+	s.pageErr = nil
+	s.lost = make(chan struct{})
+	// Submit a log checkpoint at once, so that even an idle chain gets the block newer than the
+	// state file that updateHorizon waits for.
+	s.anchor = anchorState{next: s.now()}
+	s.updateQueueState()
 	return nil
 }
 
@@ -214,6 +243,7 @@ func (s *Settlement) Run(ctx context.Context) error {
 	defer stop(nil)
 	var all sync.WaitGroup
 	all.Go(func() { s.sendLoop(ctx) })
+	all.Go(func() { s.upkeepLoop(ctx) })
 	if s.config.Referee != nil {
 		all.Go(func() { s.refereeLoop(ctx) })
 	}

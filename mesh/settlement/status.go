@@ -38,7 +38,7 @@ type Status struct {
 	Forfeited uint64 // results in such pipelines that were not paid because their workers were distrusted
 
 	Open    int // undecided jobs
-	Waiting int // queued operations that are not yet in a transaction
+	Waiting int // queued operations that are not yet in a transaction, and jobs in unpaid ranges
 	Sent    int // transactions that are not yet in a block
 	Doubts  int // slashes that await the referee
 
@@ -67,11 +67,13 @@ func (s *Settlement) Status() Status {
 		Position: s.settler.Position(), Height: s.settler.Height(), Lag: s.lag, Passed: s.header.skipped, Stale: s.stale,
 		Doubts: len(s.settler.Doubts(settle.MaxDoubts)), LastRefusal: s.refusal, Poor: s.shortfall,
 		Anchored: state.Anchor(s.settlerConfig.Sender).GetSize(), Unanchored: s.anchor.err,
-		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: cmp.Or(s.lastErr, s.pageErr), Failed: s.failed, Resubmits: s.resubmits,
+		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: cmp.Or(s.lastErr, s.pageErr, s.verdictErr), Failed: s.failed, Resubmits: s.resubmits,
 	}
 	out.Paid, out.Refused, out.Unpaid = s.settler.Counts()
 	out.Held, out.Forfeited = s.settler.Held()
 	out.Open, out.Waiting, out.Sent = s.settler.Open()
+	ranges := s.settler.Ranges()
+	out.Waiting += int(ranges.Open + ranges.Closed)
 	if h := state.Height(); h > out.Height {
 		out.Behind = h - out.Height
 	}

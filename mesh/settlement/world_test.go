@@ -95,6 +95,7 @@ type fakeChain struct {
 	submits  int
 	deny     error                  // if set, returned by Submit
 	onSubmit func([]byte) error     // called before a transaction is checked
+	onAction func(*ledgerv1.Action) // called for each action that succeeds
 	drop     func(ledger.Hash) bool // reports whether to lose an accepted transaction
 }
 
@@ -152,6 +153,9 @@ func (c *fakeChain) block() {
 		}
 		body := c.pool[i].Body()
 		for _, a := range body.Actions {
+			if c.onAction != nil {
+				c.onAction(a)
+			}
 			if t := a.GetTaskVerified(); t != nil {
 				c.paid[paymentKey(body.Sender, t.Decision.Job)]++
 			}
@@ -160,10 +164,14 @@ func (c *fakeChain) block() {
 			}
 		}
 	}
+	var txs [][]byte
+	for _, tx := range c.pool {
+		txs = append(txs, tx.Encoded())
+	}
 	c.pool, c.state = nil, next.State
 	c.blocks = append(c.blocks, chain.Committed{
 		Height: c.state.Height(), Receipts: next.Receipts,
-		Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: next.Header}},
+		Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: next.Header, Transactions: txs}},
 	})
 	close(c.changed)
 	c.changed = make(chan struct{})

@@ -48,6 +48,8 @@ func StateKey(r *operatorv1.GetProofRequest) (key ledger.Hash, kind proto.Messag
 		return seal.ValidatorsKey(), new(ledgerv1.ValidatorSet), nil
 	case *operatorv1.GetProofRequest_Anchor:
 		return seal.AnchorKey(p.Anchor), new(ledgerv1.Anchor), checkKeySizes(p.Anchor)
+	case *operatorv1.GetProofRequest_Cursor:
+		return seal.CursorKey(p.Cursor), new(ledgerv1.Cursor), checkKeySizes(p.Cursor)
 	case *operatorv1.GetProofRequest_Settled:
 		return seal.SettledKey(p.Settled.GetOrchestrator(), p.Settled.GetJob()), new(ledgerv1.Settled), checkKeySizes(p.Settled.GetOrchestrator())
 	case *operatorv1.GetProofRequest_Escrow:

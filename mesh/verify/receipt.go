@@ -28,13 +28,14 @@ type ReceiptRow struct {
 	Check        *ReceiptResult `json:"check,omitempty"`
 
 	receipt *workerv1.KeptReceipt
+	body    *workerv1.ReceiptsBody   // only for recorded results
 	result  *workerv1.RecordedResult // only for recorded results
 	index   int                      // index of result within the receipt
 }
 
 // A ReceiptResult is the outcome of a recorded result according to the ledger.
 type ReceiptResult struct {
-	Verdict string `json:"verdict"` // paid, cheated, contradicted, slashed, unattested, earlier_round, crowded, forfeited, open or unknown
+	Verdict string `json:"verdict"` // paid, cheated, contradicted, slashed, unattested, earlier_round, crowded, forfeited, restored, undisclosed, open or unknown
 	// Proven reports whether the outcome was verified against the genesis, that is, whether a
 	// quorum of validators signed the data from which it follows.
 	Proven      bool   `json:"proven"`
@@ -63,6 +64,7 @@ func ReceiptRows(k *workerv1.KeptReceipt) (rows []*ReceiptRow, ok bool) {
 		}
 		for i, r := range body.Results {
 			row := base
+			row.body = body
 			row.Kind, row.AtUs, row.Job, row.Slot, row.Token = "recorded", body.AtUs, r.Job, r.Slot, r.Token
 			row.Checksum, row.Attested, row.result, row.index = hex.EncodeToString(r.Checksum), r.Attested, r, i
 			rows = append(rows, &row)

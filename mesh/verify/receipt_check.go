@@ -3,6 +3,7 @@ package verify
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -20,17 +21,20 @@ import (
 
 // These are values of [ReceiptResult.Verdict]. The remaining ones are in the verdicts map below.
 // VerdictCheated means that the job was settled with the worker's result, but without paying the
-// worker.
+// worker in full. VerdictRestored is claim.Restored. VerdictUndisclosed means that the job may be in a
+// range whose verdicts the orchestrator does not serve.
 const (
-	VerdictCheated = "cheated"
-	verdictSlashed = "slashed"
-	verdictOpen    = "open"
-	verdictUnknown = "unknown"
+	VerdictCheated     = "cheated"
+	VerdictRestored    = "restored"
+	VerdictUndisclosed = "undisclosed"
+	verdictSlashed     = "slashed"
+	verdictOpen        = "open"
+	verdictUnknown     = "unknown"
 )
 
 var verdicts = map[claim.Fate]string{
 	claim.Paid: "paid", claim.LeftOut: VerdictCheated, claim.Contradicted: "contradicted", claim.Unattested: "unattested",
-	claim.EarlierRound: "earlier_round", claim.Crowded: "crowded", claim.Forfeited: "forfeited",
+	claim.EarlierRound: "earlier_round", claim.Crowded: "crowded", claim.Forfeited: "forfeited", claim.Restored: VerdictRestored,
 }
 
 // jobKey identifies a job in the ledger. It includes the orchestrator, because two orchestrators
@@ -43,13 +47,19 @@ type verifiedBlock struct {
 	header         *ledgerv1.Header
 	hash           ledger.Hash
 	settled        map[jobKey]blockSettlement
+	parts          map[partKey]settledPart
 }
 
-// blockSettlement is a settlement in a successful transaction, with its position in the block.
-type blockSettlement struct {
+// actionPlace is the position in its block of an action in a successful transaction.
+type actionPlace struct {
 	index, action int
 	id            ledger.Hash
-	settlement    *ledgerv1.Settlement
+}
+
+// blockSettlement is the settlement of a single job.
+type blockSettlement struct {
+	actionPlace
+	settlement *ledgerv1.Settlement
 }
 
 // receiptChecker compares receipts with the ledger. It trusts data from the orchestrator only if a
@@ -58,7 +68,7 @@ type receiptChecker struct {
 	api     Source
 	genesis *Genesis
 	blocks  map[uint64]*verifiedBlock // cache by height; nil for a pruned block
-	claims  []*ledgerv1.Claim         // one per row with VerdictCheated
+	claims  []*ledgerv1.Claim         // one per row that was left out, and one per range that pays too little
 }
 
 // CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in
@@ -73,7 +83,7 @@ func CheckReceipts(ctx context.Context, api Source, genesis *Genesis, rows []*Re
 }
 
 func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) error {
-	var open []*ReceiptRow
+	var unpaid []*ReceiptRow
 	for _, r := range rows {
 		if r.Kind != "recorded" {
 			continue
@@ -82,15 +92,20 @@ func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) erro
 		if err != nil {
 			return err
 		}
-		if at == 0 {
-			open = append(open, r)
-			continue
+		if at != 0 {
+			if err := x.classify(ctx, r, at); err != nil {
+				return err
+			}
 		}
-		if err := x.classify(ctx, r, at); err != nil {
-			return err
+		// A result that was computed again after a restore is paid in a range.
+		if at == 0 || r.Check.Verdict == VerdictRestored {
+			unpaid = append(unpaid, r)
 		}
 	}
-	return x.searchTransactions(ctx, open)
+	if err := x.searchRanges(ctx, unpaid); err != nil {
+		return err
+	}
+	return x.searchTransactions(ctx, slices.DeleteFunc(unpaid, func(r *ReceiptRow) bool { return r.Check.Height != 0 }))
 }
 
 // findSettlement looks up the row's job in the ledger's state, initialises r.Check from that entry
@@ -108,8 +123,8 @@ func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (hei
 	r.Check = &ReceiptResult{Verdict: verdictOpen, AsOf: h.Header.Height}
 	settled, _ := h.Value.(*ledgerv1.Settled)
 	// The state drops a settlement after EvidenceBlocks blocks, so its absence proves that the job
-	// is open only on a younger chain.
-	if settled == nil {
+	// is open only on a younger chain. An entry without a checksum is an acknowledgement.
+	if len(settled.GetChecksum()) != sha256.Size {
 		r.Check.Proven = h.Header.Height <= x.genesis.State.Params().EvidenceBlocks
 		return 0, nil
 	}
@@ -136,22 +151,36 @@ func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uin
 	if !ok {
 		return fmt.Errorf("%w: the state records that block %d settles job %s, but the block does not", ledger.ErrBlock, height, r.Job)
 	}
-	outcome := claim.Judge(r.receipt.Worker, r.result, at.settlement.Decision)
-	c.Verdict, c.Height, c.Block, c.TimeUs = verdicts[outcome], height, hex.EncodeToString(b.hash[:]), b.header.TimeUs
-	c.Transaction, c.Checksum = hex.EncodeToString(at.id[:]), hex.EncodeToString(at.settlement.Decision.Checksum)
+	outcome := claim.JudgeReceipt(r.body, r.result, at.settlement.Decision)
+	c.setSettlement(outcome, b, at.actionPlace, at.settlement.Decision.Checksum)
 	switch outcome {
 	case claim.LeftOut:
-		return x.addClaim(r, b, at)
+		return x.addClaim(r, b, at.actionPlace)
 	case claim.Contradicted:
 		return x.findSlash(ctx, r, height)
 	}
 	return nil
 }
 
+// setSettlement records the outcome of a settlement.
+func (c *ReceiptResult) setSettlement(outcome claim.Fate, b *verifiedBlock, at actionPlace, checksum []byte) {
+	c.Verdict = verdicts[outcome]
+	c.Height = b.header.Height
+	c.Block = hex.EncodeToString(b.hash[:])
+	c.TimeUs = b.header.TimeUs
+	c.Transaction = hex.EncodeToString(at.id[:])
+	c.Checksum = hex.EncodeToString(checksum)
+	c.Detail = ""
+	if outcome == claim.Restored {
+		c.Detail = "the orchestrator states that it was restored from a backup between the result and this settlement"
+	}
+}
+
 // addClaim builds the proof that a result was left out of its settlement, verifies it as a third
 // party would, and appends it to x.claims.
-func (x *receiptChecker) addClaim(r *ReceiptRow, b *verifiedBlock, at blockSettlement) error {
+func (x *receiptChecker) addClaim(r *ReceiptRow, b *verifiedBlock, at actionPlace, pages ...*ledgerv1.ProvenPage) error {
 	e := b.Evidence
+	e.Pages = pages
 	e.Orchestrator, e.Receipts, e.Result = r.receipt.Orchestrator, r.receipt.GetRecorded(), r.index
 	e.Index, e.Action = at.index, at.action
 	c, err := claim.Make(e)
@@ -208,7 +237,7 @@ func (x *receiptChecker) verifyBlock(ctx context.Context, height uint64, res *op
 	if h.Height != height || len(res.Receipts) != len(inner.Transactions) || !bytes.Equal(txs[:], h.Transactions) || !bytes.Equal(results[:], h.Results) {
 		return nil, fmt.Errorf("%w: the contents of block %d do not match its header", ledger.ErrBlock, height)
 	}
-	b := &verifiedBlock{header: h, hash: seal.HeaderHash(inner.Header), settled: map[jobKey]blockSettlement{}}
+	b := &verifiedBlock{header: h, hash: seal.HeaderHash(inner.Header), settled: map[jobKey]blockSettlement{}, parts: map[partKey]settledPart{}}
 	b.Block, b.Results, b.Changes = res.Block, res.Receipts, changes
 	for i, encoded := range inner.Transactions {
 		t, err := DecodeTransaction(encoded)
@@ -219,8 +248,12 @@ func (x *receiptChecker) verifyBlock(ctx context.Context, height uint64, res *op
 			continue
 		}
 		for j, action := range t.Body.Actions {
+			at := actionPlace{index: i, action: j, id: t.ID}
+			if r := action.GetRangeSettlement(); r != nil {
+				b.parts[partKey{string(t.Body.Sender), r.Sequence}] = settledPart{RangeSettlement: r, block: b, at: at}
+			}
 			if s := action.GetTaskVerified(); s != nil {
-				b.settled[jobKey{string(t.Body.Sender), s.GetDecision().GetJob()}] = blockSettlement{i, j, t.ID, s}
+				b.settled[jobKey{string(t.Body.Sender), s.GetDecision().GetJob()}] = blockSettlement{actionPlace: at, settlement: s}
 			}
 		}
 	}

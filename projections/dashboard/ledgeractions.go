@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"fmt"
+	"math"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -29,6 +30,10 @@ func actionKindName(a *ledgerv1.Action) string {
 		return "Escrow"
 	case *ledgerv1.Action_TaskVerified:
 		return "Settlement"
+	case *ledgerv1.Action_RangeSettlement:
+		return "Range settlement"
+	case *ledgerv1.Action_Acknowledgement:
+		return "Acknowledgement"
 	case *ledgerv1.Action_Refund:
 		return "Refund"
 	case *ledgerv1.Action_ConsensusMismatch:
@@ -79,6 +84,14 @@ func (t actionDescriber) describe(a *ledgerv1.Action) richText {
 	case *ledgerv1.Action_TaskVerified:
 		d := k.TaskVerified.GetDecision()
 		return richText{textf("Pays %s for job ", phrase.Count(len(d.GetAgreeing()), "worker")), t.job(d.GetJob())}
+	case *ledgerv1.Action_RangeSettlement:
+		var results uint64
+		for _, p := range k.RangeSettlement.GetPayees() {
+			results += p.GetResults()
+		}
+		return richText{textf("Pays %s for %s", phrase.Count(len(k.RangeSettlement.GetPayees()), "worker"), phrase.Count(int64(min(results, math.MaxInt64)), "result"))}
+	case *ledgerv1.Action_Acknowledgement:
+		return richText{textf("Acknowledges %s for workers of earlier releases", phrase.Count(len(k.Acknowledgement.GetJobs()), "job"))}
 	case *ledgerv1.Action_Refund:
 		return richText{textf("Reclaims the escrow of job "), t.job(k.Refund.GetJob()), textf(", a dead letter: %s", phrase.Of(k.Refund.GetReason()))}
 	case *ledgerv1.Action_ConsensusMismatch:

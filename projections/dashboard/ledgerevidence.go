@@ -29,6 +29,7 @@ type actionView struct {
 	Groups     []evidence  // results, grouped by checksum
 	Pair       []statement // conflicting signed statements, or one anchored checkpoint
 	Penalties  table       // set only for a slash
+	Payees     table       // set only for a range settlement
 	Approvals  []signer
 	Note       string
 	Folded     bool
@@ -72,6 +73,10 @@ func (t actionDescriber) view(index int, a *ledgerv1.Action, of *operatorv1.Tran
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_TaskVerified:
 		t.addSettlement(&v, k.TaskVerified, p)
+	case *ledgerv1.Action_RangeSettlement:
+		t.addRange(&v, k.RangeSettlement, p)
+	case *ledgerv1.Action_RulesChange:
+		v.Approvals = approvalsOf(k.RulesChange.GetApprovals(), t.names)
 	case *ledgerv1.Action_ConsensusMismatch:
 		t.addSlash(&v, k.ConsensusMismatch.GetDecision())
 	case *ledgerv1.Action_Equivocation:
@@ -128,7 +133,11 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 		{"Module", t.moduleCell(d.GetModule())},
 		{"Input", hexCell(d.GetInput(), "")},
 	}
-	if offer.Forfeit.In(d) {
+	switch {
+	case !offer.Forfeit.In(d):
+	case offer.RestoredUs(d) != 0:
+		props = append(props, property{"Forfeit", textCell("possibly").withDetail("the sender omits results that a restore has lost, or whose workers it has caught or banned")})
+	default:
 		props = append(props, property{"Forfeit", textCell("yes").withDetail("the sender omits workers that it has caught or banned")})
 	}
 	if n := offer.PolicyVersion(d); n > 0 {
@@ -321,4 +330,22 @@ func (lr *ledgerReader) penalties(ctx context.Context, t *operatorv1.Transaction
 		out.add("penalty-"+dec.GetJob()+"-"+hex.EncodeToString(r.GetWorker()), accountCell(r.GetWorker(), n), status, amount)
 	}
 	return out, nil
+}
+
+// addRange adds the details of one part of a range.
+func (t actionDescriber) addRange(v *actionView, r *ledgerv1.RangeSettlement, p *ledgerv1.Params) {
+	sequence := textCell(formatCount(r.GetSequence()))
+	if r.GetEnd() == nil || !r.GetLast() {
+		sequence = sequence.withDetail("one of several parts of a range")
+	}
+	v.Properties = []property{{"Sequence number", sequence}, {"Root of the verdicts", hexCell(r.GetRoot(), "")}}
+	if height := r.GetPreviousHeight(); height > 0 {
+		v.Properties = append(v.Properties, property{"Previous settlement", linkCell("block "+formatCount(height), linkBlock(height))})
+	}
+	v.Payees = table{Caption: "Paid workers", Compact: true, Columns: columns("Worker", "Results#", "Price#")}
+	for i, payee := range r.GetPayees() {
+		v.Payees.add(fmt.Sprintf("%d-payee-%d", v.Number, i), accountCell(payee.GetWorker(), t.names), countCell(payee.GetResults()), moneyCell(payee.GetAmount()))
+	}
+	v.Note = fmt.Sprintf("Each worker earns the price plus a bonus of up to %s, depending on its stake at that block; %s of the payment goes to the treasury.",
+		formatPPM(p.GetStakeBonusPpm()), formatPPM(p.GetTreasuryPpm()))
 }

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"crypto/sha256"
 	"time"
 
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -10,7 +11,8 @@ import (
 )
 
 // settlementProperty returns the ledger status of one of this orchestrator's jobs. It reads at most
-// two state keys: the job's settlement and its escrow. It returns nil if there is nothing to show.
+// three state keys: the job's settlement, its escrow and the cursor of the ranges.
+// It returns nil if there is nothing to show.
 func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job) *property {
 	if lr.Ledger == nil {
 		return nil
@@ -23,7 +25,7 @@ func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job
 	}
 	of := withQuery(linkTransactions(), "job", j.ID)
 	settled, escrow := &ledgerv1.Settled{}, &ledgerv1.Escrow{}
-	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: ref}}, settled) {
+	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: ref}}, settled) && len(settled.GetChecksum()) == sha256.Size {
 		return &property{"Ledger", linkCell("settled in block "+formatCount(settled.GetHeight()), linkBlock(settled.GetHeight()))}
 	}
 	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: ref}}, escrow) {
@@ -35,6 +37,12 @@ func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job
 	}
 	if j.Verdict == nil {
 		return nil
+	}
+	cursor := &ledgerv1.Cursor{}
+	request := &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Cursor{Cursor: ref.Orchestrator}}
+	if lr.readValue(ctx, request, cursor) && j.Verdict.GetAtUs() <= cursor.GetPaid().GetMark().GetTimeUs() {
+		c := linkCell("settled in a range", linkAccount(ref.Orchestrator))
+		return &property{"Ledger", c.withDetail("unless the job earns nothing, or its payment is held or forfeited")}
 	}
 	return &property{"Ledger", linkCell("not settled", of).withDetail("the settlement is pending, was rejected or forfeited, or has been pruned from the ledger")}
 }

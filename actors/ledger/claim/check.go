@@ -42,11 +42,12 @@ func Decode(encoded []byte) (*ledgerv1.Claim, error) {
 // If the claim proves nothing, the error wraps one of this package's errors. Check does not modify
 // the caller's client.
 func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
-	worker, at, result, err := verifyReceipt(c)
+	receipt, err := verifyReceipt(c)
 	if err != nil {
 		return Verdict{}, err
 	}
-	tx, settlement, err := verifySettlement(c, client.Chain, result.Job)
+	result := receipt.Results[c.Result]
+	tx, action, err := verifySettlement(c, client.Chain, result.Job)
 	if err != nil {
 		return Verdict{}, err
 	}
@@ -57,39 +58,47 @@ func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 	if err := verifyInclusion(c, h, tx.ID()); err != nil {
 		return Verdict{}, err
 	}
-	if outcome := Judge(worker, result, settlement.Decision); outcome != LeftOut {
+	v := Verdict{
+		Chain: client.Chain, Orchestrator: c.Orchestrator, Worker: receipt.Worker, Job: result.Job, Slot: result.Slot, Token: result.Token,
+		Checksum: result.Checksum, RecordedUs: receipt.AtUs, Transaction: tx.ID(), Block: seal.HeaderHash(c.Header),
+		Height: h.Height, TimeUs: h.TimeUs,
+	}
+	if part := action.GetRangeSettlement(); part != nil {
+		if err := judgeRange(c, part, receipt, &v); err != nil {
+			return Verdict{}, err
+		}
+		return v, nil
+	}
+	settlement := action.GetTaskVerified()
+	if outcome := JudgeReceipt(receipt, result, settlement.Decision); outcome != LeftOut {
 		return Verdict{}, fmt.Errorf("%w: its result is %s", ErrUnfounded, outcome)
 	}
-	v := Verdict{
-		Chain: client.Chain, Orchestrator: c.Orchestrator, Worker: worker, Job: result.Job, Slot: result.Slot, Token: result.Token,
-		Checksum: result.Checksum, RecordedUs: at, Transaction: tx.ID(), Block: seal.HeaderHash(c.Header),
-		Height: h.Height, TimeUs: h.TimeUs, Price: settlement.Price,
-	}
+	v.Price = settlement.Price
 	for _, r := range settlement.Decision.Agreeing {
 		v.Paid = append(v.Paid, r.Worker)
 	}
 	return v, nil
 }
 
-// verifyReceipt verifies the orchestrator's signature on the claim's batch of receipts and returns
-// the recorded result that the claim refers to.
-func verifyReceipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.RecordedResult, err error) {
+// verifyReceipt verifies the orchestrator's signature on the claim's batch of receipts, and that the
+// batch has the result that the claim refers to.
+func verifyReceipt(c *ledgerv1.Claim) (*workerv1.ReceiptsBody, error) {
 	if len(c.GetOrchestrator()) != ed25519.PublicKeySize {
-		return nil, 0, nil, fmt.Errorf("%w: orchestrator key has %d bytes, want 32", ErrMalformed, len(c.GetOrchestrator()))
+		return nil, fmt.Errorf("%w: orchestrator key has %d bytes, want 32", ErrMalformed, len(c.GetOrchestrator()))
 	}
 	body, err := proof.VerifyRecorded(c.Orchestrator, nil, &workerv1.Receipts{Body: c.Receipts, Signature: c.Signature})
 	if err != nil {
-		return nil, 0, nil, fmt.Errorf("%w: %w", ErrReceipt, err)
+		return nil, fmt.Errorf("%w: %w", ErrReceipt, err)
 	}
 	if int64(c.Result) >= int64(len(body.Results)) {
-		return nil, 0, nil, fmt.Errorf("%w: result %d of %d", ErrMalformed, c.Result, len(body.Results))
+		return nil, fmt.Errorf("%w: result %d of %d", ErrMalformed, c.Result, len(body.Results))
 	}
-	return body.Worker, body.AtUs, body.Results[c.Result], nil
+	return body, nil
 }
 
 // verifySettlement verifies every signature in the claim's transaction and returns the
-// orchestrator's settlement of job.
-func verifySettlement(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, s *ledgerv1.Settlement, err error) {
+// orchestrator's settlement of job, or of a range.
+func verifySettlement(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, a *ledgerv1.Action, err error) {
 	tx, err = ledger.Check(chain, c.Transaction)
 	if err != nil {
 		return tx, nil, fmt.Errorf("%w: %w", ErrSettlement, err)
@@ -101,11 +110,11 @@ func verifySettlement(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, 
 	if int64(c.Action) >= int64(len(body.Actions)) {
 		return tx, nil, fmt.Errorf("%w: action %d of %d", ErrMalformed, c.Action, len(body.Actions))
 	}
-	s = body.Actions[c.Action].GetTaskVerified()
-	if s == nil || s.GetDecision().GetJob() != job {
+	a = body.Actions[c.Action]
+	if a.GetRangeSettlement() == nil && a.GetTaskVerified().GetDecision().GetJob() != job {
 		return tx, nil, fmt.Errorf("%w: action %d does not settle job %q", ErrSettlement, c.Action, job)
 	}
-	return tx, s, nil
+	return tx, a, nil
 }
 
 // verifyBlock applies the claim's validator changes and returns the header if a quorum of the
@@ -146,10 +155,10 @@ func verifyInclusion(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) erro
 	if c.Size > ledger.MaxBlockTransactions || c.Index >= c.Size {
 		return fmt.Errorf("%w: transaction %d of %d", ErrMalformed, c.Index, c.Size)
 	}
-	if err := verifyMerklePath(c.TransactionPath, c, h.Transactions, c.Transaction); err != nil {
+	if err := verifyMerklePath(c.TransactionPath, c.Size, c.Index, h.Transactions, c.Transaction); err != nil {
 		return err
 	}
-	if err := verifyMerklePath(c.ReceiptPath, c, h.Results, c.Receipt); err != nil {
+	if err := verifyMerklePath(c.ReceiptPath, c.Size, c.Index, h.Results, c.Receipt); err != nil {
 		return fmt.Errorf("its receipt: %w", err)
 	}
 	if !bytes.Equal(r.Transaction, id[:]) {
@@ -161,8 +170,8 @@ func verifyInclusion(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) erro
 	return nil
 }
 
-// verifyMerklePath checks the RFC 6962 inclusion proof for entry at the claim's index.
-func verifyMerklePath(path [][]byte, c *ledgerv1.Claim, root, entry []byte) error {
+// verifyMerklePath checks the RFC 6962 inclusion proof for entry at index in a tree of the given size.
+func verifyMerklePath(path [][]byte, size, index uint32, root, entry []byte) error {
 	if len(path) > maxPath {
 		return fmt.Errorf("%w: Merkle path is too long (%d hashes)", ErrMalformed, len(path))
 	}
@@ -173,7 +182,7 @@ func verifyMerklePath(path [][]byte, c *ledgerv1.Claim, root, entry []byte) erro
 		}
 		p[i] = tlog.Hash(b)
 	}
-	if err := tlog.CheckRecord(p, int64(c.Size), tlog.Hash(root), int64(c.Index), tlog.RecordHash(entry)); err != nil {
+	if err := tlog.CheckRecord(p, int64(size), tlog.Hash(root), int64(index), tlog.RecordHash(entry)); err != nil {
 		return fmt.Errorf("%w: %w", ErrInclusion, err)
 	}
 	return nil

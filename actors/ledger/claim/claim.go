@@ -1,18 +1,20 @@
 // Package claim verifies a worker's claim that an orchestrator left it unpaid: the orchestrator
 // signed a receipt for the worker's result, and then settled the job on the ledger with that same
-// result but without the worker.
+// result but without the worker. If the job was settled in a range, the claim has the page of verdicts
+// that omits the worker, or pages that promise the worker more than the range pays it.
 //
 // A claim passes only if one key signed both the receipt and the settlement, and the settlement
 // succeeded in a block certified by a quorum of validators that derive from the genesis. No claim
 // passes against an orchestrator that pays every worker whose attested result agrees with the
 // verdict. Verification needs only the claim and the genesis.
 //
-// There are three limits. A claim proves nothing if the receipt and the settlement are signed by
+// There are four limits. A claim proves nothing if the receipt and the settlement are signed by
 // different keys, as happens when an operator runs several processes with a key each. Results from
 // before a requeue do not count, and the orchestrator itself states where the requeue happened
 // (Decision.first_slot), and whether workers have forfeited their pay; a false statement can be
 // detected in its log, but not here. A quorum of validators, including former validators, can
-// certify a fabricated block.
+// certify a fabricated block. A receipt proves nothing against a settlement from the other side of a
+// restore, and the orchestrator itself states the time of its last restore in both.
 package claim
 
 import (
@@ -61,9 +63,12 @@ const (
 	// Forfeited means that, according to the orchestrator, the worker was caught or banned during the
 	// job's pipeline, and gets no pay for it.
 	Forfeited
+	// Restored means that, according to the orchestrator, its log was restored from a backup between the
+	// result and the verdict. The result may have been lost, or paid by another transaction.
+	Restored
 )
 
-var fateNames = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out", "forfeited"}
+var fateNames = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out", "forfeited", "from across a restore"}
 
 // String returns the outcome in words.
 func (f Fate) String() string {
@@ -100,6 +105,16 @@ func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate
 	return LeftOut
 }
 
+// JudgeReceipt is like Judge for a result in a receipt, and also considers restores.
+func JudgeReceipt(receipt *workerv1.ReceiptsBody, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate {
+	outcome := Judge(receipt.GetWorker(), r, d)
+	omitted := outcome != Paid && outcome != Contradicted && outcome != Unattested
+	if omitted && receipt.GetRestoredUs() != offer.RestoredUs(d) {
+		return Restored
+	}
+	return outcome
+}
+
 // Verdict holds the facts that a verified claim proves.
 type Verdict struct {
 	Chain        string
@@ -116,10 +131,17 @@ type Verdict struct {
 	TimeUs       int64    // time of the block, in Unix microseconds
 	Price        uint64   // base price per replica, before the stake bonus
 	Paid         [][]byte // public keys of the workers that were paid
+	// If Owed is not 0, the verdicts of a range promise the worker at least that much, but the range
+	// pays it only Received. Both are before the stake bonus.
+	Owed, Received uint64
 }
 
 // String describes the proven facts in one sentence.
 func (v Verdict) String() string {
+	if v.Owed > 0 {
+		return fmt.Sprintf("the verdicts of orchestrator %x promise worker %x at least %d micro-units, but its settlement in block %d pays %d",
+			v.Orchestrator, v.Worker, v.Owed, v.Height, v.Received)
+	}
 	return fmt.Sprintf("orchestrator %x recorded the result %x of worker %x for job %s, and settled the job with it in block %d without that worker",
 		v.Orchestrator, v.Checksum, v.Worker, v.Job, v.Height)
 }

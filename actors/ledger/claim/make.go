@@ -23,6 +23,7 @@ type Evidence struct {
 	Index        int                 // index of the settlement's transaction in the block
 	Action       int                 // index of the settlement among the transaction's actions
 	Changes      []*ledgerv1.ValidatorsProof
+	Pages        []*ledgerv1.ProvenPage // for the settlement of a range
 }
 
 // Make builds a claim. It rejects inconsistent evidence, but only Check determines whether the
@@ -49,6 +50,6 @@ func Make(e Evidence) (*ledgerv1.Claim, error) {
 		Orchestrator: e.Orchestrator, Receipts: e.Receipts.GetBody(), Signature: e.Receipts.GetSignature(), Result: uint32(e.Result),
 		Header: b.Header, Certificate: certificate, Changes: e.Changes,
 		Transaction: txs[e.Index], Action: uint32(e.Action), Receipt: results[e.Index], Index: uint32(e.Index), Size: uint32(len(txs)),
-		TransactionPath: seal.Path(txs, e.Index), ReceiptPath: seal.Path(results, e.Index),
+		TransactionPath: seal.Path(txs, e.Index), ReceiptPath: seal.Path(results, e.Index), Pages: e.Pages,
 	}, nil
 }

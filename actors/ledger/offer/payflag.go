@@ -17,6 +17,10 @@ const (
 	Sampled PaymentFlag = 1 << 63
 	// Forfeit states that the agreeing results omit workers that were caught or banned.
 	Forfeit PaymentFlag = 1 << 62
+	// restored states that the other bits are the time of a restore. See RestoredUs.
+	restored PaymentFlag = 1 << 61
+
+	allFlags = Sampled | Forfeit | restored
 )
 
 // In reports whether d has the flag.
@@ -27,5 +31,24 @@ func (f PaymentFlag) Set(d *ledgerv1.Decision) { d.PolicyVersion |= uint64(f) }
 
 // PolicyVersion returns the policy version of d without the flags.
 func PolicyVersion(d *ledgerv1.Decision) uint64 {
-	return d.GetPolicyVersion() &^ uint64(Sampled|Forfeit)
+	if restored.In(d) {
+		return 0
+	}
+	return d.GetPolicyVersion() &^ uint64(allFlags)
+}
+
+// RestoredUs returns the time in Unix microseconds at which the sender's log was last restored from a
+// backup before the verdict, or 0.
+func RestoredUs(d *ledgerv1.Decision) int64 {
+	if !restored.In(d) {
+		return 0
+	}
+	return int64(d.PolicyVersion &^ uint64(allFlags))
+}
+
+// SetRestoredUs sets the time that RestoredUs returns. The decision MUST have no policy version.
+func SetRestoredUs(d *ledgerv1.Decision, us int64) {
+	if us > 0 {
+		d.PolicyVersion |= uint64(restored) | uint64(us)&^uint64(allFlags)
+	}
 }

@@ -173,6 +173,14 @@ func EscrowKey(owner []byte, job string) trie.Hash { return trie.Key("escrow", j
 // AnchorKey returns the trie key of an orchestrator's latest log checkpoint.
 func AnchorKey(orchestrator []byte) trie.Hash { return trie.Key("anchor", orchestrator) }
 
+// CursorKey returns the trie key of the record of how far an orchestrator has paid for its log.
+func CursorKey(orchestrator []byte) trie.Hash { return trie.Key("ranges", orchestrator) }
+
+// EarningsKey returns the trie key of the sum of an orchestrator's range settlements for a worker.
+func EarningsKey(orchestrator, worker []byte) trie.Hash {
+	return trie.Key("earnings", append(joinKey(orchestrator, ""), worker...))
+}
+
 // PenaltyKey returns the trie key of a worker's penalty for an orchestrator's job. The entry exists
 // while the penalty is open to appeal.
 func PenaltyKey(orchestrator, worker []byte, job string) trie.Hash {

@@ -43,7 +43,7 @@ type Recorded struct {
 // thousands of times a second, so they are encoded without the protobuf library's reflection. The
 // bytes are the same.
 const (
-	fieldWorker, fieldAtUs, fieldResults                          = 1, 2, 3
+	fieldWorker, fieldAtUs, fieldResults, fieldRestoredUs         = 1, 2, 3, 4
 	fieldJob, fieldSlot, fieldToken, fieldChecksum, fieldAttested = 1, 2, 3, 4, 5
 )
 
@@ -84,6 +84,14 @@ func AppendRecorded(results []byte, r Recorded) []byte {
 		b = protowire.AppendVarint(b, 1)
 	}
 	return b
+}
+
+// AppendRestored appends the time of the log's last restore to the encoded results, unless it is 0.
+func AppendRestored(results []byte, restoredUs int64) []byte {
+	if restoredUs == 0 {
+		return results
+	}
+	return protowire.AppendVarint(protowire.AppendTag(results, fieldRestoredUs, protowire.VarintType), uint64(restoredUs))
 }
 
 // SignRecorded returns a signed receipt for results that [AppendRecorded] has encoded. It does not

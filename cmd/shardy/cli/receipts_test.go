@@ -11,12 +11,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/verification/attest"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
@@ -42,6 +44,9 @@ type receiptsFixture struct {
 	store   *receipts.Store
 	genesis string // path of the genesis file
 	at      int64
+
+	restoredUs int64    // stated in new receipts
+	verdicts   sync.Map // the content that the API serves, by its hash
 }
 
 const agreed, other = 100, 200 // fuel values, which also determine the checksums
@@ -49,7 +54,15 @@ const agreed, other = 100, 200 // fuel values, which also determine the checksum
 func newReceiptsFixture(t *testing.T) *receiptsFixture {
 	t.Helper()
 	c := &receiptsFixture{t: t, dir: t.TempDir(), ledger: operatortest.NewLedger(t, 8), worker: chaintest.Key(1000), at: 1_000_000}
-	world := operatortest.StartWith(t, operator.Config{}, func(d *operator.Deps) { d.Ledger = c.ledger })
+	world := operatortest.StartWith(t, operator.Config{}, func(d *operator.Deps) {
+		d.Ledger = c.ledger
+		d.Verdicts = func(hash [32]byte) ([]byte, error) {
+			if content, ok := c.verdicts.Load(hash); ok {
+				return content.([]byte), nil
+			}
+			return nil, os.ErrNotExist
+		}
+	})
 	c.url = world.URL
 	c.genesis = filepath.Join(c.dir, "genesis")
 	c.ledger.Make(func(m *chaintest.Maker) {
@@ -85,7 +98,7 @@ func (c *receiptsFixture) keepRecorded(orchestrator int, fuel uint64, attested b
 		results = proof.AppendRecorded(results, proof.Recorded{Job: job, Slot: 0, Token: 1, Checksum: sumOf(fuel), Attested: attested})
 	}
 	c.at++
-	m := proof.SignRecorded(chaintest.Key(orchestrator), chaintest.Public(c.worker), c.at, results)
+	m := proof.SignRecorded(chaintest.Key(orchestrator), chaintest.Public(c.worker), c.at, attest.AppendRestored(results, c.restoredUs))
 	c.keep(orchestrator, &workerv1.KeptReceipt{Kind: &workerv1.KeptReceipt_Recorded{Recorded: m}})
 }
 

@@ -65,7 +65,7 @@ type Config struct {
 	Reload <-chan os.Signal
 	// API holds the limits for API clients. The orchestrator sets its Listen and Tokens fields.
 	API operator.Config
-	// Door configures the worker gateway. The orchestrator sets its Key, GroupKey and Node fields.
+	// Door configures the worker gateway. The orchestrator sets its Key, GroupKey, RestoredUs and Node fields.
 	Door gateway.Config
 	// NoBrowsers disables the page that turns a browser tab into a worker.
 	NoBrowsers bool

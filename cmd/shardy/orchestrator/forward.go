@@ -18,6 +18,7 @@ const forwardedHeader = "Shardy-Forwarded-By"
 // ledgerServices are the services that only the member with the ledger node can serve.
 var ledgerServices = []string{
 	"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/", "/" + op.ChainBackupServiceName + "/",
+	"/" + op.VerdictServiceName + "/",
 }
 
 // fullNodeCalls are the services and procedures that can be served only by a full node, which is a

@@ -57,8 +57,11 @@ type MeshConfig struct {
 	// The default is 30 seconds.
 	AnchorEvery time.Duration
 	// Share is the largest fraction of total CPU time that settlement may use while catching up,
-	// from 0.01 to 1. The default is 0.03.
+	// from 0.01 to 1. The default is 0.25 while jobs are paid in ranges, and otherwise 0.03.
 	Share float64
+	// KeepVerdicts is the disk space in bytes for the verdicts from which workers check their pay. The
+	// default is 1 GiB.
+	KeepVerdicts int64
 }
 
 // sharedLedger is the process's part in a shared ledger: its node in the mesh, and the settlement of

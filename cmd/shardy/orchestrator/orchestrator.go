@@ -263,6 +263,9 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 	}
 	cfg.Key = o.storage.key
 	cfg.GroupKey = groupKey
+	if r := o.storage.restored; r != nil {
+		cfg.RestoredUs = r.At.UnixMicro()
+	}
 	cfg.Node = o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
 	deps := gateway.Deps{
@@ -338,6 +341,9 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		}
 		deps.Ledger, deps.Mesh = l, meshAPI(o.ledger.node.Mesh())
 		deps.ChainBackup = chainBackupAPI{o}
+	}
+	if o.ledger.settlement != nil {
+		deps.Verdicts = o.ledger.settlement.Verdicts
 	}
 	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}

@@ -28,19 +28,20 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		return nil, nil
 	}
 	s, err := settlement.Open(ctx, settlement.Config{
-		Key:         l.storage.key,
-		Ledger:      settlement.On(l.node.Chain(), l.node),
-		Log:         l.storage.sinceBeginning(l.storage.log),
-		File:        l.meshDir("settlement"),
-		Prices:      c.Prices,
-		Ahead:       c.Ahead,
-		Referee:     l.recompute,
-		Checkpoint:  l.latestCheckpoint,
-		Hold:        l.checkAnchor,
-		AnchorEvery: c.AnchorEvery,
-		Share:       c.Share,
-		Logger:      l.cfg.Logger,
-		LogCopied:   l.storage.move.State == storage.Arrived,
+		Key:          l.storage.key,
+		Ledger:       settlement.On(l.node.Chain(), l.node),
+		Log:          l.storage.sinceBeginning(l.storage.log),
+		File:         l.meshDir("settlement"),
+		Prices:       c.Prices,
+		Ahead:        c.Ahead,
+		Referee:      l.recompute,
+		Checkpoint:   l.latestCheckpoint,
+		Hold:         l.checkAnchor,
+		AnchorEvery:  c.AnchorEvery,
+		Share:        c.Share,
+		KeepVerdicts: c.KeepVerdicts,
+		Logger:       l.cfg.Logger,
+		LogCopied:    l.storage.move.State == storage.Arrived,
 	})
 	if err != nil {
 		return nil, err

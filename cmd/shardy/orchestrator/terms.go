@@ -66,7 +66,7 @@ func (s *termsServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf(usage, pay.MaxJobs), http.StatusBadRequest)
 		return
 	}
-	terms, err := s.lookUp(pay.Query{Operator: s.ledger.node.Key(), Worker: worker, Jobs: values["job"]}, version)
+	terms, err := s.lookUp(pay.Query{Operator: s.ledger.node.Key(), Worker: worker, Jobs: values["job"]}, version, values.Has("ranges"))
 	if err != nil {
 		http.Error(w, "the terms are temporarily unavailable; try again later", http.StatusServiceUnavailable)
 		return
@@ -77,7 +77,7 @@ func (s *termsServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // lookUp returns the terms, with proofs if the caller knows a version of the validator set.
-func (s *termsServer) lookUp(q pay.Query, version uint64) (t pay.Terms, err error) {
+func (s *termsServer) lookUp(q pay.Query, version uint64, knowsRanges bool) (t pay.Terms, err error) {
 	select {
 	case s.lookups <- struct{}{}:
 		defer func() { <-s.lookups }()
@@ -93,6 +93,15 @@ func (s *termsServer) lookUp(q pay.Query, version uint64) (t pay.Terms, err erro
 	t.Ledger.JobSettled = slices.ContainsFunc(q.Jobs, func(job string) bool {
 		return state.Settled(q.Operator, job) != nil
 	})
+	t.Ledger.FromOperator = state.Earnings(q.Operator, q.Worker).GetEarned()
+	if !knowsRanges && len(q.Jobs) > 0 && s.ledger.settlement != nil {
+		// The worker stops unless one of its jobs counts as settled. It still compares its earnings with
+		// its results.
+		t.Ledger.JobSettled = t.Ledger.JobSettled || t.Ledger.FromOperator > 0
+		if version > 0 {
+			s.ledger.settlement.Acknowledge(q.Worker, q.Jobs[0])
+		}
+	}
 	if version > 0 {
 		t.Proofs, err = proveTerms(s.ledger.node.Chain(), state, q, version)
 	}
@@ -137,6 +146,10 @@ func proveTerms(c *chain.Chain, state ledger.State, q pay.Query, version uint64)
 			return nil, err
 		}
 		p.Entries = append(p.Entries, entry)
+	}
+	p.Earnings, err = proto.Marshal(state.Prove(q.EarningsKey()))
+	if err != nil {
+		return nil, err
 	}
 	changes, _, err := c.Changes(version, maxTermsChanges)
 	if err != nil {

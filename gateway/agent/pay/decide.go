@@ -7,7 +7,7 @@ import (
 )
 
 // The browser worker applies the same rules, in gateway/browser/src/debt.ts. Both are tested with
-// testdata/debts.json.
+// testdata/debts.json. It verifies nothing, so it needs only Ledger.JobSettled to see ranges.
 const (
 	// DefaultTimeout is the default of Policy.Timeout.
 	DefaultTimeout = 10 * time.Minute
@@ -44,6 +44,9 @@ type debt struct {
 	paid    float64  // the earnings since the last payment
 	earned  uint64   // the highest Ledger.Earned so far
 
+	paidInRanges float64 // the part of paid that this operator has paid in ranges
+	fromOperator uint64  // the highest Ledger.FromOperator so far
+
 	waited time.Duration // time with unpaid results since the last payment, apart from held
 	held   time.Duration // such time during which the operator held payments
 	pause  time.Duration // the length of the latest pause
@@ -67,10 +70,15 @@ func (d *debt) record(job string, fuel uint64) {
 
 // observe applies new terms. The debt counts as paid when half of it has arrived, because the latest
 // results still await their verdicts. The earnings may come from other operators of the same ledger,
-// so this operator must also have settled one of the jobs.
+// so this operator must also have settled one of the jobs, unless its own ranges have paid enough.
 func (d *debt) observe(t *Terms) {
 	if d.terms == nil || d.terms.Ledger.Chain != t.Ledger.Chain {
 		d.earned = t.Ledger.Earned
+		d.fromOperator = t.Ledger.FromOperator
+	}
+	if t.Ledger.FromOperator > d.fromOperator {
+		d.paidInRanges += float64(t.Ledger.FromOperator - d.fromOperator)
+		d.fromOperator = t.Ledger.FromOperator
 	}
 	if t.Ledger.Earned > d.earned {
 		d.paid += float64(t.Ledger.Earned - d.earned)
@@ -78,8 +86,9 @@ func (d *debt) observe(t *Terms) {
 	}
 	d.terms = t
 	d.offered = d.offered || t.Price != nil
-	if d.results > 0 && t.Ledger.JobSettled && 2*d.paid >= d.owed {
-		*d = debt{policy: d.policy, terms: t, offered: d.offered, earned: d.earned}
+	inRanges := d.paidInRanges > 0 && 2*d.paidInRanges >= d.owed
+	if d.results > 0 && (inRanges || t.Ledger.JobSettled && 2*d.paid >= d.owed) {
+		*d = debt{policy: d.policy, terms: t, offered: d.offered, earned: d.earned, fromOperator: d.fromOperator}
 	}
 }
 
@@ -94,6 +103,7 @@ func (d *debt) advance(elapsed time.Duration) {
 		d.results = 0
 		d.owed = 0
 		d.paid = 0
+		d.paidInRanges = 0
 		d.jobs = nil
 	case d.results < minUnpaid:
 	case d.terms.Held && d.held/heldFactor < d.policy.Timeout:

@@ -20,6 +20,8 @@ type Proofs struct {
 	Header      []byte   `json:"header"`
 	Certificate []byte   `json:"certificate"`
 	Entries     [][]byte `json:"entries"` // a TrieProof for each of Query.Keys
+	// Earnings is a TrieProof for Query.EarningsKey. An operator that knows no ranges omits it.
+	Earnings []byte `json:"earnings,omitempty"`
 }
 
 // Query names the entries of the ledger that concern a worker.
@@ -37,7 +39,10 @@ func (q Query) Keys() []trie.Hash {
 	return keys
 }
 
-// NewLedger summarises two accounts at a height. It leaves JobSettled to the caller.
+// EarningsKey returns the trie key of the operator's range settlements for the worker.
+func (q Query) EarningsKey() trie.Hash { return seal.EarningsKey(q.Operator, q.Worker) }
+
+// NewLedger summarises two accounts at a height. It leaves JobSettled and FromOperator to the caller.
 func NewLedger(chain string, height uint64, params *ledgerv1.Params, operator, worker *ledgerv1.Account) Ledger {
 	l := Ledger{
 		Chain:       chain,
@@ -85,22 +90,38 @@ func (v *verifier) verify(q Query, p *Proofs) (Ledger, error) {
 	}
 	values := make([][]byte, len(keys))
 	for i, key := range keys {
-		entry := new(ledgerv1.TrieProof)
-		if err := proto.Unmarshal(p.Entries[i], entry); err != nil {
+		values[i], err = v.value(p, p.Entries[i], key)
+		if err != nil {
 			return Ledger{}, fmt.Errorf("proof %d: %w", i, err)
 		}
-		values[i], _, err = v.client.Held(p.Header, p.Certificate, entry, key)
+	}
+	var inRanges []byte
+	if p.Earnings != nil {
+		inRanges, err = v.value(p, p.Earnings, q.EarningsKey())
 		if err != nil {
-			return Ledger{}, err
+			return Ledger{}, fmt.Errorf("proof of the earnings: %w", err)
 		}
 	}
 	var operator, worker ledgerv1.Account
-	if err := errors.Join(proto.Unmarshal(values[0], &operator), proto.Unmarshal(values[1], &worker)); err != nil {
+	var earnings ledgerv1.Earnings
+	err = errors.Join(proto.Unmarshal(values[0], &operator), proto.Unmarshal(values[1], &worker), proto.Unmarshal(inRanges, &earnings))
+	if err != nil {
 		return Ledger{}, err
 	}
 	l := NewLedger(header.ChainId, header.Height, v.genesis.Params, &operator, &worker)
 	l.JobSettled = slices.ContainsFunc(values[2:], func(value []byte) bool { return value != nil })
+	l.FromOperator = earnings.Earned
 	return l, nil
+}
+
+// value returns the value at key that an encoded TrieProof proves for the block of p.
+func (v *verifier) value(p *Proofs, encoded []byte, key trie.Hash) ([]byte, error) {
+	entry := new(ledgerv1.TrieProof)
+	if err := proto.Unmarshal(encoded, entry); err != nil {
+		return nil, err
+	}
+	value, _, err := v.client.Held(p.Header, p.Certificate, entry, key)
+	return value, err
 }
 
 func (v *verifier) follow(version uint64, encoded [][]byte) error {

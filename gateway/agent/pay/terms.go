@@ -22,7 +22,8 @@ import (
 
 // Path is the route of the terms. Its parameters are worker (a key in hex), job (up to MaxJobs times)
 // and validators, which asks for proofs and states the version of the validator set that the caller
-// knows. An orchestrator without a ledger answers with status 204.
+// knows. With ranges=1, the proofs include Ledger.FromOperator.
+// An orchestrator without a ledger answers with status 204.
 const Path = "/worker/terms"
 
 // MaxJobs is the number of jobs that one request may ask about.
@@ -54,6 +55,8 @@ type Ledger struct {
 	Stake       uint64 `json:"stake,string"` // includes stake that is being withdrawn
 	Earned      uint64 `json:"earned,string"`
 	JobSettled  bool   `json:"job_settled"` // the operator has settled one of the jobs in the request
+	// FromOperator is the part of Earned that this operator has paid in ranges.
+	FromOperator uint64 `json:"from_operator,string"`
 }
 
 // Price is the price of one agreeing result, before the stake bonus and the treasury's share.

@@ -194,7 +194,7 @@ func (w *Watcher) read(ctx context.Context, link Link) (*Terms, error) {
 	w.mu.Lock()
 	q := Query{Worker: w.wallet.public(), Jobs: slices.Clone(w.debt.jobs)}
 	w.mu.Unlock()
-	values := url.Values{"worker": {hex.EncodeToString(q.Worker)}, "job": q.Jobs}
+	values := url.Values{"worker": {hex.EncodeToString(q.Worker)}, "job": q.Jobs, "ranges": {"1"}}
 	if w.verifier == nil {
 		return link.fetchTerms(ctx, values)
 	}

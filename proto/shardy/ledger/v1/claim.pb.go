@@ -42,8 +42,11 @@ type Claim struct {
 	Size            uint32             `protobuf:"varint,12,opt,name=size,proto3" json:"size,omitempty"`                                             // Number of transactions in the block.
 	TransactionPath [][]byte           `protobuf:"bytes,13,rep,name=transaction_path,json=transactionPath,proto3" json:"transaction_path,omitempty"` // RFC 6962 inclusion proof for Header.transactions.
 	ReceiptPath     [][]byte           `protobuf:"bytes,14,rep,name=receipt_path,json=receiptPath,proto3" json:"receipt_path,omitempty"`             // RFC 6962 inclusion proof for Header.results.
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For a RangeSettlement, in ascending order: the page with the job's verdict if that omits the
+	// worker, or else pages whose verdicts promise the worker more than the settlement pays.
+	Pages         []*ProvenPage `protobuf:"bytes,15,rep,name=pages,proto3" json:"pages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Claim) Reset() {
@@ -174,11 +177,79 @@ func (x *Claim) GetReceiptPath() [][]byte {
 	return nil
 }
 
+func (x *Claim) GetPages() []*ProvenPage {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+// ProvenPage is a page of a range's verdicts.
+type ProvenPage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Page          []byte                 `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"` // An encoded VerdictPage.
+	Path          [][]byte               `protobuf:"bytes,3,rep,name=path,proto3" json:"path,omitempty"` // RFC 6962 inclusion proof for RangeSettlement.root.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProvenPage) Reset() {
+	*x = ProvenPage{}
+	mi := &file_shardy_ledger_v1_claim_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProvenPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProvenPage) ProtoMessage() {}
+
+func (x *ProvenPage) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_claim_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProvenPage.ProtoReflect.Descriptor instead.
+func (*ProvenPage) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_claim_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ProvenPage) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ProvenPage) GetPage() []byte {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
+func (x *ProvenPage) GetPath() [][]byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
 var File_shardy_ledger_v1_claim_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_claim_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/ledger/v1/claim.proto\x12\x10shardy.ledger.v1\x1a\x1cshardy/ledger/v1/state.proto\"\xc0\x03\n" +
+	"\x1cshardy/ledger/v1/claim.proto\x12\x10shardy.ledger.v1\x1a\x1cshardy/ledger/v1/state.proto\"\xf4\x03\n" +
 	"\x05Claim\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x1a\n" +
 	"\breceipts\x18\x02 \x01(\fR\breceipts\x12\x1c\n" +
@@ -194,7 +265,13 @@ const file_shardy_ledger_v1_claim_proto_rawDesc = "" +
 	"\x05index\x18\v \x01(\rR\x05index\x12\x12\n" +
 	"\x04size\x18\f \x01(\rR\x04size\x12)\n" +
 	"\x10transaction_path\x18\r \x03(\fR\x0ftransactionPath\x12!\n" +
-	"\freceipt_path\x18\x0e \x03(\fR\vreceiptPathBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
+	"\freceipt_path\x18\x0e \x03(\fR\vreceiptPath\x122\n" +
+	"\x05pages\x18\x0f \x03(\v2\x1c.shardy.ledger.v1.ProvenPageR\x05pages\"J\n" +
+	"\n" +
+	"ProvenPage\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
+	"\x04page\x18\x02 \x01(\fR\x04page\x12\x12\n" +
+	"\x04path\x18\x03 \x03(\fR\x04pathBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
 
 var (
 	file_shardy_ledger_v1_claim_proto_rawDescOnce sync.Once
@@ -208,18 +285,20 @@ func file_shardy_ledger_v1_claim_proto_rawDescGZIP() []byte {
 	return file_shardy_ledger_v1_claim_proto_rawDescData
 }
 
-var file_shardy_ledger_v1_claim_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_shardy_ledger_v1_claim_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_shardy_ledger_v1_claim_proto_goTypes = []any{
 	(*Claim)(nil),           // 0: shardy.ledger.v1.Claim
-	(*ValidatorsProof)(nil), // 1: shardy.ledger.v1.ValidatorsProof
+	(*ProvenPage)(nil),      // 1: shardy.ledger.v1.ProvenPage
+	(*ValidatorsProof)(nil), // 2: shardy.ledger.v1.ValidatorsProof
 }
 var file_shardy_ledger_v1_claim_proto_depIdxs = []int32{
-	1, // 0: shardy.ledger.v1.Claim.changes:type_name -> shardy.ledger.v1.ValidatorsProof
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: shardy.ledger.v1.Claim.changes:type_name -> shardy.ledger.v1.ValidatorsProof
+	1, // 1: shardy.ledger.v1.Claim.pages:type_name -> shardy.ledger.v1.ProvenPage
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_claim_proto_init() }
@@ -234,7 +313,7 @@ func file_shardy_ledger_v1_claim_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_claim_proto_rawDesc), len(file_shardy_ledger_v1_claim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -35,6 +35,9 @@ const (
 	DeedKind_DEED_KIND_SLASH       DeedKind = 3
 	DeedKind_DEED_KIND_REFUND      DeedKind = 4
 	DeedKind_DEED_KIND_ANCHOR      DeedKind = 5
+	DeedKind_DEED_KIND_RANGE       DeedKind = 6
+	DeedKind_DEED_KIND_ACKNOWLEDGE DeedKind = 7
+	DeedKind_DEED_KIND_TRANSFER    DeedKind = 8 // Pays for results that were computed again after a restore, without ranges.
 )
 
 // Enum value maps for DeedKind.
@@ -46,6 +49,9 @@ var (
 		3: "DEED_KIND_SLASH",
 		4: "DEED_KIND_REFUND",
 		5: "DEED_KIND_ANCHOR",
+		6: "DEED_KIND_RANGE",
+		7: "DEED_KIND_ACKNOWLEDGE",
+		8: "DEED_KIND_TRANSFER",
 	}
 	DeedKind_value = map[string]int32{
 		"DEED_KIND_UNSPECIFIED": 0,
@@ -54,6 +60,9 @@ var (
 		"DEED_KIND_SLASH":       3,
 		"DEED_KIND_REFUND":      4,
 		"DEED_KIND_ANCHOR":      5,
+		"DEED_KIND_RANGE":       6,
+		"DEED_KIND_ACKNOWLEDGE": 7,
+		"DEED_KIND_TRANSFER":    8,
 	}
 )
 
@@ -86,22 +95,27 @@ func (DeedKind) EnumDescriptor() ([]byte, []int) {
 
 // SettlerState is a checkpoint of the settlement state.
 type SettlerState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`    // All events up to this log position have been processed.
-	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`        // Height of the last block processed.
-	Jobs          []*PendingJob          `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`             // Ordered by id.
-	Queue         []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`           // Operations that have not been sent yet, in order.
-	Sent          []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`             // Transactions in flight, in order.
-	Doubts        []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`         // Slashes that wait for the referee's confirmation.
-	Checkpoint    []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed checkpoint of the event log that is waiting to be recorded on the ledger.
-	Paid          uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`            // Number of jobs paid.
-	Refused       uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`      // Number of operations that the ledger refused.
-	Unpaid        uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`       // Number of verified jobs that could not be paid, for example for lack of attestations.
-	Pipelines     []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`  // In the order in which they may release payments.
-	Corrected     []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`  // Jobs whose verdicts were corrected while payments were held, oldest first.
-	Forfeited     uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"` // Number of results that were not paid because their workers were distrusted.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Position         uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`                                          // All events up to this log position have been processed.
+	Height           uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`                                              // Height of the last block processed.
+	Jobs             []*PendingJob          `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                   // Ordered by id.
+	Queue            []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`                                                 // Operations that have not been sent yet, in order.
+	Sent             []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`                                                   // Transactions in flight, in order.
+	Doubts           []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`                                               // Slashes that wait for the referee's confirmation.
+	Checkpoint       []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                       // A signed checkpoint of the event log that is waiting to be recorded on the ledger.
+	Paid             uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`                                                  // Number of jobs paid.
+	Refused          uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`                                            // Number of operations that the ledger refused.
+	Unpaid           uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`                                             // Number of verified jobs that could not be paid, for example for lack of attestations.
+	Pipelines        []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`                                        // In the order in which they may release payments.
+	Corrected        []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`                                        // Jobs whose verdicts were corrected while payments were held, oldest first.
+	Forfeited        uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"`                                       // Number of results that were not paid because their workers were distrusted.
+	Progress         *LogProgress           `protobuf:"bytes,14,opt,name=progress,proto3" json:"progress,omitempty"`                                          // Unset before the first verdict.
+	Ranges           *Ranges                `protobuf:"bytes,15,opt,name=ranges,proto3" json:"ranges,omitempty"`                                              // Unset while the ledger's rules have no range settlements.
+	RestoredUs       int64                  `protobuf:"varint,16,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`                   // Time of the last restore in the log, or 0.
+	SinceRestore     []string               `protobuf:"bytes,17,rep,name=since_restore,json=sinceRestore,proto3" json:"since_restore,omitempty"`              // Running pipelines that were submitted after that restore, sorted.
+	EscrowsRecovered bool                   `protobuf:"varint,18,opt,name=escrows_recovered,json=escrowsRecovered,proto3" json:"escrows_recovered,omitempty"` // The escrows of jobs that the log lacks have been looked for.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SettlerState) Reset() {
@@ -225,21 +239,334 @@ func (x *SettlerState) GetForfeited() uint64 {
 	return 0
 }
 
-// HeldPipeline is a pipeline with a bound, whose payments are held until it ends.
-type HeldPipeline struct {
+func (x *SettlerState) GetProgress() *LogProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *SettlerState) GetRanges() *Ranges {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *SettlerState) GetRestoredUs() int64 {
+	if x != nil {
+		return x.RestoredUs
+	}
+	return 0
+}
+
+func (x *SettlerState) GetSinceRestore() []string {
+	if x != nil {
+		return x.SinceRestore
+	}
+	return nil
+}
+
+func (x *SettlerState) GetEscrowsRecovered() bool {
+	if x != nil {
+		return x.EscrowsRecovered
+	}
+	return false
+}
+
+// LogProgress holds the values from which a LogMark is computed.
+type LogProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Ended         bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
-	Distrusted    [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
-	Pages         [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
-	Payments      []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`                      // The stream of the last verdict.
+	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`             // The time of that verdict.
+	Pipelines     uint32                 `protobuf:"varint,3,opt,name=pipelines,proto3" json:"pipelines,omitempty"`               // As in LogMark.
+	LatestUs      int64                  `protobuf:"varint,4,opt,name=latest_us,json=latestUs,proto3" json:"latest_us,omitempty"` // As LogMark.time_us.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *LogProgress) Reset() {
+	*x = LogProgress{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogProgress) ProtoMessage() {}
+
+func (x *LogProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogProgress.ProtoReflect.Descriptor instead.
+func (*LogProgress) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LogProgress) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *LogProgress) GetAtUs() int64 {
+	if x != nil {
+		return x.AtUs
+	}
+	return 0
+}
+
+func (x *LogProgress) GetPipelines() uint32 {
+	if x != nil {
+		return x.Pipelines
+	}
+	return 0
+}
+
+func (x *LogProgress) GetLatestUs() int64 {
+	if x != nil {
+		return x.LatestUs
+	}
+	return 0
+}
+
+// Ranges is the state of range settlement.
+type Ranges struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cursor        *Cursor                `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"` // The ledger's cursor, as far as this state accounts for it.
+	Open          *PendingRange          `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`     // Receives new verdicts.
+	Closed        *PendingRange          `protobuf:"bytes,3,opt,name=closed,proto3" json:"closed,omitempty"` // Is being paid. Unset if there is none.
+	Replay        *Replay                `protobuf:"bytes,4,opt,name=replay,proto3" json:"replay,omitempty"` // Unset unless the cursor is ahead of the position in the log.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ranges) Reset() {
+	*x = Ranges{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ranges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ranges) ProtoMessage() {}
+
+func (x *Ranges) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ranges.ProtoReflect.Descriptor instead.
+func (*Ranges) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Ranges) GetCursor() *Cursor {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *Ranges) GetOpen() *PendingRange {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *Ranges) GetClosed() *PendingRange {
+	if x != nil {
+		return x.Closed
+	}
+	return nil
+}
+
+func (x *Ranges) GetReplay() *Replay {
+	if x != nil {
+		return x.Replay
+	}
+	return nil
+}
+
+// Replay locates the cursor in a log that is read again.
+type Replay struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Paid          uint64                 `protobuf:"varint,1,opt,name=paid,proto3" json:"paid,omitempty"`       // The position of Cursor.paid, or 0.
+	Partial       uint64                 `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"` // The position of Cursor.partial, or else that of Cursor.paid.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replay) Reset() {
+	*x = Replay{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replay) ProtoMessage() {}
+
+func (x *Replay) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replay.ProtoReflect.Descriptor instead.
+func (*Replay) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Replay) GetPaid() uint64 {
+	if x != nil {
+		return x.Paid
+	}
+	return 0
+}
+
+func (x *Replay) GetPartial() uint64 {
+	if x != nil {
+		return x.Partial
+	}
+	return 0
+}
+
+// PendingRange is a range that is not completely paid.
+type PendingRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pages         [][]byte               `protobuf:"bytes,1,rep,name=pages,proto3" json:"pages,omitempty"`       // The SHA-256 of each stored VerdictPage.
+	Verdicts      []*Verdict             `protobuf:"bytes,2,rep,name=verdicts,proto3" json:"verdicts,omitempty"` // Verdicts that are not in a page yet.
+	Payees        []*Payee               `protobuf:"bytes,3,rep,name=payees,proto3" json:"payees,omitempty"`     // In a closed range, those that are still unpaid, ordered by key.
+	Jobs          uint64                 `protobuf:"varint,4,opt,name=jobs,proto3" json:"jobs,omitempty"`        // Number of verdicts.
+	End           *RangeEnd              `protobuf:"bytes,5,opt,name=end,proto3" json:"end,omitempty"`           // Set in a closed range.
+	Root          []byte                 `protobuf:"bytes,6,opt,name=root,proto3" json:"root,omitempty"`         // Set once all pages of a closed range are stored.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingRange) Reset() {
+	*x = PendingRange{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingRange) ProtoMessage() {}
+
+func (x *PendingRange) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingRange.ProtoReflect.Descriptor instead.
+func (*PendingRange) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PendingRange) GetPages() [][]byte {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+func (x *PendingRange) GetVerdicts() []*Verdict {
+	if x != nil {
+		return x.Verdicts
+	}
+	return nil
+}
+
+func (x *PendingRange) GetPayees() []*Payee {
+	if x != nil {
+		return x.Payees
+	}
+	return nil
+}
+
+func (x *PendingRange) GetJobs() uint64 {
+	if x != nil {
+		return x.Jobs
+	}
+	return 0
+}
+
+func (x *PendingRange) GetEnd() *RangeEnd {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *PendingRange) GetRoot() []byte {
+	if x != nil {
+		return x.Root
+	}
+	return nil
+}
+
+// HeldPipeline is a pipeline with a bound, whose payments are held until it ends.
+type HeldPipeline struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Id                string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ended             bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
+	Distrusted        [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
+	Pages             [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
+	Payments          []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
+	Resumptions       uint32                 `protobuf:"varint,6,opt,name=resumptions,proto3" json:"resumptions,omitempty"`
+	PaidBeforeRestore bool                   `protobuf:"varint,7,opt,name=paid_before_restore,json=paidBeforeRestore,proto3" json:"paid_before_restore,omitempty"` // Earlier payments of this run were made in a part of the log that is lost.
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
 func (x *HeldPipeline) Reset() {
 	*x = HeldPipeline{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -251,7 +578,7 @@ func (x *HeldPipeline) String() string {
 func (*HeldPipeline) ProtoMessage() {}
 
 func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -264,7 +591,7 @@ func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPipeline.ProtoReflect.Descriptor instead.
 func (*HeldPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *HeldPipeline) GetId() string {
@@ -302,6 +629,20 @@ func (x *HeldPipeline) GetPayments() []*Deed {
 	return nil
 }
 
+func (x *HeldPipeline) GetResumptions() uint32 {
+	if x != nil {
+		return x.Resumptions
+	}
+	return 0
+}
+
+func (x *HeldPipeline) GetPaidBeforeRestore() bool {
+	if x != nil {
+		return x.PaidBeforeRestore
+	}
+	return false
+}
+
 // PaymentPage is a fixed number of held payments, stored outside the SettlerState.
 type PaymentPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -312,7 +653,7 @@ type PaymentPage struct {
 
 func (x *PaymentPage) Reset() {
 	*x = PaymentPage{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -324,7 +665,7 @@ func (x *PaymentPage) String() string {
 func (*PaymentPage) ProtoMessage() {}
 
 func (x *PaymentPage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -337,7 +678,7 @@ func (x *PaymentPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentPage.ProtoReflect.Descriptor instead.
 func (*PaymentPage) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PaymentPage) GetPayments() []*Deed {
@@ -359,13 +700,15 @@ type PendingJob struct {
 	FirstSlot        uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`                      // The first slot of the round.
 	EscrowedReplicas uint32                 `protobuf:"varint,8,opt,name=escrowed_replicas,json=escrowedReplicas,proto3" json:"escrowed_replicas,omitempty"` // The number of workers that the escrow is certain to cover.
 	Pipeline         string                 `protobuf:"bytes,9,opt,name=pipeline,proto3" json:"pipeline,omitempty"`                                          // Set if the job's pipeline has a bound.
+	Dead             bool                   `protobuf:"varint,10,opt,name=dead,proto3" json:"dead,omitempty"`                                                // The job is a dead letter.
+	Interrupted      bool                   `protobuf:"varint,11,opt,name=interrupted,proto3" json:"interrupted,omitempty"`                                  // A restore may have lost results of this job.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PendingJob) Reset() {
 	*x = PendingJob{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +720,7 @@ func (x *PendingJob) String() string {
 func (*PendingJob) ProtoMessage() {}
 
 func (x *PendingJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +733,7 @@ func (x *PendingJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingJob.ProtoReflect.Descriptor instead.
 func (*PendingJob) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PendingJob) GetId() string {
@@ -456,17 +799,32 @@ func (x *PendingJob) GetPipeline() string {
 	return ""
 }
 
+func (x *PendingJob) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
+}
+
+func (x *PendingJob) GetInterrupted() bool {
+	if x != nil {
+		return x.Interrupted
+	}
+	return false
+}
+
 type PendingSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"` // Has no attestation until the result has arrived.
+	Paid          bool                   `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`    // The result was paid in a part of the log that is lost.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PendingSlot) Reset() {
 	*x = PendingSlot{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +836,7 @@ func (x *PendingSlot) String() string {
 func (*PendingSlot) ProtoMessage() {}
 
 func (x *PendingSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +849,7 @@ func (x *PendingSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSlot.ProtoReflect.Descriptor instead.
 func (*PendingSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PendingSlot) GetAttempt() uint32 {
@@ -508,29 +866,41 @@ func (x *PendingSlot) GetResult() *Result {
 	return nil
 }
 
+func (x *PendingSlot) GetPaid() bool {
+	if x != nil {
+		return x.Paid
+	}
+	return false
+}
+
 // Deed is a ledger operation, such as the escrow, payment, slash or refund of one job.
 type Deed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          DeedKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.ledger.v1.DeedKind" json:"kind,omitempty"`
-	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
-	Round         uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"`
-	Decision      *Decision              `protobuf:"bytes,4,opt,name=decision,proto3" json:"decision,omitempty"`                                    // For PAY and SLASH.
-	Price         uint64                 `protobuf:"varint,5,opt,name=price,proto3" json:"price,omitempty"`                                         // For PAY.
-	Escrow        uint64                 `protobuf:"varint,6,opt,name=escrow,proto3" json:"escrow,omitempty"`                                       // For ESCROW, the amount. For PAY, the amount to lock first, or 0 if it is already locked.
-	Reason        v1.DeadLetterReason    `protobuf:"varint,7,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For REFUND.
-	Checkpoint    []byte                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                // For ANCHOR.
-	Tries         uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`                                         // Number of earlier attempts to execute the operation.
-	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`               // The earliest block height at which the operation is sent again.
-	Then          *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                                           // For PAY, a slash that the ledger accepts only after the payment.
-	Released      bool                   `protobuf:"varint,12,opt,name=released,proto3" json:"released,omitempty"`                                  // The payment was held until its pipeline ended.
-	Withdrawn     bool                   `protobuf:"varint,13,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`                                // The verdict was corrected while the operation was in flight, so it is not sent again.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Kind            DeedKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.ledger.v1.DeedKind" json:"kind,omitempty"`
+	Job             string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
+	Round           uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"`
+	Decision        *Decision              `protobuf:"bytes,4,opt,name=decision,proto3" json:"decision,omitempty"`                                    // For PAY and SLASH.
+	Price           uint64                 `protobuf:"varint,5,opt,name=price,proto3" json:"price,omitempty"`                                         // For PAY.
+	Escrow          uint64                 `protobuf:"varint,6,opt,name=escrow,proto3" json:"escrow,omitempty"`                                       // For ESCROW, the amount. For PAY, the amount to lock first, or 0 if it is already locked.
+	Reason          v1.DeadLetterReason    `protobuf:"varint,7,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For REFUND.
+	Checkpoint      []byte                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                // For ANCHOR.
+	Tries           uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`                                         // Number of earlier attempts to execute the operation.
+	NotBefore       uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`               // The earliest block height at which the operation is sent again.
+	Then            *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                                           // For PAY, a slash that the ledger accepts only after the payment.
+	Released        bool                   `protobuf:"varint,12,opt,name=released,proto3" json:"released,omitempty"`                                  // The payment was held until its pipeline ended.
+	Withdrawn       bool                   `protobuf:"varint,13,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`                                // The verdict was corrected while the operation was in flight, so it is not sent again.
+	BeforeRange     bool                   `protobuf:"varint,20,opt,name=before_range,json=beforeRange,proto3" json:"before_range,omitempty"`         // For PAY: the closed range waits for it, because the range passes its verdict.
+	Interrupted     bool                   `protobuf:"varint,23,opt,name=interrupted,proto3" json:"interrupted,omitempty"`                            // For PAY, as in PendingJob.
+	PartlyPaid      bool                   `protobuf:"varint,24,opt,name=partly_paid,json=partlyPaid,proto3" json:"partly_paid,omitempty"`            // For PAY, as in Verdict.
+	Part            *RangeSettlement       `protobuf:"bytes,21,opt,name=part,proto3" json:"part,omitempty"`                                           // For RANGE.
+	Acknowledgement *Acknowledgement       `protobuf:"bytes,22,opt,name=acknowledgement,proto3" json:"acknowledgement,omitempty"`                     // For ACKNOWLEDGE.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Deed) Reset() {
 	*x = Deed{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +912,7 @@ func (x *Deed) String() string {
 func (*Deed) ProtoMessage() {}
 
 func (x *Deed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +925,7 @@ func (x *Deed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deed.ProtoReflect.Descriptor instead.
 func (*Deed) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Deed) GetKind() DeedKind {
@@ -649,6 +1019,41 @@ func (x *Deed) GetWithdrawn() bool {
 	return false
 }
 
+func (x *Deed) GetBeforeRange() bool {
+	if x != nil {
+		return x.BeforeRange
+	}
+	return false
+}
+
+func (x *Deed) GetInterrupted() bool {
+	if x != nil {
+		return x.Interrupted
+	}
+	return false
+}
+
+func (x *Deed) GetPartlyPaid() bool {
+	if x != nil {
+		return x.PartlyPaid
+	}
+	return false
+}
+
+func (x *Deed) GetPart() *RangeSettlement {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *Deed) GetAcknowledgement() *Acknowledgement {
+	if x != nil {
+		return x.Acknowledgement
+	}
+	return nil
+}
+
 // SentDeeds is a transaction in flight and the operations that it contains.
 type SentDeeds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -661,7 +1066,7 @@ type SentDeeds struct {
 
 func (x *SentDeeds) Reset() {
 	*x = SentDeeds{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +1078,7 @@ func (x *SentDeeds) String() string {
 func (*SentDeeds) ProtoMessage() {}
 
 func (x *SentDeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +1091,7 @@ func (x *SentDeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentDeeds.ProtoReflect.Descriptor instead.
 func (*SentDeeds) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SentDeeds) GetBody() []byte {
@@ -714,7 +1119,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xe3\x03\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xc3\x05\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -731,7 +1136,33 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	" \x01(\x04R\x06unpaid\x12<\n" +
 	"\tpipelines\x18\v \x03(\v2\x1e.shardy.ledger.v1.HeldPipelineR\tpipelines\x12\x1c\n" +
 	"\tcorrected\x18\f \x03(\tR\tcorrected\x12\x1c\n" +
-	"\tforfeited\x18\r \x01(\x04R\tforfeited\"\x9e\x01\n" +
+	"\tforfeited\x18\r \x01(\x04R\tforfeited\x129\n" +
+	"\bprogress\x18\x0e \x01(\v2\x1d.shardy.ledger.v1.LogProgressR\bprogress\x120\n" +
+	"\x06ranges\x18\x0f \x01(\v2\x18.shardy.ledger.v1.RangesR\x06ranges\x12\x1f\n" +
+	"\vrestored_us\x18\x10 \x01(\x03R\n" +
+	"restoredUs\x12#\n" +
+	"\rsince_restore\x18\x11 \x03(\tR\fsinceRestore\x12+\n" +
+	"\x11escrows_recovered\x18\x12 \x01(\bR\x10escrowsRecovered\"u\n" +
+	"\vLogProgress\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x13\n" +
+	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x1c\n" +
+	"\tpipelines\x18\x03 \x01(\rR\tpipelines\x12\x1b\n" +
+	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\"\xd8\x01\n" +
+	"\x06Ranges\x120\n" +
+	"\x06cursor\x18\x01 \x01(\v2\x18.shardy.ledger.v1.CursorR\x06cursor\x122\n" +
+	"\x04open\x18\x02 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x04open\x126\n" +
+	"\x06closed\x18\x03 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x06closed\x120\n" +
+	"\x06replay\x18\x04 \x01(\v2\x18.shardy.ledger.v1.ReplayR\x06replay\"6\n" +
+	"\x06Replay\x12\x12\n" +
+	"\x04paid\x18\x01 \x01(\x04R\x04paid\x12\x18\n" +
+	"\apartial\x18\x02 \x01(\x04R\apartial\"\xe2\x01\n" +
+	"\fPendingRange\x12\x14\n" +
+	"\x05pages\x18\x01 \x03(\fR\x05pages\x125\n" +
+	"\bverdicts\x18\x02 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\x12/\n" +
+	"\x06payees\x18\x03 \x03(\v2\x17.shardy.ledger.v1.PayeeR\x06payees\x12\x12\n" +
+	"\x04jobs\x18\x04 \x01(\x04R\x04jobs\x12,\n" +
+	"\x03end\x18\x05 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\x12\x12\n" +
+	"\x04root\x18\x06 \x01(\fR\x04root\"\xf0\x01\n" +
 	"\fHeldPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1e\n" +
@@ -739,9 +1170,11 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"distrusted\x18\x03 \x03(\fR\n" +
 	"distrusted\x12\x14\n" +
 	"\x05pages\x18\x04 \x03(\fR\x05pages\x122\n" +
-	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"A\n" +
+	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12 \n" +
+	"\vresumptions\x18\x06 \x01(\rR\vresumptions\x12.\n" +
+	"\x13paid_before_restore\x18\a \x01(\bR\x11paidBeforeRestore\"A\n" +
 	"\vPaymentPage\x122\n" +
-	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\x99\x02\n" +
+	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xcf\x02\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -753,10 +1186,14 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
 	"first_slot\x18\a \x01(\rR\tfirstSlot\x12+\n" +
 	"\x11escrowed_replicas\x18\b \x01(\rR\x10escrowedReplicas\x12\x1a\n" +
-	"\bpipeline\x18\t \x01(\tR\bpipeline\"Y\n" +
+	"\bpipeline\x18\t \x01(\tR\bpipeline\x12\x12\n" +
+	"\x04dead\x18\n" +
+	" \x01(\bR\x04dead\x12 \n" +
+	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"m\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
-	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\"\xba\x03\n" +
+	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x12\x12\n" +
+	"\x04paid\x18\x03 \x01(\bR\x04paid\"\xa4\x05\n" +
 	"\x04Deed\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.shardy.ledger.v1.DeedKindR\x04kind\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
@@ -774,19 +1211,28 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	" \x01(\x04R\tnotBefore\x12*\n" +
 	"\x04then\x18\v \x01(\v2\x16.shardy.ledger.v1.DeedR\x04then\x12\x1a\n" +
 	"\breleased\x18\f \x01(\bR\breleased\x12\x1c\n" +
-	"\twithdrawn\x18\r \x01(\bR\twithdrawn\"n\n" +
+	"\twithdrawn\x18\r \x01(\bR\twithdrawn\x12!\n" +
+	"\fbefore_range\x18\x14 \x01(\bR\vbeforeRange\x12 \n" +
+	"\vinterrupted\x18\x17 \x01(\bR\vinterrupted\x12\x1f\n" +
+	"\vpartly_paid\x18\x18 \x01(\bR\n" +
+	"partlyPaid\x125\n" +
+	"\x04part\x18\x15 \x01(\v2!.shardy.ledger.v1.RangeSettlementR\x04part\x12K\n" +
+	"\x0facknowledgement\x18\x16 \x01(\v2!.shardy.ledger.v1.AcknowledgementR\x0facknowledgement\"n\n" +
 	"\tSentDeeds\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1f\n" +
 	"\vvalid_until\x18\x02 \x01(\x04R\n" +
 	"validUntil\x12,\n" +
-	"\x05deeds\x18\x03 \x03(\v2\x16.shardy.ledger.v1.DeedR\x05deeds*\x8f\x01\n" +
+	"\x05deeds\x18\x03 \x03(\v2\x16.shardy.ledger.v1.DeedR\x05deeds*\xd7\x01\n" +
 	"\bDeedKind\x12\x19\n" +
 	"\x15DEED_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10DEED_KIND_ESCROW\x10\x01\x12\x11\n" +
 	"\rDEED_KIND_PAY\x10\x02\x12\x13\n" +
 	"\x0fDEED_KIND_SLASH\x10\x03\x12\x14\n" +
 	"\x10DEED_KIND_REFUND\x10\x04\x12\x14\n" +
-	"\x10DEED_KIND_ANCHOR\x10\x05BHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
+	"\x10DEED_KIND_ANCHOR\x10\x05\x12\x13\n" +
+	"\x0fDEED_KIND_RANGE\x10\x06\x12\x19\n" +
+	"\x15DEED_KIND_ACKNOWLEDGE\x10\a\x12\x16\n" +
+	"\x12DEED_KIND_TRANSFER\x10\bBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
 
 var (
 	file_shardy_ledger_v1_settle_proto_rawDescOnce sync.Once
@@ -801,40 +1247,61 @@ func file_shardy_ledger_v1_settle_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_settle_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(DeedKind)(0),            // 0: shardy.ledger.v1.DeedKind
 	(*SettlerState)(nil),     // 1: shardy.ledger.v1.SettlerState
-	(*HeldPipeline)(nil),     // 2: shardy.ledger.v1.HeldPipeline
-	(*PaymentPage)(nil),      // 3: shardy.ledger.v1.PaymentPage
-	(*PendingJob)(nil),       // 4: shardy.ledger.v1.PendingJob
-	(*PendingSlot)(nil),      // 5: shardy.ledger.v1.PendingSlot
-	(*Deed)(nil),             // 6: shardy.ledger.v1.Deed
-	(*SentDeeds)(nil),        // 7: shardy.ledger.v1.SentDeeds
-	(*Result)(nil),           // 8: shardy.ledger.v1.Result
-	(*Decision)(nil),         // 9: shardy.ledger.v1.Decision
-	(v1.DeadLetterReason)(0), // 10: shardy.event.v1.DeadLetterReason
+	(*LogProgress)(nil),      // 2: shardy.ledger.v1.LogProgress
+	(*Ranges)(nil),           // 3: shardy.ledger.v1.Ranges
+	(*Replay)(nil),           // 4: shardy.ledger.v1.Replay
+	(*PendingRange)(nil),     // 5: shardy.ledger.v1.PendingRange
+	(*HeldPipeline)(nil),     // 6: shardy.ledger.v1.HeldPipeline
+	(*PaymentPage)(nil),      // 7: shardy.ledger.v1.PaymentPage
+	(*PendingJob)(nil),       // 8: shardy.ledger.v1.PendingJob
+	(*PendingSlot)(nil),      // 9: shardy.ledger.v1.PendingSlot
+	(*Deed)(nil),             // 10: shardy.ledger.v1.Deed
+	(*SentDeeds)(nil),        // 11: shardy.ledger.v1.SentDeeds
+	(*Cursor)(nil),           // 12: shardy.ledger.v1.Cursor
+	(*Verdict)(nil),          // 13: shardy.ledger.v1.Verdict
+	(*Payee)(nil),            // 14: shardy.ledger.v1.Payee
+	(*RangeEnd)(nil),         // 15: shardy.ledger.v1.RangeEnd
+	(*Result)(nil),           // 16: shardy.ledger.v1.Result
+	(*Decision)(nil),         // 17: shardy.ledger.v1.Decision
+	(v1.DeadLetterReason)(0), // 18: shardy.event.v1.DeadLetterReason
+	(*RangeSettlement)(nil),  // 19: shardy.ledger.v1.RangeSettlement
+	(*Acknowledgement)(nil),  // 20: shardy.ledger.v1.Acknowledgement
 }
 var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
-	4,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
-	6,  // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
-	7,  // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
-	6,  // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
-	2,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
-	6,  // 5: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
-	6,  // 6: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
-	5,  // 7: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
-	8,  // 8: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
-	0,  // 9: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
-	9,  // 10: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
-	10, // 11: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
-	6,  // 12: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
-	6,  // 13: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	8,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
+	10, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
+	11, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
+	10, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
+	6,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
+	2,  // 5: shardy.ledger.v1.SettlerState.progress:type_name -> shardy.ledger.v1.LogProgress
+	3,  // 6: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
+	12, // 7: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
+	5,  // 8: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
+	5,  // 9: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
+	4,  // 10: shardy.ledger.v1.Ranges.replay:type_name -> shardy.ledger.v1.Replay
+	13, // 11: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
+	14, // 12: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.Payee
+	15, // 13: shardy.ledger.v1.PendingRange.end:type_name -> shardy.ledger.v1.RangeEnd
+	10, // 14: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
+	10, // 15: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
+	9,  // 16: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
+	16, // 17: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
+	0,  // 18: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
+	17, // 19: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
+	18, // 20: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
+	10, // 21: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
+	19, // 22: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
+	20, // 23: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
+	10, // 24: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_settle_proto_init() }
@@ -842,6 +1309,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 	if File_shardy_ledger_v1_settle_proto != nil {
 		return
 	}
+	file_shardy_ledger_v1_range_proto_init()
 	file_shardy_ledger_v1_transaction_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -849,7 +1317,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_settle_proto_rawDesc), len(file_shardy_ledger_v1_settle_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

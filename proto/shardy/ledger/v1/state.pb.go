@@ -524,6 +524,8 @@ type Escrow struct {
 	Amount        uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
 	Opened        uint64                 `protobuf:"varint,2,opt,name=opened,proto3" json:"opened,omitempty"`                     // The block height at which the escrow was opened.
 	RefundAt      uint64                 `protobuf:"varint,3,opt,name=refund_at,json=refundAt,proto3" json:"refund_at,omitempty"` // The height at which the refund takes effect, or 0 if none was requested.
+	Owner         []byte                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`                        // Set if JobEscrow.listed was.
+	Job           string                 `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`                            // Set if JobEscrow.listed was.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +579,20 @@ func (x *Escrow) GetRefundAt() uint64 {
 		return x.RefundAt
 	}
 	return 0
+}
+
+func (x *Escrow) GetOwner() []byte {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *Escrow) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
 }
 
 // Penalty is an amount that was slashed from a stake and has not been distributed yet.
@@ -659,7 +675,7 @@ func (x *Penalty) GetJailedUntil() uint64 {
 // Settled records that a job was paid. It is kept as long as evidence about the job is accepted.
 type Settled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result.
+	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result. An Acknowledgement has a single byte here.
 	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`    // Height of the block that paid the job.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1556,11 +1572,13 @@ const file_shardy_ledger_v1_state_proto_rawDesc = "" +
 	"\x03key\x18\v \x01(\fR\x03key\"=\n" +
 	"\tUnbonding\x12\x16\n" +
 	"\x06amount\x18\x01 \x01(\x04R\x06amount\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\x04R\arelease\"U\n" +
+	"\arelease\x18\x02 \x01(\x04R\arelease\"}\n" +
 	"\x06Escrow\x12\x16\n" +
 	"\x06amount\x18\x01 \x01(\x04R\x06amount\x12\x16\n" +
 	"\x06opened\x18\x02 \x01(\x04R\x06opened\x12\x1b\n" +
-	"\trefund_at\x18\x03 \x01(\x04R\brefundAt\"\xa5\x01\n" +
+	"\trefund_at\x18\x03 \x01(\x04R\brefundAt\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\fR\x05owner\x12\x10\n" +
+	"\x03job\x18\x05 \x01(\tR\x03job\"\xa5\x01\n" +
 	"\aPenalty\x12\x16\n" +
 	"\x06amount\x18\x01 \x01(\x04R\x06amount\x12\x10\n" +
 	"\x03due\x18\x02 \x01(\x04R\x03due\x12$\n" +

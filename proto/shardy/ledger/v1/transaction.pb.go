@@ -178,6 +178,8 @@ type Action struct {
 	//	*Action_ValidatorSet
 	//	*Action_VoidSlash
 	//	*Action_RulesChange
+	//	*Action_RangeSettlement
+	//	*Action_Acknowledgement
 	Kind          isAction_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -337,6 +339,24 @@ func (x *Action) GetRulesChange() *RulesChange {
 	return nil
 }
 
+func (x *Action) GetRangeSettlement() *RangeSettlement {
+	if x != nil {
+		if x, ok := x.Kind.(*Action_RangeSettlement); ok {
+			return x.RangeSettlement
+		}
+	}
+	return nil
+}
+
+func (x *Action) GetAcknowledgement() *Acknowledgement {
+	if x != nil {
+		if x, ok := x.Kind.(*Action_Acknowledgement); ok {
+			return x.Acknowledgement
+		}
+	}
+	return nil
+}
+
 type isAction_Kind interface {
 	isAction_Kind()
 }
@@ -393,6 +413,14 @@ type Action_RulesChange struct {
 	RulesChange *RulesChange `protobuf:"bytes,13,opt,name=rules_change,json=rulesChange,proto3,oneof"`
 }
 
+type Action_RangeSettlement struct {
+	RangeSettlement *RangeSettlement `protobuf:"bytes,14,opt,name=range_settlement,json=rangeSettlement,proto3,oneof"`
+}
+
+type Action_Acknowledgement struct {
+	Acknowledgement *Acknowledgement `protobuf:"bytes,15,opt,name=acknowledgement,proto3,oneof"`
+}
+
 func (*Action_Transfer) isAction_Kind() {}
 
 func (*Action_StakeSet) isAction_Kind() {}
@@ -418,6 +446,10 @@ func (*Action_ValidatorSet) isAction_Kind() {}
 func (*Action_VoidSlash) isAction_Kind() {}
 
 func (*Action_RulesChange) isAction_Kind() {}
+
+func (*Action_RangeSettlement) isAction_Kind() {}
+
+func (*Action_Acknowledgement) isAction_Kind() {}
 
 type Transfer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -602,9 +634,12 @@ func (*Unjail) Descriptor() ([]byte, []int) {
 
 // JobEscrow locks some of the sender's funds for one job. Only the sender can settle that job.
 type JobEscrow struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Amount        uint64                 `protobuf:"varint,2,opt,name=amount,proto3" json:"amount,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Job    string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Amount uint64                 `protobuf:"varint,2,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The state names the owner and the job, so that an owner that has lost its log can find the escrow.
+	// It needs version 2 of the rules.
+	Listed        bool `protobuf:"varint,3,opt,name=listed,proto3" json:"listed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +686,13 @@ func (x *JobEscrow) GetAmount() uint64 {
 		return x.Amount
 	}
 	return 0
+}
+
+func (x *JobEscrow) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
 }
 
 // Result is one replica's result as its worker signed it (see Statement in the Go package
@@ -757,10 +799,11 @@ type Decision struct {
 	Basis        v1.VerdictBasis        `protobuf:"varint,5,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
 	Agreeing     []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`         // Results that match the verdict.
 	Contradicted []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"` // Results that differ from the verdict.
-	// Bits 0 to 61 are a shardy.event.v1.JobPolicy.version, or 0. The other two are statements of the
+	// Bits 0 to 60 are a shardy.event.v1.JobPolicy.version, or 0. The other three are statements of the
 	// sender about a Settlement, which validators ignore. Bit 63: the job belongs to a sampled
 	// pipeline, and the sender accepts the result without claiming that it computed this job. Bit 62:
-	// agreeing omits workers that forfeit their pay.
+	// agreeing omits workers that forfeit their pay. Bit 61: the sender's log was restored from a
+	// backup before the verdict, and bits 0 to 60 are the time of the restore in Unix microseconds.
 	PolicyVersion uint64 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"`
 	// Size of a checkpoint of the orchestrator's log that includes the verdict, or 0 if there is none
 	// yet.
@@ -888,7 +931,9 @@ type Settlement struct {
 	Decision *Decision              `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"` // Omits contradicted results, which are sent in a Slash.
 	// Price per agreeing replica, before the worker's multiplier is applied. The escrow limits the
 	// total.
-	Price         uint64 `protobuf:"varint,2,opt,name=price,proto3" json:"price,omitempty"`
+	Price uint64 `protobuf:"varint,2,opt,name=price,proto3" json:"price,omitempty"`
+	// The sender's Cursor.sequence. A sender that has missed one of its own ranges might pay a job again.
+	Sequence      uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -933,6 +978,13 @@ func (x *Settlement) GetDecision() *Decision {
 func (x *Settlement) GetPrice() uint64 {
 	if x != nil {
 		return x.Price
+	}
+	return 0
+}
+
+func (x *Settlement) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
 	}
 	return 0
 }
@@ -2104,7 +2156,7 @@ var File_shardy_ledger_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\"shardy/ledger/v1/transaction.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\"E\n" +
+	"\"shardy/ledger/v1/transaction.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\"E\n" +
 	"\x11SignedTransaction\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xa9\x01\n" +
@@ -2114,7 +2166,7 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\x04salt\x18\x03 \x01(\fR\x04salt\x12\x1f\n" +
 	"\vvalid_until\x18\x04 \x01(\x04R\n" +
 	"validUntil\x122\n" +
-	"\aactions\x18\x05 \x03(\v2\x18.shardy.ledger.v1.ActionR\aactions\"\xc1\x06\n" +
+	"\aactions\x18\x05 \x03(\v2\x18.shardy.ledger.v1.ActionR\aactions\"\xe0\a\n" +
 	"\x06Action\x128\n" +
 	"\btransfer\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.TransferH\x00R\btransfer\x129\n" +
 	"\tstake_set\x18\x02 \x01(\v2\x1a.shardy.ledger.v1.StakeSetH\x00R\bstakeSet\x125\n" +
@@ -2132,7 +2184,9 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\rvalidator_set\x18\v \x01(\v2!.shardy.ledger.v1.ValidatorChangeH\x00R\fvalidatorSet\x12<\n" +
 	"\n" +
 	"void_slash\x18\f \x01(\v2\x1b.shardy.ledger.v1.SlashVoidH\x00R\tvoidSlash\x12B\n" +
-	"\frules_change\x18\r \x01(\v2\x1d.shardy.ledger.v1.RulesChangeH\x00R\vrulesChangeB\x06\n" +
+	"\frules_change\x18\r \x01(\v2\x1d.shardy.ledger.v1.RulesChangeH\x00R\vrulesChange\x12N\n" +
+	"\x10range_settlement\x18\x0e \x01(\v2!.shardy.ledger.v1.RangeSettlementH\x00R\x0frangeSettlement\x12M\n" +
+	"\x0facknowledgement\x18\x0f \x01(\v2!.shardy.ledger.v1.AcknowledgementH\x00R\x0facknowledgementB\x06\n" +
 	"\x04kind\"2\n" +
 	"\bTransfer\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\fR\x02to\x12\x16\n" +
@@ -2141,10 +2195,11 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\x05stake\x18\x01 \x01(\x04R\x05stake\"!\n" +
 	"\aUnstake\x12\x16\n" +
 	"\x06amount\x18\x01 \x01(\x04R\x06amount\"\b\n" +
-	"\x06Unjail\"5\n" +
+	"\x06Unjail\"M\n" +
 	"\tJobEscrow\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x16\n" +
-	"\x06amount\x18\x02 \x01(\x04R\x06amount\"\xcf\x01\n" +
+	"\x06amount\x18\x02 \x01(\x04R\x06amount\x12\x16\n" +
+	"\x06listed\x18\x03 \x01(\bR\x06listed\"\xcf\x01\n" +
 	"\x06Result\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12\x14\n" +
@@ -2166,11 +2221,12 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\areferee\x18\n" +
 	" \x01(\bR\areferee\x12\x1d\n" +
 	"\n" +
-	"first_slot\x18\v \x01(\rR\tfirstSlot\"Z\n" +
+	"first_slot\x18\v \x01(\rR\tfirstSlot\"v\n" +
 	"\n" +
 	"Settlement\x126\n" +
 	"\bdecision\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.DecisionR\bdecision\x12\x14\n" +
-	"\x05price\x18\x02 \x01(\x04R\x05price\"U\n" +
+	"\x05price\x18\x02 \x01(\x04R\x05price\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"U\n" +
 	"\x06Refund\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x129\n" +
 	"\x06reason\x18\x02 \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\"?\n" +
@@ -2294,9 +2350,11 @@ var file_shardy_ledger_v1_transaction_proto_goTypes = []any{
 	(*RulesChange)(nil),         // 26: shardy.ledger.v1.RulesChange
 	(*RulesChangeBody)(nil),     // 27: shardy.ledger.v1.RulesChangeBody
 	(*ValidatorSignature)(nil),  // 28: shardy.ledger.v1.ValidatorSignature
-	(v1.ResultStatus)(0),        // 29: shardy.event.v1.ResultStatus
-	(v1.VerdictBasis)(0),        // 30: shardy.event.v1.VerdictBasis
-	(v1.DeadLetterReason)(0),    // 31: shardy.event.v1.DeadLetterReason
+	(*RangeSettlement)(nil),     // 29: shardy.ledger.v1.RangeSettlement
+	(*Acknowledgement)(nil),     // 30: shardy.ledger.v1.Acknowledgement
+	(v1.ResultStatus)(0),        // 31: shardy.event.v1.ResultStatus
+	(v1.VerdictBasis)(0),        // 32: shardy.event.v1.VerdictBasis
+	(v1.DeadLetterReason)(0),    // 33: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: shardy.ledger.v1.Transaction.actions:type_name -> shardy.ledger.v1.Action
@@ -2313,32 +2371,34 @@ var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	22, // 11: shardy.ledger.v1.Action.validator_set:type_name -> shardy.ledger.v1.ValidatorChange
 	24, // 12: shardy.ledger.v1.Action.void_slash:type_name -> shardy.ledger.v1.SlashVoid
 	26, // 13: shardy.ledger.v1.Action.rules_change:type_name -> shardy.ledger.v1.RulesChange
-	29, // 14: shardy.ledger.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
-	30, // 15: shardy.ledger.v1.Decision.basis:type_name -> shardy.event.v1.VerdictBasis
-	8,  // 16: shardy.ledger.v1.Decision.agreeing:type_name -> shardy.ledger.v1.Result
-	8,  // 17: shardy.ledger.v1.Decision.contradicted:type_name -> shardy.ledger.v1.Result
-	9,  // 18: shardy.ledger.v1.Settlement.decision:type_name -> shardy.ledger.v1.Decision
-	31, // 19: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
-	9,  // 20: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
-	14, // 21: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
-	18, // 22: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
-	19, // 23: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
-	16, // 24: shardy.ledger.v1.Equivocation.round_votes:type_name -> shardy.ledger.v1.RoundVotePair
-	15, // 25: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
-	15, // 26: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
-	17, // 27: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
-	17, // 28: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
-	8,  // 29: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
-	8,  // 30: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
-	28, // 31: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	21, // 32: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
-	28, // 33: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	28, // 34: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	29, // 14: shardy.ledger.v1.Action.range_settlement:type_name -> shardy.ledger.v1.RangeSettlement
+	30, // 15: shardy.ledger.v1.Action.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
+	31, // 16: shardy.ledger.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
+	32, // 17: shardy.ledger.v1.Decision.basis:type_name -> shardy.event.v1.VerdictBasis
+	8,  // 18: shardy.ledger.v1.Decision.agreeing:type_name -> shardy.ledger.v1.Result
+	8,  // 19: shardy.ledger.v1.Decision.contradicted:type_name -> shardy.ledger.v1.Result
+	9,  // 20: shardy.ledger.v1.Settlement.decision:type_name -> shardy.ledger.v1.Decision
+	33, // 21: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
+	9,  // 22: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
+	14, // 23: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
+	18, // 24: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
+	19, // 25: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
+	16, // 26: shardy.ledger.v1.Equivocation.round_votes:type_name -> shardy.ledger.v1.RoundVotePair
+	15, // 27: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
+	15, // 28: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
+	17, // 29: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
+	17, // 30: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
+	8,  // 31: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
+	8,  // 32: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
+	28, // 33: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	21, // 34: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
+	28, // 35: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	28, // 36: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_transaction_proto_init() }
@@ -2346,6 +2406,7 @@ func file_shardy_ledger_v1_transaction_proto_init() {
 	if File_shardy_ledger_v1_transaction_proto != nil {
 		return
 	}
+	file_shardy_ledger_v1_range_proto_init()
 	file_shardy_ledger_v1_transaction_proto_msgTypes[2].OneofWrappers = []any{
 		(*Action_Transfer)(nil),
 		(*Action_StakeSet)(nil),
@@ -2360,6 +2421,8 @@ func file_shardy_ledger_v1_transaction_proto_init() {
 		(*Action_ValidatorSet)(nil),
 		(*Action_VoidSlash)(nil),
 		(*Action_RulesChange)(nil),
+		(*Action_RangeSettlement)(nil),
+		(*Action_Acknowledgement)(nil),
 	}
 	file_shardy_ledger_v1_transaction_proto_msgTypes[13].OneofWrappers = []any{
 		(*Equivocation_Votes)(nil),

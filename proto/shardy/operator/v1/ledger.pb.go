@@ -603,6 +603,7 @@ type GetProofRequest struct {
 	//	*GetProofRequest_Supply
 	//	*GetProofRequest_Params
 	//	*GetProofRequest_Penalty
+	//	*GetProofRequest_Cursor
 	Place         isGetProofRequest_Place `protobuf_oneof:"place"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -717,6 +718,15 @@ func (x *GetProofRequest) GetPenalty() *PenaltyPlace {
 	return nil
 }
 
+func (x *GetProofRequest) GetCursor() []byte {
+	if x != nil {
+		if x, ok := x.Place.(*GetProofRequest_Cursor); ok {
+			return x.Cursor
+		}
+	}
+	return nil
+}
+
 type isGetProofRequest_Place interface {
 	isGetProofRequest_Place()
 }
@@ -753,6 +763,10 @@ type GetProofRequest_Penalty struct {
 	Penalty *PenaltyPlace `protobuf:"bytes,8,opt,name=penalty,proto3,oneof"`
 }
 
+type GetProofRequest_Cursor struct {
+	Cursor []byte `protobuf:"bytes,9,opt,name=cursor,proto3,oneof"` // An orchestrator's key.
+}
+
 func (*GetProofRequest_Account) isGetProofRequest_Place() {}
 
 func (*GetProofRequest_Validators) isGetProofRequest_Place() {}
@@ -768,6 +782,8 @@ func (*GetProofRequest_Supply) isGetProofRequest_Place() {}
 func (*GetProofRequest_Params) isGetProofRequest_Place() {}
 
 func (*GetProofRequest_Penalty) isGetProofRequest_Place() {}
+
+func (*GetProofRequest_Cursor) isGetProofRequest_Place() {}
 
 // JobPlace identifies a job's settlement or escrow entry in the state.
 type JobPlace struct {
@@ -2239,7 +2255,7 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\tforfeited\x18\x11 \x01(\x04R\tforfeited\"\x13\n" +
 	"\x11GetGenesisRequest\".\n" +
 	"\x12GetGenesisResponse\x12\x18\n" +
-	"\agenesis\x18\x01 \x01(\fR\agenesis\"\xd6\x02\n" +
+	"\agenesis\x18\x01 \x01(\fR\agenesis\"\xf0\x02\n" +
 	"\x0fGetProofRequest\x12\x1a\n" +
 	"\aaccount\x18\x01 \x01(\fH\x00R\aaccount\x12 \n" +
 	"\n" +
@@ -2250,7 +2266,8 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\x06escrow\x18\x05 \x01(\v2\x1c.shardy.operator.v1.JobPlaceH\x00R\x06escrow\x12\x18\n" +
 	"\x06supply\x18\x06 \x01(\bH\x00R\x06supply\x12\x18\n" +
 	"\x06params\x18\a \x01(\bH\x00R\x06params\x12<\n" +
-	"\apenalty\x18\b \x01(\v2 .shardy.operator.v1.PenaltyPlaceH\x00R\apenaltyB\a\n" +
+	"\apenalty\x18\b \x01(\v2 .shardy.operator.v1.PenaltyPlaceH\x00R\apenalty\x12\x18\n" +
+	"\x06cursor\x18\t \x01(\fH\x00R\x06cursorB\a\n" +
 	"\x05place\"@\n" +
 	"\bJobPlace\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x10\n" +
@@ -2490,6 +2507,7 @@ func file_shardy_operator_v1_ledger_proto_init() {
 		(*GetProofRequest_Supply)(nil),
 		(*GetProofRequest_Params)(nil),
 		(*GetProofRequest_Penalty)(nil),
+		(*GetProofRequest_Cursor)(nil),
 	}
 	file_shardy_operator_v1_ledger_proto_msgTypes[12].OneofWrappers = []any{
 		(*GetBlockRequest_Height)(nil),

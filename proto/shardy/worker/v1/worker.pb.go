@@ -2305,10 +2305,13 @@ func (x *Receipts) GetSignature() []byte {
 }
 
 type ReceiptsBody struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`          // The worker's public key.
-	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"` // A time within a minute after the results were recorded, unless the worker was disconnected.
-	Results       []*RecordedResult      `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`        // At most 256.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Worker  []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`          // The worker's public key.
+	AtUs    int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"` // A time within a minute after the results were recorded, unless the worker was disconnected.
+	Results []*RecordedResult      `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`        // At most 256.
+	// Time of the last restore of the orchestrator's log from a backup, or 0. A settlement that states
+	// another time belongs to another history of the log.
+	RestoredUs    int64 `protobuf:"varint,4,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2362,6 +2365,13 @@ func (x *ReceiptsBody) GetResults() []*RecordedResult {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *ReceiptsBody) GetRestoredUs() int64 {
+	if x != nil {
+		return x.RestoredUs
+	}
+	return 0
 }
 
 type RecordedResult struct {
@@ -2887,11 +2897,13 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\areceipt\x18\x06 \x01(\fR\areceipt\"<\n" +
 	"\bReceipts\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"w\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\x98\x01\n" +
 	"\fReceiptsBody\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x13\n" +
 	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12:\n" +
-	"\aresults\x18\x03 \x03(\v2 .shardy.worker.v1.RecordedResultR\aresults\"\x84\x01\n" +
+	"\aresults\x18\x03 \x03(\v2 .shardy.worker.v1.RecordedResultR\aresults\x12\x1f\n" +
+	"\vrestored_us\x18\x04 \x01(\x03R\n" +
+	"restoredUs\"\x84\x01\n" +
 	"\x0eRecordedResult\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12\x14\n" +

@@ -84,6 +84,14 @@ func actionText(a *ledgerv1.Action) string {
 		return fmt.Sprintf("lock %s for %s", core.FormatUnits(k.JobEscrow.GetAmount()), k.JobEscrow.GetJob())
 	case *ledgerv1.Action_TaskVerified:
 		return fmt.Sprintf("pay %d for %s", len(k.TaskVerified.GetDecision().GetAgreeing()), k.TaskVerified.GetDecision().GetJob())
+	case *ledgerv1.Action_RangeSettlement:
+		var results uint64
+		for _, p := range k.RangeSettlement.GetPayees() {
+			results += p.Results
+		}
+		return fmt.Sprintf("pay %s for %d results", phrase.Count(len(k.RangeSettlement.GetPayees()), "worker"), results)
+	case *ledgerv1.Action_Acknowledgement:
+		return "acknowledge " + phrase.Count(len(k.Acknowledgement.GetJobs()), "job")
 	case *ledgerv1.Action_Refund:
 		return "refund " + k.Refund.GetJob()
 	case *ledgerv1.Action_ConsensusMismatch:

@@ -33,11 +33,14 @@ func workerReceipts(a *core.App) *cobra.Command {
 			"record a result, refuse a result, or refuse to admit the worker.\n\n" +
 			"With --check, each recorded result is looked up in the ledger. The main outcomes are:\n" +
 			"    paid          the worker was paid for the result\n" +
-			"    cheated       this result was accepted, but the payment omitted this worker\n" +
+			"    cheated       this result was accepted, but the payment omitted this worker or paid it too little\n" +
 			"    contradicted  the job was settled with a different result\n" +
 			"    slashed       contradicted, and the worker was penalised\n" +
 			"    forfeited     the payment omits workers that were caught or banned\n" +
+			"    restored      the orchestrator states that a restore from a backup came between the result and the payment\n" +
+			"    undisclosed   the job may be in a payment whose verdicts the orchestrator does not serve\n" +
 			"    open          the job is not settled yet\n\n" +
+			"Only the orchestrator that paid has the verdicts, so give its address.\n" +
 			"--export writes a proof that the worker was cheated. Anyone who has the genesis can check it offline with --verify.",
 		Example: "  shardy worker receipts\n  shardy worker receipts --check --genesis lab.genesis\n" +
 			"  shardy worker receipts --export cheated.claim --job 01jd2h7k3m5n7p9r1t3v5x7z9b\n" +
@@ -194,15 +197,38 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ver
 	if err != nil {
 		return err
 	}
+	warnOfUnchecked(a, rows)
 	if f.to != "" {
 		return exportClaim(ctx, a, f, root, claims, rows)
 	}
 	if err := printReceipts(a, rows, true); err != nil {
 		return err
 	}
-	if n := len(claims); n > 0 {
+	if n := countVerdicts(rows, verify.VerdictCheated); n > 0 {
 		return core.Exitf(core.ExitFailed,
-			"%d recorded results were settled without this worker: use --export FILE --job JOB to write a proof", n)
+			"%d recorded results were settled without this worker, or for too little: use --export FILE --job JOB to write a proof", n)
 	}
 	return nil
+}
+
+func countVerdicts(rows []*verify.ReceiptRow, verdict string) (n int) {
+	for _, r := range rows {
+		if r.Check != nil && r.Check.Verdict == verdict {
+			n++
+		}
+	}
+	return n
+}
+
+// warnOfUnchecked reports the outcomes that rest on the orchestrator's word, because a dishonest one could
+// hide behind them.
+func warnOfUnchecked(a *core.App, rows []*verify.ReceiptRow) {
+	if n := countVerdicts(rows, verify.VerdictRestored); n > 0 {
+		a.Logf("warning: the payments for the jobs of %d results omit this worker. The orchestrator states that it was restored "+
+			"from a backup in between, so this proves nothing. Distrust it if that happens often", n)
+	}
+	if n := countVerdicts(rows, verify.VerdictUndisclosed); n > 0 {
+		a.Logf("warning: %d results cannot be checked, because the verdicts of their payments are not served. Ask the orchestrator "+
+			"that signed the receipts. It keeps only its latest verdicts, and loses them in a restore; otherwise it is withholding them", n)
+	}
 }

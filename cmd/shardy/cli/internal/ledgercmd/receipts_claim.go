@@ -75,7 +75,7 @@ func showClaim(a *core.App, name string, size int, root *verify.Genesis, v claim
 			"file": name, "bytes": size, "verdict": verify.VerdictCheated, "proven": true, "chain_id": v.Chain, "genesis": core.Hex(root.Hash[:]),
 			"orchestrator": core.Hex(v.Orchestrator), "worker": core.Hex(v.Worker), "job": v.Job, "slot": v.Slot, "token": v.Token,
 			"checksum": core.Hex(v.Checksum), "recorded_us": v.RecordedUs, "transaction": core.Hex(v.Transaction[:]), "block": core.Hex(v.Block[:]),
-			"height": v.Height, "time_us": v.TimeUs, "price": v.Price, "paid": paid,
+			"height": v.Height, "time_us": v.TimeUs, "price": v.Price, "paid": paid, "owed": v.Owed, "received": v.Received,
 		})
 	}
 	pairs := []any{
@@ -83,6 +83,9 @@ func showClaim(a *core.App, name string, size int, root *verify.Genesis, v claim
 		"result", fmt.Sprintf("%x, recorded %s", v.Checksum, core.FormatTime(v.RecordedUs)),
 		"settled in", fmt.Sprintf("block %d, %s, transaction %x", v.Height, core.FormatTime(v.TimeUs), v.Transaction),
 		"price", core.FormatMoney(v.Price),
+	}
+	if v.Owed > 0 {
+		pairs = append(pairs, "underpaid", fmt.Sprintf("the range's verdicts promise at least %s, but it pays %s", core.FormatMoney(v.Owed), core.FormatMoney(v.Received)))
 	}
 	for _, key := range paid {
 		pairs = append(pairs, "paid", key)

@@ -1,0 +1,272 @@
+package verify
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/claim"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+const (
+	// usualClockSkew is the time by which a range's block usually precedes none of its receipts.
+	usualClockSkew = time.Minute
+	// maxEvidenceBytes limits the pages of one claim. The rest of claim.MaxBytes is for the proofs.
+	maxEvidenceBytes = claim.MaxBytes - 8<<20
+)
+
+// A VerdictSource serves the verdicts of an orchestrator's ranges. If a Source is none, a result that was
+// paid in a range is undisclosed. Its responses are not trusted.
+type VerdictSource interface {
+	GetVerdicts(context.Context, *operatorv1.GetVerdictsRequest) (*operatorv1.GetVerdictsResponse, error)
+}
+
+// partKey identifies a part of a range in the ledger.
+type partKey struct {
+	orchestrator string // the raw public key
+	sequence     uint64
+}
+
+// settledPart is a part of a range in a verified block.
+type settledPart struct {
+	*ledgerv1.RangeSettlement
+	block *verifiedBlock
+	at    actionPlace
+}
+
+// searchRanges classifies rows by the verdicts of their orchestrators' ranges.
+func (x *receiptChecker) searchRanges(ctx context.Context, rows []*ReceiptRow) error {
+	byAccounts := map[string][]*ReceiptRow{}
+	for _, r := range rows {
+		byAccounts[r.Orchestrator+r.Worker] = append(byAccounts[r.Orchestrator+r.Worker], r)
+	}
+	for _, key := range slices.Sorted(maps.Keys(byAccounts)) {
+		if err := x.searchRangesOf(ctx, byAccounts[key]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// searchRangesOf is searchRanges for rows with the same orchestrator and worker.
+func (x *receiptChecker) searchRangesOf(ctx context.Context, rows []*ReceiptRow) error {
+	oldest := rows[0].AtUs
+	wanted := map[string][]*ReceiptRow{}
+	for _, r := range rows {
+		oldest = min(oldest, r.AtUs)
+		wanted[r.Job] = append(wanted[r.Job], r)
+	}
+	parts, complete, err := x.listParts(ctx, rows[0], oldest-maxClockSkew.Microseconds())
+	if err != nil {
+		return err
+	}
+	// A range can have many megabytes of verdicts, so start with those that follow the receipts.
+	slices.Reverse(parts)
+	early := 0
+	for early < len(parts) && parts[early].block.header.TimeUs < oldest-usualClockSkew.Microseconds() {
+		early++
+	}
+	var withheld *settledPart // the latest part whose verdicts are not served
+	for _, p := range slices.Concat(parts[early:], parts[:early]) {
+		if len(wanted) == 0 {
+			break
+		}
+		served, err := x.readRange(ctx, p, rows[0].receipt.Worker, wanted)
+		if err != nil {
+			return err
+		}
+		if !served && (withheld == nil || p.Sequence > withheld.Sequence) {
+			withheld = &p
+		}
+	}
+	for _, r := range rows {
+		if r.Check.Verdict == verdictOpen {
+			r.Check.Proven = r.Check.Proven && complete && withheld == nil
+			markUndisclosed(r, withheld)
+		}
+	}
+	return nil
+}
+
+// markUndisclosed notes that an open result may be in a range whose verdicts are not served.
+func markUndisclosed(r *ReceiptRow, withheld *settledPart) {
+	if withheld == nil || withheld.block.header.TimeUs < r.AtUs-usualClockSkew.Microseconds() {
+		return
+	}
+	payee, _ := claim.PayeeOf(withheld.RangeSettlement, r.receipt.Worker)
+	r.Check.Verdict = VerdictUndisclosed
+	r.Check.Detail = fmt.Sprintf("the verdicts of the range in block %d, which pays this worker for %d results, are not served: only orchestrator %.16s has them",
+		withheld.block.header.Height, payee.GetResults(), r.Orchestrator)
+}
+
+// listParts returns the parts of ranges by the row's orchestrator that cover the row's worker, from the
+// newest back to the given time. It reports whether the ledger proves that there are no others.
+func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs int64) (parts []settledPart, complete bool, err error) {
+	entry, err := retryRateLimited(ctx, func() (StateValue, error) {
+		return FetchValue(ctx, x.api, x.genesis, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Cursor{Cursor: r.receipt.Orchestrator}})
+	})
+	if connect.CodeOf(err) == connect.CodeInvalidArgument { // The orchestrator knows no ranges.
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	cursor, _ := entry.Value.(*ledgerv1.Cursor)
+	height, sequence := cursor.GetHeight(), cursor.GetSequence()
+	for height > 0 {
+		b, err := x.fetchBlock(ctx, height)
+		if err != nil || b == nil {
+			return parts, false, err
+		}
+		p, ok := b.parts[partKey{string(r.receipt.Orchestrator), sequence}]
+		if !ok {
+			return nil, false, fmt.Errorf("%w: block %d lacks range settlement %d", ledger.ErrBlock, height, sequence)
+		}
+		if b.header.TimeUs < sinceUs {
+			return parts, true, nil
+		}
+		if _, covered := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker); covered {
+			parts = append(parts, p)
+		}
+		height, sequence = p.PreviousHeight, sequence-1
+	}
+	return parts, sequence == 0, nil // The other parts are on an earlier chain.
+}
+
+// rangeReading collects what the pages of a range say about one worker.
+type rangeReading struct {
+	hashes [][]byte
+	owed   uint64
+	paid   []*ReceiptRow // the rows that the verdicts name
+	// evidence holds, by index, the pages that name the worker, up to maxEvidenceBytes.
+	evidence      map[int][]byte
+	evidenceBytes int
+}
+
+// readRange classifies the wanted rows whose jobs are in a range, and removes the jobs whose outcomes are
+// final. It returns false if the orchestrator does not serve all verdicts.
+func (x *receiptChecker) readRange(ctx context.Context, p settledPart, worker []byte, wanted map[string][]*ReceiptRow) (served bool, err error) {
+	reading := rangeReading{evidence: map[int][]byte{}}
+	reading.hashes, served, err = x.fetchPageHashes(ctx, p)
+	for i := 0; served && err == nil && i < len(reading.hashes); i++ {
+		served, err = x.readPage(ctx, p, &reading, i, worker, wanted)
+	}
+	if err != nil || len(reading.paid) == 0 {
+		return served, err
+	}
+	payee, _ := claim.PayeeOf(p.RangeSettlement, worker)
+	if reading.owed > payee.GetAmount() {
+		return served, x.addUnderpayment(p, &reading, payee.GetAmount())
+	}
+	if !served { // The missing pages could promise more than the amount.
+		for _, r := range reading.paid {
+			*r.Check = ReceiptResult{Verdict: verdictOpen, AsOf: r.Check.AsOf}
+		}
+	}
+	return served, nil
+}
+
+// readPage is readRange for one page.
+func (x *receiptChecker) readPage(
+	ctx context.Context, p settledPart, reading *rangeReading, index int, worker []byte, wanted map[string][]*ReceiptRow,
+) (served bool, err error) {
+	encoded, served, err := x.fetchVerdicts(ctx, reading.hashes[index])
+	if err != nil || !served {
+		return false, err
+	}
+	if hash := sha256.Sum256(encoded); !bytes.Equal(hash[:], reading.hashes[index]) {
+		return false, rejectf("the orchestrator has served another page of verdicts than the one in block %d", p.block.header.Height)
+	}
+	page, err := claim.DecodePage(encoded)
+	if err != nil {
+		return false, rejectf("the range in block %d: %w", p.block.header.Height, err)
+	}
+	hadPaid := len(reading.paid) > 0
+	for _, v := range page.Verdicts {
+		final := true
+		for _, r := range wanted[v.Job] {
+			outcome := claim.JudgeVerdict(r.body, r.result, v)
+			r.Check.Proven = true
+			r.Check.setSettlement(outcome, p.block, p.at, v.Checksum)
+			final = final && outcome != claim.Restored
+			switch outcome {
+			case claim.Paid:
+				reading.paid = append(reading.paid, r)
+			case claim.LeftOut:
+				if err := x.addClaim(r, p.block, p.at, claim.ProvePage(reading.hashes, index, encoded)); err != nil {
+					return false, err
+				}
+			}
+		}
+		if final {
+			delete(wanted, v.Job)
+		}
+	}
+	owed := claim.Owed(page, worker)
+	reading.owed = min(reading.owed+owed, ledger.MaxSupply)
+	// A claim needs the page with the first paid row's job in any case.
+	if owed > 0 && reading.evidenceBytes < maxEvidenceBytes || !hadPaid && len(reading.paid) > 0 {
+		reading.evidence[index] = encoded
+		reading.evidenceBytes += len(encoded)
+	}
+	return true, nil
+}
+
+// addUnderpayment marks the rows that a range names as cheated, and adds one claim for all of them.
+func (x *receiptChecker) addUnderpayment(p settledPart, reading *rangeReading, amount uint64) error {
+	for _, r := range reading.paid {
+		r.Check.Verdict = VerdictCheated
+		r.Check.Detail = fmt.Sprintf("the verdicts of the range promise this worker %d micro-units, but the range pays %d", reading.owed, amount)
+	}
+	var pages []*ledgerv1.ProvenPage
+	for _, i := range slices.Sorted(maps.Keys(reading.evidence)) {
+		pages = append(pages, claim.ProvePage(reading.hashes, i, reading.evidence[i]))
+	}
+	err := x.addClaim(reading.paid[0], p.block, p.at, pages...)
+	if reading.evidenceBytes >= maxEvidenceBytes {
+		return nil // The pages that fit into a claim may promise too little. The rows still show the finding.
+	}
+	return err
+}
+
+// fetchPageHashes returns the hashes of a range's pages, verified against its root.
+func (x *receiptChecker) fetchPageHashes(ctx context.Context, p settledPart) (hashes [][]byte, served bool, err error) {
+	if p.Pages == 0 {
+		return nil, true, nil
+	}
+	list, served, err := x.fetchVerdicts(ctx, p.Root)
+	if err != nil || !served {
+		return nil, false, err
+	}
+	hashes = slices.Collect(slices.Chunk(list, sha256.Size))
+	if root := seal.Root(hashes); len(list) != int(p.Pages)*sha256.Size || !bytes.Equal(root[:], p.Root) {
+		return nil, false, rejectf("the verdicts that the orchestrator lists do not have the root %s", hex.EncodeToString(p.Root))
+	}
+	return hashes, true, nil
+}
+
+// fetchVerdicts returns the unverified content that the orchestrator serves for a hash.
+func (x *receiptChecker) fetchVerdicts(ctx context.Context, hash []byte) (content []byte, served bool, err error) {
+	source, ok := x.api.(VerdictSource)
+	if !ok {
+		return nil, false, nil
+	}
+	res, err := retryRateLimited(ctx, func() (*operatorv1.GetVerdictsResponse, error) {
+		return source.GetVerdicts(ctx, &operatorv1.GetVerdictsRequest{Hash: hash})
+	})
+	if code := connect.CodeOf(err); code == connect.CodeNotFound || code == connect.CodeUnimplemented {
+		return nil, false, nil
+	}
+	return res.GetContent(), err == nil, err
+}
