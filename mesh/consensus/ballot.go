@@ -16,9 +16,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// A validator that has voted sends its decision to the peers whose Votes it lacks after
-// firstDecisionTick ticks, and then once per heartbeat.
-const firstDecisionTick = 2
+// decisionTicks is the time between two copies of the decision that a peer gets while its Vote is
+// missing. The validators that have voted take turns, because a decision contains the whole block.
+const decisionTicks = ticksPerHeartbeat / 2
 
 // ballot agrees on the block at one height, in these stages:
 //
@@ -174,6 +174,7 @@ func (b *ballot) vote(d *decision) error {
 	}
 	v.Signature = seal.SignVote(b.e.cfg.Chain, v, b.e.cfg.Key)
 	b.votes[b.e.self] = v
+	b.in.voted.Store(b.at.Height)
 	b.broadcastVote()
 	b.certify()
 	return nil
@@ -244,11 +245,10 @@ func (b *ballot) tick() {
 	}
 	b.broadcastVote()
 	b.ticks++
-	if b.ticks%ticksPerHeartbeat != firstDecisionTick {
-		return
-	}
-	for _, k := range b.peers {
-		if b.votes[k] == nil {
+	n, own := len(b.members.keys), slices.Index(b.members.keys, b.e.self)
+	for i, k := range b.members.keys {
+		turn := (own - i + n) % n // from 1 to n-1 for a peer
+		if b.votes[k] == nil && b.ticks%(decisionTicks*(n-1)) == decisionTicks*turn-decisionTicks/2 {
 			b.send(k, frameDecision, b.decided.Load().encoded)
 		}
 	}
@@ -305,7 +305,10 @@ func (b *ballot) receiveVote(from Key, f frame) error {
 	if err != nil || v.Height != f.height || seal.VoteText("", v) == nil || len(v.Signature) != ed25519.SignatureSize {
 		return fmt.Errorf("%w: invalid Vote", ErrFrame)
 	}
-	b.e.detector.observe(from, v, b.at.Height-1)
+	// The detector keeps only a few Votes of a validator, which those that cannot conflict must not displace.
+	if v.View == viewOf(v.Height) && v.ValidatorsVersion == b.at.ValidatorsVersion {
+		b.e.detector.observe(from, v, b.at.Height-1)
+	}
 	if f.height != b.at.Height || b.votes[from] != nil {
 		return nil
 	}

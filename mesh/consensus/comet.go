@@ -112,8 +112,8 @@ func (c *comet) restoreClaims(dir string) error {
 	return nil
 }
 
-// cometConfig returns CometBFT's configuration. Its timeouts grow with every round, so the
-// validators also agree over links that are slower than the heartbeat assumes.
+// cometConfig returns CometBFT's configuration. Its timeouts for proposals and prevotes grow with
+// every round, so the validators also agree over links that are slower than the heartbeat assumes.
 func (c Config) cometConfig(wal string) *config.ConsensusConfig {
 	cfg := config.DefaultConsensusConfig()
 	cfg.SetWalFile(wal)
@@ -124,7 +124,9 @@ func (c Config) cometConfig(wal string) *config.ConsensusConfig {
 	cfg.TimeoutPrevote = c.Heartbeat / 10
 	cfg.TimeoutPrevoteDelta = c.Heartbeat / 10
 	cfg.TimeoutPrecommit = c.Heartbeat / 10
-	cfg.TimeoutPrecommitDelta = c.Heartbeat / 20
+	// A validator that returns after a long stall waits this out in every round that it has missed. A
+	// precommit that arrives after the timeout still counts.
+	cfg.TimeoutPrecommitDelta = 0
 	cfg.PeerGossipSleepDuration = c.Tick / 10
 	cfg.PeerQueryMaj23SleepDuration = c.Tick
 	return cfg

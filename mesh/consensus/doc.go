@@ -42,6 +42,7 @@
 // Earlier releases used SmartBFT, with which this protocol exchanges no messages. A validator that
 // still runs it may hold a certificate that nobody else has seen. The first block of this protocol
 // therefore waits until all validators run it and are at the same height; see Engine.Awaited.
+// That one height is safe only if no validator conceals such a certificate.
 //
 // # Failures
 //

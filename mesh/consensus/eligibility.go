@@ -137,6 +137,9 @@ func (s *supervisor) standing(target uint64) standing {
 	if s.damaged && now.sole { // Its chain is intact, and nobody has seen its votes for the next block.
 		now.fresh = true
 	}
+	if s.lost && !now.sole { // The operator's assurance was not about a log that has been lost since.
+		now.fresh = false
+	}
 	s.twin = s.twin || !now.hasLog && s.isNew(signed)
 	now.twin = s.twin
 	head, _ := e.certified(now.height)

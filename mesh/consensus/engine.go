@@ -160,7 +160,10 @@ func (e *Engine) updatePeers() {
 //
 // An observer also accepts transactions, but cannot pass them to the leader until it votes. Callers
 // should therefore also spread the transaction by other means, such as gossip.
-func (e *Engine) Submit(ctx context.Context, tx []byte) error {
+func (e *Engine) Submit(ctx context.Context, tx []byte) error { return e.submit(ctx, Key{}, tx) }
+
+// submit is Submit for a transaction that a peer has forwarded, or the zero key if none has.
+func (e *Engine) submit(ctx context.Context, from Key, tx []byte) error {
 	if len(tx) == 0 || len(tx) > e.cfg.TxBytes {
 		return fmt.Errorf("%w: %d bytes, want 1 to %d", ErrTooBig, len(tx), e.cfg.TxBytes)
 	}
@@ -177,7 +180,7 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	if err := e.cfg.Application.Check(tx); err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	fresh, err := e.pending.add(ctx, id, tx)
+	fresh, err := e.pending.add(ctx, from, id, tx)
 	if err != nil || !fresh {
 		return err
 	}

@@ -20,8 +20,8 @@ import (
 // first height. A faulty peer could thus fill the disk, or stop a validator again at every replay.
 //
 // The gate admits such a message only if it is authentic, new, and for a round that this validator
-// has reached. Honest peers send nothing for later rounds. Rounds advance only with a quorum, so a
-// peer can enlarge the WAL and the gate's own tables only by a constant per round.
+// has reached. Peers send the others again when it reaches their round. Rounds advance only with a
+// quorum, so a peer can enlarge the WAL and the gate's own tables only by a constant per round.
 type gate struct {
 	chain  roundChain
 	report func(*ledgerv1.RoundVotePair)
@@ -243,12 +243,20 @@ func (g *gate) admitPart(part *types.Part, rs *cmttypes.RoundState) []cmt.Messag
 	return all
 }
 
+// isWellFormed reports whether parts are the canonical encoding of a block. A block's hash covers
+// neither unknown fields nor all of its empty last commit, so it could have several sets of parts.
+// CometBFT panics if it holds one set when a quorum precommits another.
 func isWellFormed(parts *types.PartSet) bool {
-	var block typespb.Block
+	var message typespb.Block
 	encoded, err := io.ReadAll(parts.GetReader())
-	if err != nil || block.Unmarshal(encoded) != nil {
+	if err != nil || message.Unmarshal(encoded) != nil {
 		return false
 	}
-	_, err = parseCometBlock(&block)
-	return err == nil
+	block, err := parseCometBlock(&message)
+	if err != nil {
+		return false
+	}
+	block.LastCommit = new(types.Commit)
+	canonical, err := block.MakePartSet(types.BlockPartSizeBytes)
+	return err == nil && canonical.HasHeader(parts.Header())
 }

@@ -104,6 +104,8 @@ func TestGate(t *testing.T) {
 		"another proposer":         {messages: r.proposal(1, r.block(t, 10, nil)), banned: true},
 		"an oversized block":       {messages: r.proposal(0, make([]byte, 2*maxCometBlock)), banned: true},
 		"a malformed block":        {messages: r.proposal(0, []byte("nonsense")), admitted: 1},
+		"an unknown field":         {messages: r.proposal(0, append(r.block(t, 10, nil), 15<<3, 1)), admitted: 1},
+		"a field outside the hash": {messages: r.proposal(0, r.block(t, 10, func(b *typespb.Block) { b.LastCommit.Round = 7 })), admitted: 1},
 		"a block with evidence":    {messages: r.proposal(0, withEvidence), admitted: 1},
 	} {
 		admitted, reported, banned := 0, 0, false
@@ -227,5 +229,29 @@ func FuzzReceive(f *testing.F) {
 			s.only(nil)
 			s.judge()
 		})
+	})
+}
+
+// TestForwardedTransactionsAreBounded checks that a peer cannot fill the pool, in number or in bytes, and
+// regains its share when its transactions are committed.
+func TestForwardedTransactionsAreBounded(t *testing.T) {
+	play(t, 4, func(s *stage) {
+		s.boot(playerD)
+		target := s.players[playerB].engine
+		for _, c := range []struct{ size, want int }{{size: 0, want: 500}, {size: 60 << 10, want: 9}} {
+			s.only(func(int, int, frame) bool { return false })
+			for range 600 {
+				s.txs++
+				payload := encodePayload([][]byte{append(toyTx(s.txs), make([]byte, c.size)...)})
+				s.must(target.receive(s.players[playerD].key, frame{kind: frameTxs, height: 1, body: payload}.encode()))
+			}
+			if n := target.Status().Pending; n != c.want {
+				t.Errorf("%d transactions of %d bytes are pending, want %d", n, c.size, c.want)
+			}
+			s.only(nil)
+			if !s.within(haltAfter, func() bool { return target.Status().Pending == 0 }) {
+				t.Fatal("the transactions are not committed")
+			}
+		}
 	})
 }

@@ -23,6 +23,7 @@ type instance struct {
 	failure atomic.Pointer[error]
 	leader  atomic.Pointer[Key]   // of the current ballot
 	awaited atomic.Pointer[[]Key] // by the current ballot
+	voted   atomic.Uint64         // the last height for which it has signed a Vote
 
 	// overdue is the number of the last transaction that was pending when the previous ballot
 	// began. It is owned by the instance's goroutine.

@@ -12,6 +12,9 @@ type txID = [sha256.Size]byte
 // rememberedTxs is the number of committed transactions that are remembered to detect duplicates.
 const rememberedTxs = 1 << 16
 
+// maxPoolBytes bounds the pending transactions in bytes, as Config.PoolSize does in number.
+const maxPoolBytes = 128 << 20
+
 // pendingPool holds the transactions that were accepted here and are not yet in a block, and the
 // IDs of recently committed ones.
 type pendingPool struct {
@@ -25,9 +28,16 @@ type pendingPool struct {
 	ring    []txID
 	ringPos int
 	count   uint64 // transactions ever added
+	bytes   int
+	// forwarded has the share of each peer that has pending transactions. Anyone pays a fee for gossiped
+	// ones, whereas a validator can forward any number for free.
+	forwarded map[Key]poolShare
 }
 
+type poolShare struct{ count, bytes int }
+
 type pendingTx struct {
+	from   Key // the peer that forwarded it; zero if it was submitted
 	tx     []byte
 	number uint64 // sequence number, starting at 1
 }
@@ -35,13 +45,14 @@ type pendingTx struct {
 func newPendingPool(limit int) *pendingPool {
 	return &pendingPool{
 		limit: limit, order: list.New(), byID: map[txID]*list.Element{}, notFull: make(chan struct{}),
-		recent: map[txID]struct{}{},
+		recent: map[txID]struct{}{}, forwarded: map[Key]poolShare{},
 	}
 }
 
-// add adds a transaction and reports whether it was new. If the pool is full, it waits for
+// add adds a transaction from a peer, or from the zero key, and reports whether it was new.
+// If the pool is full, it waits for
 // capacity, and returns ErrFull if ctx is done first.
-func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error) {
+func (p *pendingPool) add(ctx context.Context, from Key, id txID, tx []byte) (bool, error) {
 	for {
 		p.mu.Lock()
 		_, done := p.recent[id]
@@ -49,9 +60,10 @@ func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error)
 			p.mu.Unlock()
 			return false, nil
 		}
-		if len(p.byID) < p.limit {
+		if !p.full() {
 			p.count++
-			p.byID[id] = p.order.PushBack(pendingTx{tx: tx, number: p.count})
+			p.account(from, 1, len(tx))
+			p.byID[id] = p.order.PushBack(pendingTx{from: from, tx: tx, number: p.count})
 			p.mu.Unlock()
 			return true, nil
 		}
@@ -63,6 +75,26 @@ func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error)
 			return false, ErrFull
 		}
 	}
+}
+
+// full reports whether the pool has reached one of its limits. p.mu must be held.
+func (p *pendingPool) full() bool { return len(p.byID) >= p.limit || p.bytes >= maxPoolBytes }
+
+// account records that transactions were added or removed. p.mu must be held.
+func (p *pendingPool) account(from Key, count, bytes int) {
+	p.bytes += bytes
+	share := poolShare{count: p.forwarded[from].count + count, bytes: p.forwarded[from].bytes + bytes}
+	p.forwarded[from] = share
+	if share.count == 0 {
+		delete(p.forwarded, from)
+	}
+}
+
+// shareOf returns the pending transactions that a peer has forwarded.
+func (p *pendingPool) shareOf(from Key) poolShare {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.forwarded[from]
 }
 
 func idsOf(txs [][]byte) []txID {
@@ -82,14 +114,15 @@ func (p *pendingPool) drop(txs [][]byte) {
 }
 
 func (p *pendingPool) removeLocked(ids []txID) {
-	full := len(p.byID) >= p.limit
+	full := p.full()
 	for _, id := range ids {
 		if e := p.byID[id]; e != nil {
-			p.order.Remove(e)
+			removed := p.order.Remove(e).(pendingTx)
+			p.account(removed.from, -1, -len(removed.tx))
 			delete(p.byID, id)
 		}
 	}
-	if full && len(p.byID) < p.limit {
+	if full && !p.full() {
 		close(p.notFull)
 		p.notFull = make(chan struct{})
 	}

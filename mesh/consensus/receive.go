@@ -32,7 +32,7 @@ func (e *Engine) receive(from Key, raw []byte) error {
 	in := e.running.Load()
 	switch {
 	case f.kind == frameTxs:
-		return e.receiveTxs(f)
+		return e.receiveTxs(from, f)
 	case in != nil:
 		return in.deliver(from, f)
 	case f.kind == frameStatus:
@@ -41,8 +41,9 @@ func (e *Engine) receive(from Key, raw []byte) error {
 	return nil
 }
 
-// receiveTxs submits a peer's transactions, without waiting for capacity in the pool.
-func (e *Engine) receiveTxs(f frame) error {
+// receiveTxs submits a peer's transactions, without waiting for capacity in the pool. A peer may have
+// about one block of them pending.
+func (e *Engine) receiveTxs(from Key, f frame) error {
 	txs, err := decodePayload(f.body)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFrame, err)
@@ -50,7 +51,10 @@ func (e *Engine) receiveTxs(f frame) error {
 	now, cancel := context.WithCancel(e.ctx)
 	cancel()
 	for _, tx := range txs {
-		switch err := e.Submit(now, tx); {
+		if share := e.pending.shareOf(from); share.count >= e.cfg.BatchCount || share.bytes >= e.cfg.BatchBytes {
+			return nil
+		}
+		switch err := e.submit(now, from, tx); {
 		case errors.Is(err, ErrRefused) && f.height == e.Height()+1: // At another height, Check may differ.
 			return fmt.Errorf("%w: %w", ErrFrame, err)
 		case errors.Is(err, ErrRefused), errors.Is(err, ErrFull):

@@ -13,6 +13,7 @@ import (
 	cmt "github.com/cometbft/cometbft/consensus"
 	"github.com/cometbft/cometbft/types"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -341,7 +342,8 @@ func TestDamagedWALCountsAsLost(t *testing.T) {
 				wal, err := os.ReadFile(name)
 				s.must(err)
 				s.must(os.WriteFile(name, damage(wal), 0o600))
-				p.faulty = true // Its instance is expected to fail.
+				p.faulty = true   // Its instance is expected to fail.
+				s.freshLog = true // An assurance from before the damage must not matter.
 				s.boot()
 				s.submit()
 				time.Sleep(2 * beat)
@@ -485,5 +487,46 @@ func TestRevokedTransactionIsDropped(t *testing.T) {
 			}
 		}
 		s.judge()
+	})
+}
+
+// TestOnlyARemovedValidatorHasTheCertificate loses the last Vote for the block that removes its signer.
+// That validator then exchanges no more frames.
+func TestOnlyARemovedValidatorHasTheCertificate(t *testing.T) {
+	t.Parallel()
+	play(t, 5, func(s *stage) {
+		const absent = 4
+		s.boot(absent)
+		removed := s.players[playerA]
+		s.only(func(from, to int, f frame) bool {
+			return f.kind == 0 || from != playerA && to != playerA || removed.ledger.Height() == 0 && !(from == playerA && f.kind == frameVote)
+		})
+		tx := validatorsTx(testSet(2, s.players[playerB].seed, s.players[playerC].seed, s.players[playerD].seed, s.players[absent].seed))
+		s.must(removed.engine.Submit(t.Context(), tx))
+		s.await(tx)
+		s.locked(func() { removed.faulty = true }) // Its instance has ended.
+	})
+}
+
+type rejecting struct{ *toy }
+
+func (rejecting) Verify(Place, *ledgerv1.Block) error { return errors.New("rejected") }
+
+// TestReturnAfterManyRounds has the rounds fail for five minutes while one validator is down and another
+// rejects every block. The first must catch up with the rounds in a small part of that time.
+func TestReturnAfterManyRounds(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	play(t, 4, func(s *stage) {
+		s.players[playerA].faulty = true
+		s.players[playerA].wrap = func(t *toy) Application { return rejecting{t} }
+		s.boot(playerD)
+		tx := s.submit()
+		time.Sleep(5 * time.Minute)
+		s.stop(playerA)
+		s.boot(playerA)
+		if !s.within(time.Minute, func() bool { return s.committed(tx) }) {
+			t.Error("the transaction is not committed within a minute")
+		}
 	})
 }

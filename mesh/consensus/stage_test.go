@@ -43,6 +43,7 @@ type stage struct {
 	genesis  *ledgerv1.ValidatorSet
 	players  []*player
 	txs      int
+	freshLog bool // sets Config.FreshLog
 	skipWait bool // sets Config.SkipUpgradeWait
 
 	mu       sync.Mutex
@@ -169,7 +170,7 @@ func (s *stage) start(p *player) {
 	end := &stageEnd{s: s, p: p, queues: map[int]chan timedFrame{}, done: make(chan struct{})}
 	engine, err := Open(Config{
 		Chain: toyChain, Key: testKey(p.seed), Dir: p.dir, Application: app, Transport: end, Puller: stagePuller{s: s, p: p},
-		FreshLog:            p.forgetful,
+		FreshLog:            s.freshLog || p.forgetful,
 		SkipUpgradeWait:     s.skipWait,
 		Log:                 testLog(p.number),
 		OnEquivocation:      func(e *ledgerv1.VotePair) { s.accuse(Key(e.Validator), nil) },

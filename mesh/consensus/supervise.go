@@ -25,7 +25,8 @@ type supervisor struct {
 	eligibility
 
 	failures int
-	failedAt uint64 // height of the last failure
+	failedAt uint64    // height of the last failure
+	retryAt  time.Time // no instance starts earlier, so that a passing fault does not use up maxFailures
 
 	ticks      int
 	lastHeight uint64 // height at the previous tick
@@ -72,7 +73,7 @@ func (s *supervisor) reconcile(ctx context.Context) {
 			s.recordFailure(*err)
 		}
 	}
-	if s.in == nil {
+	if s.in == nil && !time.Now().Before(s.retryAt) {
 		s.start(ctx)
 	}
 }
@@ -81,6 +82,7 @@ func (s *supervisor) reconcile(ctx context.Context) {
 // many.
 func (s *supervisor) recordFailure(err error) {
 	s.e.log.Error("consensus failed; restarting it from the vote log", "err", err)
+	s.retryAt = time.Now().Add(s.e.cfg.Heartbeat)
 	if h := s.e.height.Load(); h != s.failedAt {
 		s.failures, s.failedAt = 0, h
 	}
@@ -138,7 +140,9 @@ func (s *supervisor) stop() {
 // checkLag pulls the blocks that a voting validator has missed. The instance then continues at the
 // new height. A lag of one block must last for a tick, because it also arises between a peer's
 // commit and this node's commit of the same block. While no block arrives, the peers are asked for
-// their heights once per heartbeat, because announcements may be lost.
+// their heights once per heartbeat, because announcements may be lost. They are also asked for a block
+// that this validator has voted for. Its certificate may be held only by a validator that the block
+// has removed, which sends no more frames and does not count towards the height.
 func (s *supervisor) checkLag(ctx context.Context) {
 	e := s.e
 	if s.in == nil {
@@ -148,7 +152,7 @@ func (s *supervisor) checkLag(ctx context.Context) {
 	unchanged := height == s.lastHeight
 	target := max(e.announced.Load(), min(e.claimed.Swap(0), height+maxClaimedLag))
 	if unchanged && s.ticks%ticksPerHeartbeat == 0 {
-		target = max(target, e.knownHeight(ctx))
+		target = max(target, e.knownHeight(ctx), s.in.voted.Load())
 	}
 	confirmed := unchanged && (s.behind || s.ticks%ticksPerHeartbeat == 0)
 	s.lastHeight = height

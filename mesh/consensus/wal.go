@@ -46,6 +46,9 @@ func walLength(dir string) (int64, error) {
 // has locked.
 func repairWAL(dir string, synced int64) (string, error) {
 	head, rotated := filepath.Join(dir, walHead), rotatedFiles(dir)
+	if len(rotated) > 0 && rotated[0] != head+".000" {
+		return "", fmt.Errorf("%w: CometBFT has removed the start of %s, which exceeded a gigabyte", errDamaged, head)
+	}
 	var intact int64
 	for _, name := range rotated {
 		valid, size, err := scanWAL(name, nil)
