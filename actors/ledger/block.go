@@ -63,6 +63,9 @@ func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 			return Next{}, fmt.Errorf("%w: root of %s is %x, want %x", ErrBlock, root.name, root.got, root.want)
 		}
 	}
+	if !bytes.Equal(h.Genesis, want.Genesis) {
+		return Next{}, fmt.Errorf("%w: it names the genesis %x, want %x", ErrBlock, h.Genesis, want.Genesis)
+	}
 	next.Header = header
 	next.State.head = seal.HeaderHash(header)
 	return next, nil
@@ -74,6 +77,13 @@ func (s State) buildBlock(timeUs int64, proposer []byte, txs []Checked) (*ledger
 	if err != nil {
 		return nil, Next{}, err
 	}
+	var genesis []byte
+	if s.rules >= RulesPerWorker {
+		if s.genesis == (Hash{}) {
+			return nil, Next{}, fmt.Errorf("%w: the state was imported without its genesis; see State.WithGenesis", ErrBlock)
+		}
+		genesis = s.genesis[:]
+	}
 	state.timeUs = timeUs
 	encoded := make([][]byte, len(txs))
 	for i, t := range txs {
@@ -82,7 +92,7 @@ func (s State) buildBlock(timeUs int64, proposer []byte, txs []Checked) (*ledger
 	transactions, results, root := seal.Root(encoded), seal.Root(EncodeReceipts(receipts)), state.Root()
 	return &ledgerv1.Header{
 		ChainId: s.chain, Height: state.height, Parent: s.head[:], Transactions: transactions[:], Results: results[:],
-		State: root[:], TimeUs: timeUs, Proposer: proposer, ValidatorsVersion: s.validators.Version,
+		State: root[:], TimeUs: timeUs, Proposer: proposer, ValidatorsVersion: s.validators.Version, Genesis: genesis,
 	}, Next{Receipts: receipts, State: state}, nil
 }
 

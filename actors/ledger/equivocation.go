@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
@@ -115,15 +116,34 @@ func (d *draft) anchor(sender []byte, t *ledgerv1.LogAnchor) *refusal {
 		return refuse(badEvidence, "malformed checkpoint") // Unreachable after Check.
 	}
 	trieKey := seal.AnchorKey(sender)
-	if v := d.get(trieKey); v != nil {
-		if r := checkAnchor(decode(v, new(ledgerv1.Anchor)), head); r != nil {
+	next := &ledgerv1.Anchor{
+		Origin: head.Origin, Size: uint64(head.Size), Root: head.Root[:], Height: d.height, Checkpoint: t.Checkpoint,
+	}
+	v := d.get(trieKey)
+	last := decode(v, new(ledgerv1.Anchor))
+	switch {
+	case v == nil:
+	case replaces(t, last, head):
+		next.Predecessor = last.Origin
+		next.PredecessorSize = last.Size
+	default:
+		if r := checkAnchor(last, head); r != nil {
 			return r
 		}
+		next.Predecessor = last.Predecessor
+		next.PredecessorSize = last.PredecessorSize
 	}
-	d.set(trieKey, encode(&ledgerv1.Anchor{
-		Origin: head.Origin, Size: uint64(head.Size), Root: head.Root[:], Height: d.height, Checkpoint: t.Checkpoint,
-	}))
+	d.set(trieKey, encode(next))
 	return nil
+}
+
+var errPredecessor = errors.New("the origin of an anchor's predecessor is longer than a checkpoint")
+
+// replaces reports whether t begins a restored log in place of the anchored one. The ledger cannot check that a
+// restore has happened, but it records the break for everyone to see. The replaced log cannot return, as it would
+// try to if its process still ran.
+func replaces(t *ledgerv1.LogAnchor, last *ledgerv1.Anchor, head checkpoint.Head) bool {
+	return t.Predecessor == last.Origin && t.Predecessor != "" && head.Origin != last.Origin && head.Origin != last.Predecessor
 }
 
 // checkAnchor returns a refusal unless head is a larger checkpoint of the same log as last.

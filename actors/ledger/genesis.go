@@ -26,6 +26,29 @@ func Genesis(encoded []byte) (State, []byte, error) {
 		chain: g.ChainId, timeUs: g.TimeUs, params: g.Params, supply: new(ledgerv1.Supply),
 		validators: &ledgerv1.ValidatorSet{Version: 1, Validators: sortedByKey(g.Validators)},
 	}
+	var changes []trie.Change
+	if g.Predecessor != nil {
+		changes = s.inherit(g.Predecessor)
+	} else {
+		changes = s.endow(g)
+	}
+	changes = append(changes,
+		trie.Change{Key: seal.ParamsKey(), Value: encode(s.params)},
+		trie.Change{Key: seal.ValidatorsKey(), Value: encode(s.validators)})
+	s.trie = s.trie.Update(changes)
+	s.rules = storedRules(s)
+	parent, root, none := sha256.Sum256(encoded), s.Root(), seal.Root(nil)
+	s.genesis = parent
+	header := encode(&ledgerv1.Header{
+		ChainId: s.chain, Parent: parent[:], Transactions: none[:], Results: none[:], State: root[:], TimeUs: s.timeUs,
+		ValidatorsVersion: s.validators.Version,
+	})
+	s.head = seal.HeaderHash(header)
+	return s, header, nil
+}
+
+// endow sets the supply and the number of accounts of a new state, and returns its accounts and its supply.
+func (s *State) endow(g *ledgerv1.Genesis) []trie.Change {
 	changes := make([]trie.Change, 0, len(g.Endowments)+3)
 	for _, e := range g.Endowments {
 		a := newAccount(e.Key)
@@ -36,25 +59,17 @@ func Genesis(encoded []byte) (State, []byte, error) {
 	}
 	s.numAccounts = uint64(len(Endowments(g)))
 	s.supply.Total = s.supply.Balances + s.supply.Stakes
-	changes = append(changes,
-		trie.Change{Key: seal.ParamsKey(), Value: encode(s.params)},
-		trie.Change{Key: seal.SupplyKey(), Value: encode(s.supply)},
-		trie.Change{Key: seal.ValidatorsKey(), Value: encode(s.validators)})
-	s.trie = s.trie.Update(changes)
-	s.rules = storedRules(s)
-	parent, root, none := sha256.Sum256(encoded), s.Root(), seal.Root(nil)
-	header := encode(&ledgerv1.Header{
-		ChainId: s.chain, Parent: parent[:], Transactions: none[:], Results: none[:], State: root[:], TimeUs: s.timeUs,
-		ValidatorsVersion: s.validators.Version,
-	})
-	s.head = seal.HeaderHash(header)
-	return s, header, nil
+	return append(changes, trie.Change{Key: seal.SupplyKey(), Value: encode(s.supply)})
 }
 
 // ParseGenesis decodes and validates a genesis.
 func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
-	if len(encoded) > MaxGenesisBytes {
-		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrGenesis, len(encoded), MaxGenesisBytes)
+	limit := MaxGenesisBytes
+	if len(encoded) > limit && hasPredecessor(encoded) {
+		limit = light.MaxGenesisFileBytes
+	}
+	if len(encoded) > limit {
+		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrGenesis, len(encoded), limit)
 	}
 	g := new(ledgerv1.Genesis)
 	if err := unmarshal(encoded, g); err != nil {
@@ -78,6 +93,9 @@ func ValidateGenesis(g *ledgerv1.Genesis) error {
 		return fmt.Errorf("%w: %w", ErrGenesis, err)
 	}
 	stakes, err := checkEndowments(g.Endowments)
+	if g.Predecessor != nil {
+		stakes, err = checkPredecessor(g)
+	}
 	if err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ const (
 	MaxActions           = 64        // actions per transaction
 	MaxBlockTransactions = 2048      // transactions per block
 	MaxBlockBytes        = 2 << 20   // total size of a block's transactions; any single one fits
-	MaxGenesisBytes      = 16 << 20  // size of an encoded Genesis
+	MaxGenesisBytes      = 16 << 20  // size of an encoded Genesis without a predecessor
 	MaxJobBytes          = 128       // length of a job ID
 	MaxResults           = 32        // agreeing or contradicted results per decision
 	MaxNoteBytes         = 1 << 10   // size of a signed log checkpoint
@@ -84,6 +84,7 @@ var (
 // State is not usable.
 type State struct {
 	chain       string
+	genesis     Hash // SHA-256 of the encoded genesis; see WithGenesis
 	height      uint64
 	head        Hash  // hash of the last block's header
 	timeUs      int64 // time of the last block, in Unix microseconds
@@ -99,6 +100,9 @@ type State struct {
 
 // Chain returns the chain ID.
 func (s State) Chain() string { return s.chain }
+
+// Genesis returns the SHA-256 of the encoded genesis, or zero if it is unknown; see WithGenesis.
+func (s State) Genesis() Hash { return s.genesis }
 
 // Height returns the height of the last block.
 func (s State) Height() uint64 { return s.height }

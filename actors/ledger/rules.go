@@ -39,6 +39,9 @@ func (d *draft) rules() Rules { return d.base.rules }
 // rulesOf returns the earliest version of the rules that knows a and all of its fields. Every
 // action, field and kind of evidence that RulesPerJob lacks MUST be listed here.
 func rulesOf(a *ledgerv1.Action) Rules {
+	if a.GetLogAnchor().GetPredecessor() != "" {
+		return RulesPerWorker
+	}
 	switch a.GetKind().(type) {
 	case *ledgerv1.Action_RulesChange, *ledgerv1.Action_RangeSettlement, *ledgerv1.Action_Acknowledgement:
 		return RulesPerWorker
@@ -106,7 +109,7 @@ func parseRulesChange(c *ledgerv1.RulesChange) (*ledgerv1.RulesChangeBody, error
 // the chain's identity from its initial state. To them the mark is an empty account, so they can
 // still verify balances. No transaction can create such an account: nobody can sign for the key,
 // and a transfer leaves a balance.
-var rulesMark = [ed25519.PublicKeySize]byte([]byte("shardy/ledger/rules/version/0002"))
+var rulesMark = [ed25519.PublicKeySize]byte([]byte(seal.RulesMark))
 
 // rulesMarkKey is the trie key of the account of rulesMark.
 var rulesMarkKey = seal.AccountKey(rulesMark[:])

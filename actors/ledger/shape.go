@@ -52,7 +52,8 @@ func checkShape(a *ledgerv1.Action) error {
 	case *ledgerv1.Action_Equivocation:
 		return checkEquivocationShape(k.Equivocation)
 	case *ledgerv1.Action_LogAnchor:
-		return checkNoteSize(k.LogAnchor.GetCheckpoint())
+		tooLong := errIf(len(k.LogAnchor.GetPredecessor()) > MaxNoteBytes, errPredecessor)
+		return firstError(checkNoteSize(k.LogAnchor.GetCheckpoint()), tooLong)
 	case *ledgerv1.Action_ValidatorSet:
 		_, err := parseValidatorChange(k.ValidatorSet)
 		return firstError(checkApprovalsShape(k.ValidatorSet.GetApprovals()), err)

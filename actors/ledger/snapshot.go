@@ -101,6 +101,10 @@ func (i *Import) Finish() (State, error) {
 	s := State{
 		chain: i.header.ChainId, height: i.header.Height, head: i.head, timeUs: i.header.TimeUs, trie: i.trie, numAccounts: i.numAccounts,
 	}
+	copy(s.genesis[:], i.header.Genesis)
+	if s.height == 0 {
+		s.genesis = Hash(i.header.Parent)
+	}
 	s.params = lookup[ledgerv1.Params](s, seal.ParamsKey())
 	s.validators = lookup[ledgerv1.ValidatorSet](s, seal.ValidatorsKey())
 	s.supply = lookup[ledgerv1.Supply](s, seal.SupplyKey())
@@ -115,5 +119,15 @@ func (i *Import) Finish() (State, error) {
 	case s.supply.GetTotal() == 0 || s.supply.Total > MaxSupply || sumSupply(s.supply) != s.supply.Total:
 		return State{}, fmt.Errorf("%w: the money supply is out of range or does not add up", ErrSnapshot)
 	}
+	return s, nil
+}
+
+// WithGenesis returns an imported state that knows the SHA-256 of its encoded genesis. The header of a block under
+// RulesPerJob does not supply it, but the blocks after a switch of the rules need it.
+func (s State) WithGenesis(hash Hash) (State, error) {
+	if s.genesis != (Hash{}) && s.genesis != hash {
+		return State{}, fmt.Errorf("%w: it is of the genesis %x, want %x", ErrSnapshot, s.genesis, hash)
+	}
+	s.genesis = hash
 	return s, nil
 }

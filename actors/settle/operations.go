@@ -300,12 +300,16 @@ func (s *Settler) Confirm(job string, checksum [32]byte) {
 // Anchor schedules a signed checkpoint of the event log to be recorded on the ledger by the next
 // call to Seal. It replaces any checkpoint passed since the last Seal, and ignores one that is
 // larger than ledger.MaxNoteBytes or is already queued or in flight.
-func (s *Settler) Anchor(checkpoint []byte) {
+func (s *Settler) Anchor(checkpoint []byte) { s.AnchorAfter("", checkpoint) }
+
+// AnchorAfter is like Anchor for a restored log, which replaces the anchored log with the origin predecessor.
+func (s *Settler) AnchorAfter(predecessor string, checkpoint []byte) {
 	pending := s.findPending(func(d *ledgerv1.Deed) bool {
 		return d.Kind == ledgerv1.DeedKind_DEED_KIND_ANCHOR && bytes.Equal(d.Checkpoint, checkpoint)
 	})
 	if pending == nil && len(checkpoint) <= ledger.MaxNoteBytes {
 		s.state.Checkpoint = checkpoint
+		s.state.Predecessor = predecessor
 	}
 }
 
@@ -335,7 +339,8 @@ func (s *Settler) actions(d *ledgerv1.Deed) []*ledgerv1.Action {
 	case ledgerv1.DeedKind_DEED_KIND_REFUND:
 		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_Refund{Refund: &ledgerv1.Refund{Job: d.Job, Reason: d.Reason}}}}
 	case ledgerv1.DeedKind_DEED_KIND_ANCHOR:
-		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_LogAnchor{LogAnchor: &ledgerv1.LogAnchor{Checkpoint: d.Checkpoint}}}}
+		anchor := &ledgerv1.LogAnchor{Checkpoint: d.Checkpoint, Predecessor: d.Predecessor}
+		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_LogAnchor{LogAnchor: anchor}}}
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ const maxActionBytes = ledger.MaxTransactionBytes - 1<<10
 // (seal.SignTransaction) and submits any of them.
 func (s *Settler) Seal() [][]byte {
 	if s.state.Checkpoint != nil {
-		s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_ANCHOR, Checkpoint: s.state.Checkpoint})
+		s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_ANCHOR, Checkpoint: s.state.Checkpoint, Predecessor: s.state.Predecessor})
+		s.state.Predecessor = ""
 		s.state.Checkpoint = nil
 	}
 	s.queuePart()

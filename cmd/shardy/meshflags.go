@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -141,7 +142,7 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 }
 
 func readGenesis(name string) ([]byte, error) {
-	encoded, err := written.File(name, ledger.MaxGenesisBytes)
+	encoded, err := written.File(name, light.MaxGenesisFileBytes)
 	if errors.Is(err, written.ErrTooLarge) {
 		return nil, cli.Usage(fmt.Errorf("genesis: %w", err))
 	}

@@ -219,6 +219,9 @@ func (c *Client) status(ctx context.Context, id peer.ID) (*ledgerv1.ChainStatus,
 		return nil, responseError(r.Kind, r.GetEnd())
 	}
 	genesis := c.chain.Status().Genesis
+	if p := c.chain.Predecessor(); p != nil && bytes.Equal(s.Genesis, p.Genesis) { // A ban would outlast its move.
+		return nil, fmt.Errorf("%w: peer has not moved to this chain yet", ErrNotThere)
+	}
 	if !bytes.Equal(s.Genesis, genesis[:]) {
 		return nil, fmt.Errorf("%w: peer is on a different chain, with genesis %x", ErrLiar, s.Genesis)
 	}

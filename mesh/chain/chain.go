@@ -119,6 +119,8 @@ type Chain struct {
 	genesisBlock *ledgerv1.CertifiedBlock // block 0
 	workers      int
 
+	predecessor *ledgerv1.Predecessor // without its entries; nil unless the genesis has one
+
 	lock      *os.File
 	segments  *segments
 	changes   *changes

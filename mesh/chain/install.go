@@ -52,6 +52,9 @@ func (c *Chain) Install(m *ledgerv1.SnapshotManifest, path *Road, chunk func(n u
 		}
 		return b, writeFile(filepath.Join(temp, chunkName(n)), b)
 	})
+	if err == nil {
+		state, err = state.WithGenesis(c.genesis)
+	}
 	if err != nil {
 		if errors.Is(err, ledger.ErrSnapshot) {
 			err = fmt.Errorf("%w: %w", ErrRefused, err)

@@ -22,6 +22,11 @@ func (c *Chain) open() error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	c.id, c.genesis = state.Chain(), sha256.Sum256(genesis)
+	doc, _ := ledger.ParseGenesis(genesis) // It was just parsed.
+	if doc.Predecessor != nil {
+		c.predecessor = doc.Predecessor
+		c.predecessor.Entries = nil
+	}
 	c.genesisBlock = &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: header}}
 	if c.segments, err = openSegmentsIn(filepath.Join(c.cfg.Dir, "blocks"), c.genesis, c.cfg.SegmentBytes); err != nil {
 		return err
@@ -89,6 +94,9 @@ func (c *Chain) loadBase(genesis view) (view, error) {
 			break // The blocks that follow this snapshot have been pruned.
 		}
 		state, block, err := c.snapshots.load(c.id, h)
+		if err == nil {
+			state, err = state.WithGenesis(c.genesis)
+		}
 		if err != nil && !unusable(err) {
 			return view{}, err
 		}

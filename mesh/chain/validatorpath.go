@@ -47,7 +47,7 @@ type Road struct {
 // Road returns an empty path that starts at the chain's current validator set.
 func (c *Chain) Road() *Road {
 	s := c.State()
-	return &Road{chain: c, client: light.Client{Chain: c.id, Validators: s.Validators(), Height: s.Height()}}
+	return &Road{chain: c, client: light.Client{Chain: c.id, Validators: s.Validators(), Height: s.Height(), GenesisFile: c.genesis}}
 }
 
 // Version returns the version of the validator set at the end of the path.

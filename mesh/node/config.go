@@ -20,8 +20,8 @@ type Config struct {
 	// Key is the orchestrator's key. It determines the peer ID and the account, and signs votes if
 	// the node is a validator. It is required.
 	Key ed25519.PrivateKey
-	// Genesis is the encoded genesis. If Dir already has a chain, Genesis must be empty or match
-	// it.
+	// Genesis is the encoded genesis. If Dir already has a chain, Genesis must be empty, match
+	// it, or name it as its predecessor. In the last case Dir is renamed to Dir-CHAIN, and starts empty.
 	Genesis []byte
 	// Dir holds the directories chain, votes and download, and the files book (the peer store) and
 	// accusations. It is required.

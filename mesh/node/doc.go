@@ -14,6 +14,7 @@
 // The files are:
 //
 //	node.go         startup and shutdown
+//	successor.go    moves to a genesis that continues the stored chain
 //	ports.go        callbacks from the mesh and from block sync
 //	supervise.go    catching up, running the engine, and restarting it when it is stuck
 //	survey.go       makes a validator ask its peers before it signs

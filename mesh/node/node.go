@@ -76,6 +76,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 
 // start opens the node's components in dependency order and starts its goroutines.
 func (n *Node) start() (err error) {
+	if err := n.leavePredecessor(); err != nil {
+		return err
+	}
 	n.chain, err = chain.Open(chain.Config{
 		Dir: filepath.Join(n.cfg.Dir, "chain"), Genesis: n.cfg.Genesis, Trusted: n.cfg.Trusted,
 		SnapshotBlocks: n.cfg.SnapshotBlocks, KeepBlocks: n.cfg.KeepBlocks, SegmentBytes: n.cfg.SegmentBytes, Attested: n.cfg.Attested, Log: n.log,

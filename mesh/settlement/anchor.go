@@ -2,11 +2,17 @@ package settlement
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 )
+
+var errAnchorRules = errors.New("a restored log can be anchored only under version 2 of the ledger's rules. " +
+	"Payments continue, and anchoring resumes when a quorum has approved the switch; see shardy ledger rules")
 
 // anchorState tracks anchoring, which records signed checkpoints of the event log on the ledger.
 type anchorState struct {
@@ -38,8 +44,14 @@ func (s *Settlement) anchorIfDue() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	before := s.anchor.err
 	s.anchor.err = err
-	if err != nil && s.shouldLog("anchor") {
+	switch {
+	case errors.Is(err, errAnchorRules):
+		if !errors.Is(before, errAnchorRules) { // Only the validators can end this state, so one message is enough.
+			s.config.Logger.Warn("the restored log is not anchored yet", "reason", err)
+		}
+	case err != nil && s.shouldLog("anchor"):
 		s.config.Logger.Error("cannot anchor the log on the ledger", "error", err)
 	}
 }
@@ -84,20 +96,29 @@ func (s *Settlement) queueAnchor(signed []byte) error {
 		return err
 	}
 	size := uint64(head.Size)
-	a := s.config.Ledger.State().Anchor(s.settlerConfig.Sender)
+	state := s.config.Ledger.State()
+	a := state.Anchor(s.settlerConfig.Sender)
+	var predecessor string
 	switch {
 	case a == nil:
-	case a.Origin != head.Origin:
-		return fmt.Errorf("%w: the log's origin is %q, but the anchor's is %q", ErrAnchor, head.Origin, a.Origin)
-	case size <= a.Size:
+	case a.Origin == head.Origin && size <= a.Size:
 		return nil
+	case a.Origin == head.Origin:
+	case a.Predecessor == head.Origin:
+		return fmt.Errorf("%w: a log that was restored from this one has replaced it. Run only one of the two", ErrAnchor)
+	case !transparency.IsRestoredOrigin(head.Origin):
+		return fmt.Errorf("%w: the log's origin is %q, but the anchor's is %q", ErrAnchor, head.Origin, a.Origin)
+	case state.Rules() < ledger.RulesPerWorker:
+		return errAnchorRules
+	default:
+		predecessor = a.Origin
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if size <= s.anchor.size {
 		return nil
 	}
-	s.settler.Anchor(signed)
+	s.settler.AnchorAfter(predecessor, signed)
 	s.anchor.size, s.anchor.pending = size, true
 	return nil
 }

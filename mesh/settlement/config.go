@@ -17,7 +17,7 @@ var (
 	ErrForeign   = errors.New("settlement state file belongs to another installation")
 	ErrForgotten = errors.New("settlement state is older than the ledger's settlement records")
 	ErrRebuild   = errors.New("settlement cannot be rebuilt, because it would pay again; to start over, remove its state file while the process is stopped")
-	ErrAnchor    = errors.New("log contradicts its anchor on the ledger, as it also does after a restore")
+	ErrAnchor    = errors.New("log contradicts its anchor on the ledger")
 )
 
 // These are the defaults of Config.Share. A job in a range costs only the reading of its events, and the

@@ -51,7 +51,23 @@ func FetchGenesis(ctx context.Context, c Source) (*Genesis, error) {
 
 // LightClient returns a new light client that trusts the initial validator set.
 func (r *Genesis) LightClient() *light.Client {
-	return &light.Client{Chain: r.State.Chain(), Validators: r.State.Validators(), Genesis: r.Hash}
+	return &light.Client{
+		Chain: r.State.Chain(), Validators: r.State.Validators(), Genesis: r.Hash,
+		GenesisFile: r.State.Genesis(), Bound: r.State.Rules() >= ledger.RulesPerWorker,
+	}
+}
+
+// checkSource returns an error if the orchestrator admits that its ledger has another genesis. That is all that can
+// be checked for a header under version 1 of the rules, short of fetching every header before it.
+func (r *Genesis) checkSource(ctx context.Context, c Source) error {
+	res, err := c.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: 0}})
+	if err != nil {
+		return err
+	}
+	if got := seal.HeaderHash(res.GetBlock().GetBlock().GetHeader()); got != r.Hash {
+		return rejectf("%w: the orchestrator's ledger has genesis %x, not %x", light.ErrChain, got, r.Hash)
+	}
+	return nil
 }
 
 // followValidators advances client to the given version of the validator set and returns the proofs

@@ -24,13 +24,19 @@ type Verification struct {
 	Version    uint64   `json:"validators_version"`
 	Signers    []string `json:"signers"`
 	Validators int      `json:"validators"`
+	// NameOnly reports that the signatures name the chain but not its genesis, as under version 1 of the rules.
+	NameOnly bool `json:"name_only,omitempty"`
 }
 
 func (v *Verification) String() string {
 	if v.Height == 0 {
 		return "the value is part of genesis " + v.Genesis
 	}
-	return fmt.Sprintf("against genesis %s, signed by %d of %d validators", v.Genesis, len(v.Signers), v.Validators)
+	text := fmt.Sprintf("against genesis %s, signed by %d of %d validators", v.Genesis, len(v.Signers), v.Validators)
+	if v.NameOnly {
+		text += "; under version 1 of the rules they sign only the chain's name"
+	}
+	return text
 }
 
 // AccountRequest returns a request for the proof of the account with the given key.
@@ -113,6 +119,7 @@ func CheckProof(genesis *Genesis, file *operatorv1.ProofFile) (h StateValue, err
 		Signers: []string{}, Validators: len(client.Validators.GetValidators()),
 	}
 	if header.Height > 0 { // the genesis is not signed
+		h.Verification.NameOnly = len(header.Genesis) == 0
 		for _, key := range validSigners(genesis.State.Chain(), client.Validators, certificate) {
 			h.Verification.Signers = append(h.Verification.Signers, hex.EncodeToString(key))
 		}
@@ -144,6 +151,12 @@ func FetchProof(ctx context.Context, c Source, genesis *Genesis, req *operatorv1
 	header, err := light.ParseHeader(genesis.State.Chain(), state.GetHeader())
 	if err != nil {
 		return nil, ClassifyError(err)
+	}
+	// Settlements are fetched by the thousand, and the check would double those requests.
+	if len(header.Genesis) == 0 && req.GetSettled() == nil {
+		if err := genesis.checkSource(ctx, c); err != nil {
+			return nil, err
+		}
 	}
 	changes, err := followValidators(ctx, c, genesis.LightClient(), header.ValidatorsVersion)
 	if err != nil {

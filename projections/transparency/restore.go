@@ -29,6 +29,9 @@ func RestoredOrigin(server ed25519.PublicKey, id []byte) string {
 	return Origin(server) + "/" + restoreName(id)
 }
 
+// IsRestoredOrigin reports whether origin is a result of RestoredOrigin.
+func IsRestoredOrigin(origin string) bool { return strings.Contains(origin, "/"+restorePrefix) }
+
 // A Restore is a point at which the log continues from a backup. Its JSON form is a documented contract.
 type Restore struct {
 	At     time.Time `json:"at"`
@@ -123,7 +126,7 @@ func (t *Tree) followRestore(ctx context.Context) ([]byte, error) {
 func lostIn(all []Restore, c Checkpoint) (Finding, bool) {
 	next := 1 + slices.IndexFunc(all, func(r Restore) bool { return r.Origin == c.Origin })
 	switch {
-	case next == 0 && strings.Contains(c.Origin, "/"+restorePrefix):
+	case next == 0 && IsRestoredOrigin(c.Origin):
 		return newFinding(Lost, 0, c.Size, nil,
 			"the checkpoint was signed after a restore that this log does not contain; the log was last restored %s",
 			all[len(all)-1].when()), true

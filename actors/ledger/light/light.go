@@ -36,6 +36,8 @@ const (
 	MaxCertificateBytes = 64 << 10
 	MaxMetadataBytes    = 1 << 10
 	MaxValidators       = 128
+	// MaxGenesisFileBytes limits an encoded genesis that carries the state of a predecessor.
+	MaxGenesisFileBytes = 256 << 20
 )
 
 // Quorum returns the number of signatures that a block needs from n validators: more than (n+f)/2,
@@ -104,6 +106,11 @@ type Client struct {
 	Validators *ledgerv1.ValidatorSet
 	Height     uint64    // highest block verified so far
 	Genesis    seal.Hash // hash of the unsigned header of block 0; if zero, that block is not accepted
+
+	// GenesisFile is the SHA-256 of the encoded genesis. If it is set, a header that names another one is refused.
+	// Bound also refuses a header that names none, which is right if the genesis starts with version 2 of the rules.
+	GenesisFile seal.Hash
+	Bound       bool
 }
 
 // Block verifies a header against its certificate and returns it decoded.
@@ -112,11 +119,22 @@ func (c *Client) Block(header []byte, certificate *ledgerv1.Certificate) (*ledge
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkGenesis(h); err != nil {
+		return nil, err
+	}
 	if err := VerifyCertificate(header, c.Validators, certificate); err != nil {
 		return nil, err
 	}
 	c.Height = max(c.Height, h.Height)
 	return h, nil
+}
+
+func (c *Client) checkGenesis(h *ledgerv1.Header) error {
+	named := h.Genesis
+	if len(named) == 0 && !c.Bound || c.GenesisFile == (seal.Hash{}) || bytes.Equal(named, c.GenesisFile[:]) {
+		return nil
+	}
+	return fmt.Errorf("%w: it has the name %q, but another genesis", ErrChain, h.ChainId)
 }
 
 // Account verifies an account proof and returns the account as of the proof's block. The account is

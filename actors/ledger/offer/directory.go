@@ -3,6 +3,7 @@ package offer
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"time"
@@ -43,7 +44,9 @@ func NewDirectory(genesis []byte) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Directory{genesis: g, client: NewClient(g)}, nil
+	client := NewClient(g)
+	client.GenesisFile = sha256.Sum256(genesis)
+	return &Directory{genesis: g, client: client}, nil
 }
 
 // ValidatorsVersion returns the version after which a source should list the changes of the validators.

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -19,9 +20,13 @@ func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
 	return g, nil
 }
 
-// NewClient returns a light client that trusts the validators of a genesis.
+// NewClient returns a light client that trusts the validators of a genesis. The caller should set its GenesisFile.
 func NewClient(g *ledgerv1.Genesis) light.Client {
-	return light.Client{Chain: g.ChainId, Validators: &ledgerv1.ValidatorSet{Version: 1, Validators: g.Validators}}
+	mark := Endowed(g, []byte(seal.RulesMark))
+	return light.Client{
+		Chain: g.ChainId, Validators: &ledgerv1.ValidatorSet{Version: 1, Validators: g.Validators},
+		Bound: mark != nil && mark.Balance == 0 && mark.Stake == 0,
+	}
 }
 
 // Endowed returns an account as a genesis creates it, or nil.

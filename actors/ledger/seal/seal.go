@@ -32,6 +32,9 @@ const (
 	voidTag        = "shardy/void/v1\x00"
 )
 
+// RulesMark is the key whose empty endowment makes a genesis start with version 2 of the rules.
+const RulesMark = "shardy/ledger/rules/version/0002"
+
 // TransactionID returns the ID of a transaction, the SHA-256 of its encoded body.
 func TransactionID(body []byte) Hash { return sha256.Sum256(body) }
 

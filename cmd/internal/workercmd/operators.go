@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/events/safetext"
@@ -26,7 +27,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-const maxGenesisBytes = 16 * mebibyte
+const maxGenesisBytes = light.MaxGenesisFileBytes
 
 var errImpliedServer = errors.New("an invitation and --gpu apply to one operator: name it with --server")
 

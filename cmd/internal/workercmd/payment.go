@@ -3,6 +3,7 @@ package workercmd
 import (
 	"cmp"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -58,6 +59,7 @@ func (f *workerFlags) wallet(key ed25519.PrivateKey) (*pay.Wallet, error) {
 	}
 	encoded, err := written.File(file, maxGenesisBytes)
 	if err == nil {
+		w.GenesisFile = sha256.Sum256(encoded)
 		w.Genesis, err = offer.ParseGenesis(encoded)
 	}
 	if err != nil {

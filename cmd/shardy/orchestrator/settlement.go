@@ -42,6 +42,7 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		KeepVerdicts: c.KeepVerdicts,
 		Logger:       l.cfg.Logger,
 		LogCopied:    l.storage.move.State == storage.Arrived,
+		Since:        l.settledSince(),
 	})
 	if err != nil {
 		return nil, err
@@ -56,6 +57,16 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 	return s, nil
 }
 
+// settledSince returns the time before which a verdict may have been paid on a predecessor of the chain that has
+// forgotten it, or the zero time.
+func (l *sharedLedger) settledSince() time.Time {
+	us := l.node.Chain().Predecessor().GetSettledSinceUs()
+	if us == 0 {
+		return time.Time{}
+	}
+	return time.UnixMicro(us).Add(time.Minute) // The mesh tolerates clocks that differ by this much.
+}
+
 // checkAnchor returns an error unless the log's Merkle tree had the given root at the given size.
 // Settlement calls it with the checkpoint that is recorded (anchored) on the ledger.
 func (l *sharedLedger) checkAnchor(size uint64, root [32]byte) error {
@@ -64,7 +75,7 @@ func (l *sharedLedger) checkAnchor(size uint64, root [32]byte) error {
 	}
 	if a := l.node.Chain().State().Anchor(l.storage.key.Public().(ed25519.PublicKey)); a != nil &&
 		a.Origin != l.views.tree.Origin() {
-		return nil // The anchor is of another tree. Settlement reports the different origins.
+		return nil // The anchor is of another tree. Settlement replaces it after a restore, or reports that.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkAnchorTimeout)
 	defer cancel()

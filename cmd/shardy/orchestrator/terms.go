@@ -139,7 +139,8 @@ func proveTerms(c *chain.Chain, state ledger.State, q pay.Query, version uint64)
 	if seal.HeaderHash(header) != state.Head() {
 		return nil, errors.New("the chain has advanced")
 	}
-	p := &pay.Proofs{Header: header, Certificate: certificate}
+	genesis := c.Status().Genesis
+	p := &pay.Proofs{Genesis: genesis[:], Header: header, Certificate: certificate}
 	for _, key := range q.Keys() {
 		entry, err := proto.Marshal(state.Prove(key))
 		if err != nil {

@@ -1,6 +1,7 @@
 package pay
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,7 +17,8 @@ import (
 
 // Proofs proves a Ledger. The fields hold encoded messages of shardy.ledger.v1.
 type Proofs struct {
-	Changes     [][]byte `json:"changes"` // a ValidatorsProof for each change that the caller lacks
+	Changes     [][]byte `json:"changes"`           // a ValidatorsProof for each change that the caller lacks
+	Genesis     []byte   `json:"genesis,omitempty"` // the SHA-256 of the operator's genesis file; not an encoded message
 	Header      []byte   `json:"header"`
 	Certificate []byte   `json:"certificate"`
 	Entries     [][]byte `json:"entries"` // a TrieProof for each of Query.Keys
@@ -80,6 +82,13 @@ func (v *verifier) verify(q Query, p *Proofs) (Ledger, error) {
 	header, err := light.ParseHeader(v.client.Chain, p.Header)
 	if err != nil {
 		return Ledger{}, err
+	}
+	// Headers under version 1 of the rules name no genesis, but an honest operator's word reveals a mistake.
+	if own := v.client.GenesisFile; len(p.Genesis) > 0 && own != (seal.Hash{}) && !bytes.Equal(p.Genesis, own[:]) {
+		return Ledger{}, fmt.Errorf("%w: the operator's ledger has the name %q, but another genesis", light.ErrChain, header.ChainId)
+	}
+	if header.Height == 0 && v.genesis.Predecessor != nil {
+		return Ledger{}, errors.New("the ledger has made no block since it was continued")
 	}
 	if header.Height == 0 { // The first block has no certificate, but the genesis itself states its accounts.
 		g := v.genesis

@@ -32,7 +32,10 @@ type Wallet struct {
 	Key     ed25519.PrivateKey
 	Payout  ed25519.PublicKey // nil if the money stays with Key
 	Genesis *ledgerv1.Genesis // nil if the ledger's values are not verified
-	Policy  Policy
+	// GenesisFile is the SHA-256 of the file from which Genesis was read. If it is zero, only the chain's name and
+	// validators are verified.
+	GenesisFile [32]byte
+	Policy      Policy
 
 	mu        sync.Mutex  // held during a transfer
 	transfers []*transfer // oldest first; guarded by mu

@@ -74,6 +74,7 @@ func NewWatcher(wallet *Wallet, announced bool) *Watcher {
 	w.debt.policy.announced = announced
 	if wallet.Genesis != nil {
 		w.verifier = newVerifier(wallet.Genesis)
+		w.verifier.client.GenesisFile = wallet.GenesisFile
 	}
 	return w
 }

@@ -171,7 +171,7 @@ func (r *run) writeChain(ctx context.Context, kind string, items [][]byte) error
 // startChain copies the genesis, and the newest snapshot if the orchestrator lacks the first blocks.
 func (r *run) startChain(ctx context.Context, d *operatorv1.DescribeChainResponse) error {
 	var encoded []byte
-	for len(encoded) <= ledger.MaxGenesisBytes {
+	for len(encoded) <= light.MaxGenesisFileBytes {
 		items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{
 			Part: &operatorv1.ReadChainRequest_GenesisOffset{GenesisOffset: uint64(len(encoded))},
 		})

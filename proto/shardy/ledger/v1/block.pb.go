@@ -131,8 +131,11 @@ type Header struct {
 	TimeUs            int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`                                  // Never earlier than the parent's time.
 	Proposer          []byte                 `protobuf:"bytes,8,opt,name=proposer,proto3" json:"proposer,omitempty"`                                             // Public key of the validator that proposed the block.
 	ValidatorsVersion uint64                 `protobuf:"varint,9,opt,name=validators_version,json=validatorsVersion,proto3" json:"validators_version,omitempty"` // Version of the validator set that commits this block.
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The SHA-256 of the encoded Genesis, so that the block's certificate is valid for no other ledger with this
+	// chain_id. It is absent in block 0 and under version 1 of the rules.
+	Genesis       []byte `protobuf:"bytes,10,opt,name=genesis,proto3" json:"genesis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Header) Reset() {
@@ -226,6 +229,13 @@ func (x *Header) GetValidatorsVersion() uint64 {
 		return x.ValidatorsVersion
 	}
 	return 0
+}
+
+func (x *Header) GetGenesis() []byte {
+	if x != nil {
+		return x.Genesis
+	}
+	return nil
 }
 
 // Block is a header with its transactions. The certificate is kept separately, because it differs
@@ -484,7 +494,7 @@ var File_shardy_ledger_v1_block_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_block_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/ledger/v1/block.proto\x12\x10shardy.ledger.v1\x1a\"shardy/ledger/v1/transaction.proto\"\x8b\x02\n" +
+	"\x1cshardy/ledger/v1/block.proto\x12\x10shardy.ledger.v1\x1a\"shardy/ledger/v1/transaction.proto\"\xa5\x02\n" +
 	"\x06Header\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\tR\achainId\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x12\x16\n" +
@@ -494,7 +504,9 @@ const file_shardy_ledger_v1_block_proto_rawDesc = "" +
 	"\x05state\x18\x06 \x01(\fR\x05state\x12\x17\n" +
 	"\atime_us\x18\a \x01(\x03R\x06timeUs\x12\x1a\n" +
 	"\bproposer\x18\b \x01(\fR\bproposer\x12-\n" +
-	"\x12validators_version\x18\t \x01(\x04R\x11validatorsVersion\"C\n" +
+	"\x12validators_version\x18\t \x01(\x04R\x11validatorsVersion\x12\x18\n" +
+	"\agenesis\x18\n" +
+	" \x01(\fR\agenesis\"C\n" +
 	"\x05Block\x12\x16\n" +
 	"\x06header\x18\x01 \x01(\fR\x06header\x12\"\n" +
 	"\ftransactions\x18\x02 \x03(\fR\ftransactions\"\xb1\x01\n" +

@@ -103,6 +103,7 @@ type SettlerState struct {
 	Sent             []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`                                                   // Transactions in flight, in order.
 	Doubts           []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`                                               // Slashes that wait for the referee's confirmation.
 	Checkpoint       []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                       // A signed checkpoint of the event log that is waiting to be recorded on the ledger.
+	Predecessor      string                 `protobuf:"bytes,40,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                                    // For that checkpoint, as in LogAnchor.
 	Paid             uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`                                                  // Number of jobs paid.
 	Refused          uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`                                            // Number of operations that the ledger refused.
 	Unpaid           uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`                                             // Number of verified jobs that could not be paid, for example for lack of attestations.
@@ -195,6 +196,13 @@ func (x *SettlerState) GetCheckpoint() []byte {
 		return x.Checkpoint
 	}
 	return nil
+}
+
+func (x *SettlerState) GetPredecessor() string {
+	if x != nil {
+		return x.Predecessor
+	}
+	return ""
 }
 
 func (x *SettlerState) GetPaid() uint64 {
@@ -884,6 +892,7 @@ type Deed struct {
 	Escrow          uint64                 `protobuf:"varint,6,opt,name=escrow,proto3" json:"escrow,omitempty"`                                       // For ESCROW, the amount. For PAY, the amount to lock first, or 0 if it is already locked.
 	Reason          v1.DeadLetterReason    `protobuf:"varint,7,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For REFUND.
 	Checkpoint      []byte                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                // For ANCHOR.
+	Predecessor     string                 `protobuf:"bytes,40,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                             // For ANCHOR.
 	Tries           uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`                                         // Number of earlier attempts to execute the operation.
 	NotBefore       uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`               // The earliest block height at which the operation is sent again.
 	Then            *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                                           // For PAY, a slash that the ledger accepts only after the payment.
@@ -982,6 +991,13 @@ func (x *Deed) GetCheckpoint() []byte {
 		return x.Checkpoint
 	}
 	return nil
+}
+
+func (x *Deed) GetPredecessor() string {
+	if x != nil {
+		return x.Predecessor
+	}
+	return ""
 }
 
 func (x *Deed) GetTries() uint32 {
@@ -1119,7 +1135,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xc3\x05\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xe5\x05\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -1129,7 +1145,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x06doubts\x18\x06 \x03(\v2\x16.shardy.ledger.v1.DeedR\x06doubts\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\a \x01(\fR\n" +
-	"checkpoint\x12\x12\n" +
+	"checkpoint\x12 \n" +
+	"\vpredecessor\x18( \x01(\tR\vpredecessor\x12\x12\n" +
 	"\x04paid\x18\b \x01(\x04R\x04paid\x12\x18\n" +
 	"\arefused\x18\t \x01(\x04R\arefused\x12\x16\n" +
 	"\x06unpaid\x18\n" +
@@ -1193,7 +1210,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x12\x12\n" +
-	"\x04paid\x18\x03 \x01(\bR\x04paid\"\xa4\x05\n" +
+	"\x04paid\x18\x03 \x01(\bR\x04paid\"\xc6\x05\n" +
 	"\x04Deed\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.shardy.ledger.v1.DeedKindR\x04kind\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
@@ -1204,7 +1221,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x06reason\x18\a \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\b \x01(\fR\n" +
-	"checkpoint\x12\x14\n" +
+	"checkpoint\x12 \n" +
+	"\vpredecessor\x18( \x01(\tR\vpredecessor\x12\x14\n" +
 	"\x05tries\x18\t \x01(\rR\x05tries\x12\x1d\n" +
 	"\n" +
 	"not_before\x18\n" +

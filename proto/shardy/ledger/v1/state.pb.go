@@ -31,7 +31,8 @@ type Genesis struct {
 	// An empty endowment of the key "shardy/ledger/rules/version/0002" makes the ledger start with
 	// version 2 of the rules.
 	Endowments    []*Endowment `protobuf:"bytes,4,rep,name=endowments,proto3" json:"endowments,omitempty"`
-	Validators    []*Validator `protobuf:"bytes,5,rep,name=validators,proto3" json:"validators,omitempty"` // Either 1 or 3f+1 validators.
+	Validators    []*Validator `protobuf:"bytes,5,rep,name=validators,proto3" json:"validators,omitempty"`   // Either 1 or 3f+1 validators.
+	Predecessor   *Predecessor `protobuf:"bytes,6,opt,name=predecessor,proto3" json:"predecessor,omitempty"` // If it is set, there are no endowments.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +102,138 @@ func (x *Genesis) GetValidators() []*Validator {
 	return nil
 }
 
+func (x *Genesis) GetPredecessor() *Predecessor {
+	if x != nil {
+		return x.Predecessor
+	}
+	return nil
+}
+
+// Predecessor is the end of a chain whose state a new chain takes over, because its quorum is lost.
+type Predecessor struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Genesis []byte                 `protobuf:"bytes,1,opt,name=genesis,proto3" json:"genesis,omitempty"` // The SHA-256 of that chain's encoded Genesis.
+	Header  []byte                 `protobuf:"bytes,2,opt,name=header,proto3" json:"header,omitempty"`   // The encoded Header of its last certified block.
+	// The state has a Settled entry for every job that was paid alone since this time, or ever if it is 0.
+	SettledSinceUs int64 `protobuf:"varint,3,opt,name=settled_since_us,json=settledSinceUs,proto3" json:"settled_since_us,omitempty"`
+	// The state after that block without the parameters and the validators, ordered by key. Heights in it count from
+	// that block.
+	Entries       []*StateEntry `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Predecessor) Reset() {
+	*x = Predecessor{}
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Predecessor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Predecessor) ProtoMessage() {}
+
+func (x *Predecessor) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Predecessor.ProtoReflect.Descriptor instead.
+func (*Predecessor) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Predecessor) GetGenesis() []byte {
+	if x != nil {
+		return x.Genesis
+	}
+	return nil
+}
+
+func (x *Predecessor) GetHeader() []byte {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *Predecessor) GetSettledSinceUs() int64 {
+	if x != nil {
+		return x.SettledSinceUs
+	}
+	return 0
+}
+
+func (x *Predecessor) GetEntries() []*StateEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// StateEntry is an entry of the state trie.
+type StateEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // The hashed key.
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateEntry) Reset() {
+	*x = StateEntry{}
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateEntry) ProtoMessage() {}
+
+func (x *StateEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateEntry.ProtoReflect.Descriptor instead.
+func (*StateEntry) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StateEntry) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *StateEntry) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Endowment is the initial balance and stake of an account, in micro-units.
 type Endowment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -113,7 +246,7 @@ type Endowment struct {
 
 func (x *Endowment) Reset() {
 	*x = Endowment{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -125,7 +258,7 @@ func (x *Endowment) String() string {
 func (*Endowment) ProtoMessage() {}
 
 func (x *Endowment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -138,7 +271,7 @@ func (x *Endowment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Endowment.ProtoReflect.Descriptor instead.
 func (*Endowment) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Endowment) GetKey() []byte {
@@ -193,7 +326,7 @@ type Params struct {
 
 func (x *Params) Reset() {
 	*x = Params{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +338,7 @@ func (x *Params) String() string {
 func (*Params) ProtoMessage() {}
 
 func (x *Params) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +351,7 @@ func (x *Params) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Params.ProtoReflect.Descriptor instead.
 func (*Params) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Params) GetWindowBlocks() uint64 {
@@ -360,7 +493,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +505,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +518,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Account) GetBalance() uint64 {
@@ -476,7 +609,7 @@ type Unbonding struct {
 
 func (x *Unbonding) Reset() {
 	*x = Unbonding{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +621,7 @@ func (x *Unbonding) String() string {
 func (*Unbonding) ProtoMessage() {}
 
 func (x *Unbonding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +634,7 @@ func (x *Unbonding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unbonding.ProtoReflect.Descriptor instead.
 func (*Unbonding) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Unbonding) GetAmount() uint64 {
@@ -532,7 +665,7 @@ type Escrow struct {
 
 func (x *Escrow) Reset() {
 	*x = Escrow{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +677,7 @@ func (x *Escrow) String() string {
 func (*Escrow) ProtoMessage() {}
 
 func (x *Escrow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +690,7 @@ func (x *Escrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Escrow.ProtoReflect.Descriptor instead.
 func (*Escrow) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Escrow) GetAmount() uint64 {
@@ -609,7 +742,7 @@ type Penalty struct {
 
 func (x *Penalty) Reset() {
 	*x = Penalty{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +754,7 @@ func (x *Penalty) String() string {
 func (*Penalty) ProtoMessage() {}
 
 func (x *Penalty) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +767,7 @@ func (x *Penalty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Penalty.ProtoReflect.Descriptor instead.
 func (*Penalty) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Penalty) GetAmount() uint64 {
@@ -683,7 +816,7 @@ type Settled struct {
 
 func (x *Settled) Reset() {
 	*x = Settled{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +828,7 @@ func (x *Settled) String() string {
 func (*Settled) ProtoMessage() {}
 
 func (x *Settled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +841,7 @@ func (x *Settled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settled.ProtoReflect.Descriptor instead.
 func (*Settled) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Settled) GetChecksum() []byte {
@@ -742,7 +875,7 @@ type Due struct {
 
 func (x *Due) Reset() {
 	*x = Due{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +887,7 @@ func (x *Due) String() string {
 func (*Due) ProtoMessage() {}
 
 func (x *Due) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +900,7 @@ func (x *Due) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Due.ProtoReflect.Descriptor instead.
 func (*Due) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Due) GetKind() isDue_Kind {
@@ -866,7 +999,7 @@ type DueRefund struct {
 
 func (x *DueRefund) Reset() {
 	*x = DueRefund{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +1011,7 @@ func (x *DueRefund) String() string {
 func (*DueRefund) ProtoMessage() {}
 
 func (x *DueRefund) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +1024,7 @@ func (x *DueRefund) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueRefund.ProtoReflect.Descriptor instead.
 func (*DueRefund) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DueRefund) GetOwner() []byte {
@@ -919,7 +1052,7 @@ type DuePenalty struct {
 
 func (x *DuePenalty) Reset() {
 	*x = DuePenalty{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1064,7 @@ func (x *DuePenalty) String() string {
 func (*DuePenalty) ProtoMessage() {}
 
 func (x *DuePenalty) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1077,7 @@ func (x *DuePenalty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DuePenalty.ProtoReflect.Descriptor instead.
 func (*DuePenalty) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DuePenalty) GetOrchestrator() []byte {
@@ -980,7 +1113,7 @@ type DueList struct {
 
 func (x *DueList) Reset() {
 	*x = DueList{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1125,7 @@ func (x *DueList) String() string {
 func (*DueList) ProtoMessage() {}
 
 func (x *DueList) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1138,7 @@ func (x *DueList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueList.ProtoReflect.Descriptor instead.
 func (*DueList) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DueList) GetDues() []*Due {
@@ -1034,7 +1167,7 @@ type DueCursor struct {
 
 func (x *DueCursor) Reset() {
 	*x = DueCursor{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[12]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1179,7 @@ func (x *DueCursor) String() string {
 func (*DueCursor) ProtoMessage() {}
 
 func (x *DueCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[12]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1192,7 @@ func (x *DueCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueCursor.ProtoReflect.Descriptor instead.
 func (*DueCursor) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DueCursor) GetHeight() uint64 {
@@ -1078,19 +1211,21 @@ func (x *DueCursor) GetPage() uint32 {
 
 // Anchor is the latest checkpoint of an orchestrator's event log that the ledger has recorded.
 type Anchor struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Origin        string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`         // The name of the log, from the checkpoint's first line.
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`            // Number of leaves in the log's Merkle tree.
-	Root          []byte                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"`             // Root hash of the log's Merkle tree.
-	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`        // Height of the block that anchored it.
-	Checkpoint    []byte                 `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // The signed note.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Origin          string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`                                           // The name of the log, from the checkpoint's first line.
+	Size            uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`                                              // Number of leaves in the log's Merkle tree.
+	Root            []byte                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"`                                               // Root hash of the log's Merkle tree.
+	Height          uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`                                          // Height of the block that anchored it.
+	Checkpoint      []byte                 `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                   // The signed note.
+	Predecessor     string                 `protobuf:"bytes,6,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                                 // The origin of the log that this one has replaced after a restore, or empty.
+	PredecessorSize uint64                 `protobuf:"varint,7,opt,name=predecessor_size,json=predecessorSize,proto3" json:"predecessor_size,omitempty"` // The last anchored size of that log.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Anchor) Reset() {
 	*x = Anchor{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[13]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1237,7 @@ func (x *Anchor) String() string {
 func (*Anchor) ProtoMessage() {}
 
 func (x *Anchor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[13]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1250,7 @@ func (x *Anchor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Anchor.ProtoReflect.Descriptor instead.
 func (*Anchor) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Anchor) GetOrigin() string {
@@ -1153,6 +1288,20 @@ func (x *Anchor) GetCheckpoint() []byte {
 	return nil
 }
 
+func (x *Anchor) GetPredecessor() string {
+	if x != nil {
+		return x.Predecessor
+	}
+	return ""
+}
+
+func (x *Anchor) GetPredecessorSize() uint64 {
+	if x != nil {
+		return x.PredecessorSize
+	}
+	return 0
+}
+
 type ValidatorSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`      // 1 at genesis. It increases with every change.
@@ -1163,7 +1312,7 @@ type ValidatorSet struct {
 
 func (x *ValidatorSet) Reset() {
 	*x = ValidatorSet{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[14]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1324,7 @@ func (x *ValidatorSet) String() string {
 func (*ValidatorSet) ProtoMessage() {}
 
 func (x *ValidatorSet) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[14]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1337,7 @@ func (x *ValidatorSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorSet.ProtoReflect.Descriptor instead.
 func (*ValidatorSet) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ValidatorSet) GetVersion() uint64 {
@@ -1223,7 +1372,7 @@ type Supply struct {
 
 func (x *Supply) Reset() {
 	*x = Supply{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[15]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1384,7 @@ func (x *Supply) String() string {
 func (*Supply) ProtoMessage() {}
 
 func (x *Supply) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[15]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1397,7 @@ func (x *Supply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Supply.ProtoReflect.Descriptor instead.
 func (*Supply) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Supply) GetTotal() uint64 {
@@ -1321,7 +1470,7 @@ type TrieProof struct {
 
 func (x *TrieProof) Reset() {
 	*x = TrieProof{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[16]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1482,7 @@ func (x *TrieProof) String() string {
 func (*TrieProof) ProtoMessage() {}
 
 func (x *TrieProof) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[16]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1495,7 @@ func (x *TrieProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrieProof.ProtoReflect.Descriptor instead.
 func (*TrieProof) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TrieProof) GetKey() []byte {
@@ -1398,7 +1547,7 @@ type AccountProof struct {
 
 func (x *AccountProof) Reset() {
 	*x = AccountProof{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[17]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1559,7 @@ func (x *AccountProof) String() string {
 func (*AccountProof) ProtoMessage() {}
 
 func (x *AccountProof) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[17]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1572,7 @@ func (x *AccountProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountProof.ProtoReflect.Descriptor instead.
 func (*AccountProof) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AccountProof) GetHeader() []byte {
@@ -1466,7 +1615,7 @@ type ValidatorsProof struct {
 
 func (x *ValidatorsProof) Reset() {
 	*x = ValidatorsProof{}
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[18]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1627,7 @@ func (x *ValidatorsProof) String() string {
 func (*ValidatorsProof) ProtoMessage() {}
 
 func (x *ValidatorsProof) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_state_proto_msgTypes[18]
+	mi := &file_shardy_ledger_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1640,7 @@ func (x *ValidatorsProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorsProof.ProtoReflect.Descriptor instead.
 func (*ValidatorsProof) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_shardy_ledger_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ValidatorsProof) GetHeader() []byte {
@@ -1519,7 +1668,7 @@ var File_shardy_ledger_v1_state_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/ledger/v1/state.proto\x12\x10shardy.ledger.v1\x1a\"shardy/ledger/v1/transaction.proto\"\xe9\x01\n" +
+	"\x1cshardy/ledger/v1/state.proto\x12\x10shardy.ledger.v1\x1a\"shardy/ledger/v1/transaction.proto\"\xaa\x02\n" +
 	"\aGenesis\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\tR\achainId\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x120\n" +
@@ -1529,7 +1678,17 @@ const file_shardy_ledger_v1_state_proto_rawDesc = "" +
 	"endowments\x12;\n" +
 	"\n" +
 	"validators\x18\x05 \x03(\v2\x1b.shardy.ledger.v1.ValidatorR\n" +
-	"validators\"M\n" +
+	"validators\x12?\n" +
+	"\vpredecessor\x18\x06 \x01(\v2\x1d.shardy.ledger.v1.PredecessorR\vpredecessor\"\xa1\x01\n" +
+	"\vPredecessor\x12\x18\n" +
+	"\agenesis\x18\x01 \x01(\fR\agenesis\x12\x16\n" +
+	"\x06header\x18\x02 \x01(\fR\x06header\x12(\n" +
+	"\x10settled_since_us\x18\x03 \x01(\x03R\x0esettledSinceUs\x126\n" +
+	"\aentries\x18\x04 \x03(\v2\x1c.shardy.ledger.v1.StateEntryR\aentries\"4\n" +
+	"\n" +
+	"StateEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"M\n" +
 	"\tEndowment\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\abalance\x18\x02 \x01(\x04R\abalance\x12\x14\n" +
@@ -1608,7 +1767,7 @@ const file_shardy_ledger_v1_state_proto_rawDesc = "" +
 	"\x05pages\x18\x02 \x01(\rR\x05pages\"7\n" +
 	"\tDueCursor\x12\x16\n" +
 	"\x06height\x18\x01 \x01(\x04R\x06height\x12\x12\n" +
-	"\x04page\x18\x02 \x01(\rR\x04page\"\x80\x01\n" +
+	"\x04page\x18\x02 \x01(\rR\x04page\"\xcd\x01\n" +
 	"\x06Anchor\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
@@ -1616,7 +1775,9 @@ const file_shardy_ledger_v1_state_proto_rawDesc = "" +
 	"\x06height\x18\x04 \x01(\x04R\x06height\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x05 \x01(\fR\n" +
-	"checkpoint\"e\n" +
+	"checkpoint\x12 \n" +
+	"\vpredecessor\x18\x06 \x01(\tR\vpredecessor\x12)\n" +
+	"\x10predecessor_size\x18\a \x01(\x04R\x0fpredecessorSize\"e\n" +
 	"\fValidatorSet\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12;\n" +
 	"\n" +
@@ -1659,45 +1820,49 @@ func file_shardy_ledger_v1_state_proto_rawDescGZIP() []byte {
 	return file_shardy_ledger_v1_state_proto_rawDescData
 }
 
-var file_shardy_ledger_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_shardy_ledger_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_shardy_ledger_v1_state_proto_goTypes = []any{
 	(*Genesis)(nil),         // 0: shardy.ledger.v1.Genesis
-	(*Endowment)(nil),       // 1: shardy.ledger.v1.Endowment
-	(*Params)(nil),          // 2: shardy.ledger.v1.Params
-	(*Account)(nil),         // 3: shardy.ledger.v1.Account
-	(*Unbonding)(nil),       // 4: shardy.ledger.v1.Unbonding
-	(*Escrow)(nil),          // 5: shardy.ledger.v1.Escrow
-	(*Penalty)(nil),         // 6: shardy.ledger.v1.Penalty
-	(*Settled)(nil),         // 7: shardy.ledger.v1.Settled
-	(*Due)(nil),             // 8: shardy.ledger.v1.Due
-	(*DueRefund)(nil),       // 9: shardy.ledger.v1.DueRefund
-	(*DuePenalty)(nil),      // 10: shardy.ledger.v1.DuePenalty
-	(*DueList)(nil),         // 11: shardy.ledger.v1.DueList
-	(*DueCursor)(nil),       // 12: shardy.ledger.v1.DueCursor
-	(*Anchor)(nil),          // 13: shardy.ledger.v1.Anchor
-	(*ValidatorSet)(nil),    // 14: shardy.ledger.v1.ValidatorSet
-	(*Supply)(nil),          // 15: shardy.ledger.v1.Supply
-	(*TrieProof)(nil),       // 16: shardy.ledger.v1.TrieProof
-	(*AccountProof)(nil),    // 17: shardy.ledger.v1.AccountProof
-	(*ValidatorsProof)(nil), // 18: shardy.ledger.v1.ValidatorsProof
-	(*Validator)(nil),       // 19: shardy.ledger.v1.Validator
+	(*Predecessor)(nil),     // 1: shardy.ledger.v1.Predecessor
+	(*StateEntry)(nil),      // 2: shardy.ledger.v1.StateEntry
+	(*Endowment)(nil),       // 3: shardy.ledger.v1.Endowment
+	(*Params)(nil),          // 4: shardy.ledger.v1.Params
+	(*Account)(nil),         // 5: shardy.ledger.v1.Account
+	(*Unbonding)(nil),       // 6: shardy.ledger.v1.Unbonding
+	(*Escrow)(nil),          // 7: shardy.ledger.v1.Escrow
+	(*Penalty)(nil),         // 8: shardy.ledger.v1.Penalty
+	(*Settled)(nil),         // 9: shardy.ledger.v1.Settled
+	(*Due)(nil),             // 10: shardy.ledger.v1.Due
+	(*DueRefund)(nil),       // 11: shardy.ledger.v1.DueRefund
+	(*DuePenalty)(nil),      // 12: shardy.ledger.v1.DuePenalty
+	(*DueList)(nil),         // 13: shardy.ledger.v1.DueList
+	(*DueCursor)(nil),       // 14: shardy.ledger.v1.DueCursor
+	(*Anchor)(nil),          // 15: shardy.ledger.v1.Anchor
+	(*ValidatorSet)(nil),    // 16: shardy.ledger.v1.ValidatorSet
+	(*Supply)(nil),          // 17: shardy.ledger.v1.Supply
+	(*TrieProof)(nil),       // 18: shardy.ledger.v1.TrieProof
+	(*AccountProof)(nil),    // 19: shardy.ledger.v1.AccountProof
+	(*ValidatorsProof)(nil), // 20: shardy.ledger.v1.ValidatorsProof
+	(*Validator)(nil),       // 21: shardy.ledger.v1.Validator
 }
 var file_shardy_ledger_v1_state_proto_depIdxs = []int32{
-	2,  // 0: shardy.ledger.v1.Genesis.params:type_name -> shardy.ledger.v1.Params
-	1,  // 1: shardy.ledger.v1.Genesis.endowments:type_name -> shardy.ledger.v1.Endowment
-	19, // 2: shardy.ledger.v1.Genesis.validators:type_name -> shardy.ledger.v1.Validator
-	4,  // 3: shardy.ledger.v1.Account.unbonding:type_name -> shardy.ledger.v1.Unbonding
-	9,  // 4: shardy.ledger.v1.Due.refund:type_name -> shardy.ledger.v1.DueRefund
-	10, // 5: shardy.ledger.v1.Due.penalty:type_name -> shardy.ledger.v1.DuePenalty
-	8,  // 6: shardy.ledger.v1.DueList.dues:type_name -> shardy.ledger.v1.Due
-	19, // 7: shardy.ledger.v1.ValidatorSet.validators:type_name -> shardy.ledger.v1.Validator
-	16, // 8: shardy.ledger.v1.AccountProof.proof:type_name -> shardy.ledger.v1.TrieProof
-	16, // 9: shardy.ledger.v1.ValidatorsProof.proof:type_name -> shardy.ledger.v1.TrieProof
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	4,  // 0: shardy.ledger.v1.Genesis.params:type_name -> shardy.ledger.v1.Params
+	3,  // 1: shardy.ledger.v1.Genesis.endowments:type_name -> shardy.ledger.v1.Endowment
+	21, // 2: shardy.ledger.v1.Genesis.validators:type_name -> shardy.ledger.v1.Validator
+	1,  // 3: shardy.ledger.v1.Genesis.predecessor:type_name -> shardy.ledger.v1.Predecessor
+	2,  // 4: shardy.ledger.v1.Predecessor.entries:type_name -> shardy.ledger.v1.StateEntry
+	6,  // 5: shardy.ledger.v1.Account.unbonding:type_name -> shardy.ledger.v1.Unbonding
+	11, // 6: shardy.ledger.v1.Due.refund:type_name -> shardy.ledger.v1.DueRefund
+	12, // 7: shardy.ledger.v1.Due.penalty:type_name -> shardy.ledger.v1.DuePenalty
+	10, // 8: shardy.ledger.v1.DueList.dues:type_name -> shardy.ledger.v1.Due
+	21, // 9: shardy.ledger.v1.ValidatorSet.validators:type_name -> shardy.ledger.v1.Validator
+	18, // 10: shardy.ledger.v1.AccountProof.proof:type_name -> shardy.ledger.v1.TrieProof
+	18, // 11: shardy.ledger.v1.ValidatorsProof.proof:type_name -> shardy.ledger.v1.TrieProof
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_state_proto_init() }
@@ -1706,7 +1871,7 @@ func file_shardy_ledger_v1_state_proto_init() {
 		return
 	}
 	file_shardy_ledger_v1_transaction_proto_init()
-	file_shardy_ledger_v1_state_proto_msgTypes[8].OneofWrappers = []any{
+	file_shardy_ledger_v1_state_proto_msgTypes[10].OneofWrappers = []any{
 		(*Due_Forget)(nil),
 		(*Due_Release)(nil),
 		(*Due_Refund)(nil),
@@ -1719,7 +1884,7 @@ func file_shardy_ledger_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_state_proto_rawDesc), len(file_shardy_ledger_v1_state_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

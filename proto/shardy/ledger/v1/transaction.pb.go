@@ -1661,8 +1661,11 @@ func (x *ResultPair) GetSecond() *Result {
 // LogAnchor records the sender's latest log checkpoint, so that the sender cannot repudiate it
 // later.
 type LogAnchor struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checkpoint    []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed note of at most 1 KiB.
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Checkpoint []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed note of at most 1 KiB.
+	// The origin of the sender's anchored log, if the checkpoint is of a log that was restored from it and so has
+	// another origin. It needs version 2 of the rules.
+	Predecessor   string `protobuf:"bytes,2,opt,name=predecessor,proto3" json:"predecessor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1702,6 +1705,13 @@ func (x *LogAnchor) GetCheckpoint() []byte {
 		return x.Checkpoint
 	}
 	return nil
+}
+
+func (x *LogAnchor) GetPredecessor() string {
+	if x != nil {
+		return x.Predecessor
+	}
+	return ""
 }
 
 type Validator struct {
@@ -2274,11 +2284,12 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\x06module\x18\x02 \x01(\fR\x06module\x12\x14\n" +
 	"\x05input\x18\x03 \x01(\fR\x05input\x12.\n" +
 	"\x05first\x18\x04 \x01(\v2\x18.shardy.ledger.v1.ResultR\x05first\x120\n" +
-	"\x06second\x18\x05 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06second\"+\n" +
+	"\x06second\x18\x05 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06second\"M\n" +
 	"\tLogAnchor\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\fR\n" +
-	"checkpoint\"c\n" +
+	"checkpoint\x12 \n" +
+	"\vpredecessor\x18\x02 \x01(\tR\vpredecessor\"c\n" +
 	"\tValidator\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +

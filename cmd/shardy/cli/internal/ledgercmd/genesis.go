@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
@@ -25,7 +26,7 @@ import (
 // GenesisCommand returns the "shardy genesis" command.
 func GenesisCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "genesis", Short: "Create and inspect the genesis file of a ledger"}
-	c.AddCommand(genesisCreate(a), genesisShow(a), genesisKey(a))
+	c.AddCommand(genesisCreate(a), genesisContinue(a), genesisShow(a), genesisKey(a))
 	return c
 }
 
@@ -231,7 +232,7 @@ func genesisShow(a *core.App) *cobra.Command {
 		Use: "show FILE", Short: "Show the contents and the hash of a genesis file", Args: cobra.ExactArgs(1),
 		Example: "  shardy genesis show lab.genesis",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			encoded, err := a.ReadBinary(args[0], ledger.MaxGenesisBytes)
+			encoded, err := a.ReadBinary(args[0], light.MaxGenesisFileBytes)
 			if err != nil {
 				return err
 			}
@@ -242,7 +243,11 @@ func genesisShow(a *core.App) *cobra.Command {
 			if a.JSON {
 				shown := proto.CloneOf(root.Document)
 				shown.Endowments = ledger.Endowments(shown)
+				shown.Predecessor = nil
 				doc := core.MessageToMap(shown.ProtoReflect())
+				if p := root.Document.Predecessor; p != nil {
+					doc["predecessor"] = describePredecessor(p)
+				}
 				doc["rules"] = root.State.Rules()
 				doc["hash"], doc["supply"] = core.Hex(root.Hash[:]), root.State.Supply().Total
 				return a.PrintJSON(doc)
@@ -256,7 +261,7 @@ func showGenesis(a *core.App, root *verify.Genesis) error {
 	g := root.Document
 	pairs := []any{
 		"chain", g.ChainId, "hash", core.Hex(root.Hash[:]), "begins", core.FormatTime(g.TimeUs), "money", core.FormatMoney(root.State.Supply().Total),
-		"rules", fmt.Sprintf("version %d", root.State.Rules()),
+		"rules", fmt.Sprintf("version %d", root.State.Rules()), "continues", describePredecessor(g.Predecessor).String(),
 	}
 	err := a.PrintFields(append(pairs, paramFields(g.Params)...)...)
 	if err != nil {
@@ -271,7 +276,13 @@ func showGenesis(a *core.App, root *verify.Genesis) error {
 	}
 	a.PrintBlankLine()
 	return a.PrintTable("ACCOUNT BALANCE STAKE VALIDATOR", func(row func(...any)) {
-		for _, e := range ledger.Endowments(g) {
+		accounts := ledger.Endowments(g)
+		if g.Predecessor != nil {
+			for c := range root.State.Accounts() {
+				accounts = append(accounts, &ledgerv1.Endowment{Key: c.Key, Balance: c.Balance, Stake: c.Stake})
+			}
+		}
+		for _, e := range accounts {
 			name, validator := names[string(e.Key)]
 			if validator && name == "" {
 				name = "yes"

@@ -265,7 +265,7 @@ func valueFields(m proto.Message) []any {
 		}
 		return pairs
 	case *ledgerv1.Anchor:
-		return []any{"log", v.Origin, "size", v.Size, "root", core.Hex(v.Root), "anchored at", v.Height}
+		return []any{"log", v.Origin, "size", v.Size, "root", core.Hex(v.Root), "anchored at", v.Height, "restored from", v.Predecessor}
 	case *ledgerv1.Settled:
 		return []any{"checksum", core.Hex(v.Checksum), "settled at", v.Height}
 	case *ledgerv1.Escrow:

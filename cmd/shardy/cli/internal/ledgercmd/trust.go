@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/mesh/verify"
 )
@@ -53,7 +53,7 @@ func trustedOrFetchedGenesis(ctx context.Context, a *core.App, api *core.Client,
 }
 
 func readGenesisFile(a *core.App, name string) (*verify.Genesis, error) {
-	encoded, err := a.ReadBinary(name, ledger.MaxGenesisBytes)
+	encoded, err := a.ReadBinary(name, light.MaxGenesisFileBytes)
 	if err != nil {
 		return nil, err
 	}
