@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
@@ -21,9 +20,6 @@ const (
 func jailed(a *ledgerv1.Account) bool { return a.JailedUntil != 0 || a.Tombstoned }
 
 func (d *draft) transfer(sender []byte, t *ledgerv1.Transfer) *refusal {
-	if bytes.Equal(t.To, rulesMark[:]) && d.rules() >= RulesPerWorker {
-		return refuse(forbidden, "the receiver is not an account")
-	}
 	from := d.account(sender)
 	if from.Balance < t.Amount {
 		return refuse(insufficientBalance, "balance is %d", from.Balance)

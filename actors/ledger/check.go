@@ -19,6 +19,7 @@ type Checked struct {
 	id      Hash
 	encoded []byte
 	body    *ledgerv1.Transaction
+	later   bool // it needs later rules than RulesPerJob
 }
 
 // ID returns the transaction's ID, the SHA-256 of its body.
@@ -71,7 +72,8 @@ func CheckWith(chain string, encoded []byte, attested proof.Attested) (Checked, 
 			return Checked{}, fmt.Errorf("action %d: %w", i, err)
 		}
 	}
-	return Checked{id: seal.TransactionID(body), encoded: encoded, body: t}, nil
+	later := hasLaterField(t.ProtoReflect().Descriptor(), body)
+	return Checked{id: seal.TransactionID(body), encoded: encoded, body: t, later: later}, nil
 }
 
 // splitEnvelope splits a SignedTransaction into body and signature. It accepts only the canonical

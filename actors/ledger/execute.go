@@ -34,6 +34,7 @@ func (s State) Execute(height uint64, txs []Checked) (State, []*ledgerv1.Receipt
 		return State{}, nil, err
 	}
 	d := newDraft(s, height)
+	d.recordRules()
 	d.runDueTasks()
 	receipts := make([]*ledgerv1.Receipt, len(txs))
 	for i, t := range txs {

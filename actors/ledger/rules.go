@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -36,42 +39,63 @@ func (s State) Rules() Rules { return s.rules }
 // after it.
 func (d *draft) rules() Rules { return d.base.rules }
 
-// rulesOf returns the earliest version of the rules that knows a and all of its fields. Every
-// action, field and kind of evidence that RulesPerJob lacks MUST be listed here.
-func rulesOf(a *ledgerv1.Action) Rules {
-	if a.GetLogAnchor().GetPredecessor() != "" {
-		return RulesPerWorker
+// laterFields MUST list every field that RulesPerJob lacks in the messages of a transaction that it has.
+var laterFields = map[protoreflect.FullName]bool{
+	"shardy.ledger.v1.Action.rules_change":      true,
+	"shardy.ledger.v1.Action.range_settlement":  true,
+	"shardy.ledger.v1.Action.acknowledgement":   true,
+	"shardy.ledger.v1.Equivocation.round_votes": true,
+	"shardy.ledger.v1.JobEscrow.listed":         true,
+	"shardy.ledger.v1.LogAnchor.predecessor":    true,
+	"shardy.ledger.v1.Settlement.sequence":      true,
+}
+
+// hasLaterField reports whether a valid encoding of a message mentions one of laterFields. The decoded
+// message would not show an explicit zero, or a member of a oneof that another has replaced, but
+// earlier programs reject both.
+func hasLaterField(message protoreflect.MessageDescriptor, encoded []byte) bool {
+	for len(encoded) > 0 {
+		number, wireType, size := protowire.ConsumeField(encoded)
+		if size < 0 {
+			return true
+		}
+		field := message.Fields().ByNumber(number)
+		if field == nil || laterFields[field.FullName()] {
+			return true
+		}
+		if field.Message() != nil && wireType == protowire.BytesType {
+			_, _, tagSize := protowire.ConsumeTag(encoded)
+			nested, _ := protowire.ConsumeBytes(encoded[tagSize:])
+			if hasLaterField(field.Message(), nested) {
+				return true
+			}
+		}
+		encoded = encoded[size:]
 	}
-	switch a.GetKind().(type) {
-	case *ledgerv1.Action_RulesChange, *ledgerv1.Action_RangeSettlement, *ledgerv1.Action_Acknowledgement:
-		return RulesPerWorker
-	}
-	if a.GetJobEscrow().GetListed() || a.GetTaskVerified().GetSequence() != 0 {
-		return RulesPerWorker
-	}
-	if a.GetEquivocation().GetRoundVotes() != nil {
-		return RulesPerWorker
-	}
-	return RulesPerJob
+	return false
 }
 
 // Admits returns an error that wraps ErrRules if the next block would be invalid with c in it.
 func (s State) Admits(c Checked) error {
-	actions := c.body.GetActions()
-	if len(actions) == 1 && actions[0].GetRulesChange() != nil && checkQuorum(s.validators, actions[0].GetRulesChange().Approvals) == nil {
+	if s.rules >= RulesPerWorker || !c.later {
 		return nil
 	}
-	for i, a := range actions {
-		needed := rulesOf(a)
-		switch {
-		case needed <= s.rules:
-		case a.GetRulesChange() != nil:
-			return fmt.Errorf("%w: a switch of the rules needs the approval of a quorum, and must be the only action", ErrRules)
-		default:
-			return fmt.Errorf("%w: action %d needs version %d, but the ledger has version %d; see shardy ledger rules", ErrRules, i, needed, s.rules)
-		}
+	actions := c.body.GetActions()
+	switch {
+	case !slices.ContainsFunc(actions, func(a *ledgerv1.Action) bool { return a.GetRulesChange() != nil }):
+		return fmt.Errorf("%w: it needs version %d, but the ledger has version %d; see shardy ledger rules", ErrRules, RulesPerWorker, s.rules)
+	case len(actions) > 1 || checkQuorum(s.validators, actions[0].GetRulesChange().Approvals) != nil:
+		return fmt.Errorf("%w: a switch of the rules needs the approval of a quorum, and must be the only action", ErrRules)
 	}
 	return nil
+}
+
+// recordRules stores the version that the genesis has chosen, before any transaction can change the
+// account by which it did so.
+func (d *draft) recordRules() {
+	if d.rules() > RulesPerJob && d.get(seal.RulesKey()) == nil {
+		d.set(seal.RulesKey(), encode(&ledgerv1.RulesChangeBody{Version: uint32(d.rules())}))
+	}
 }
 
 // changeRules applies an approved switch to later rules.

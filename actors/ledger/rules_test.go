@@ -4,6 +4,9 @@ import (
 	"errors"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -91,8 +94,40 @@ func TestGenesisChoosesRules(t *testing.T) {
 	// A transfer can neither forge the mark nor erase it.
 	old.must(client, mark)
 	expect(t, "the version without the mark", uint64(old.imported().Rules()), uint64(RulesPerJob))
-	if code := latest.do(client, mark); code != forbidden {
-		t.Errorf("a transfer to the mark: %v", code)
-	}
+	latest.must(client, mark)
 	expect(t, "the version with the mark", uint64(latest.imported().Rules()), uint64(LatestRules))
+}
+
+// An earlier release rejects a field that it does not know, whatever its value.
+func TestExplicitZeroNeedsTheSwitch(t *testing.T) {
+	w := newWorld(t, shortParams())
+	a := escrow("j", 5)
+	m := a.GetJobEscrow().ProtoReflect()
+	tag := protowire.AppendTag(nil, m.Descriptor().Fields().ByName("listed").Number(), protowire.VarintType)
+	m.SetUnknown(protowire.AppendVarint(tag, 0))
+	if err := w.State.Admits(w.tx(client, a)); !errors.Is(err, ErrRules) {
+		t.Errorf("got %v, want ErrRules", err)
+	}
+}
+
+// TestLaterFieldsAreListed fails if a transaction gains a field, so that it is added to laterFields.
+func TestLaterFieldsAreListed(t *testing.T) {
+	earlier, later := map[protoreflect.FullName]bool{}, 0
+	var walk func(protoreflect.MessageDescriptor)
+	walk = func(m protoreflect.MessageDescriptor) {
+		for i := range m.Fields().Len() {
+			switch f := m.Fields().Get(i); {
+			case laterFields[f.FullName()]:
+				later++
+			case !earlier[f.FullName()]:
+				earlier[f.FullName()] = true
+				if f.Message() != nil {
+					walk(f.Message())
+				}
+			}
+		}
+	}
+	walk(new(ledgerv1.Transaction).ProtoReflect().Descriptor())
+	expect(t, "the fields of version 1", uint64(len(earlier)), 73)
+	expect(t, "the later fields", uint64(later), uint64(len(laterFields)))
 }
