@@ -86,3 +86,35 @@ func backUpAndRestore(t *testing.T, plain bool) {
 	c.MustRun("audit", "replay", "--log", log, "--blobs", bucket)
 	c.MustRun(append([]string{"audit", "verify", "--log", log, "--tiles", filepath.Join(first, "tree"), "--key", key}, checkpoints...)...)
 }
+
+// TestEveryMemberBacksUpTheLedger starts a new cluster with a ledger as the manual describes it.
+func TestEveryMemberBacksUpTheLedger(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, false)
+	genesis, secrets := filepath.Join(c.LogDir, "genesis"), filepath.Join(c.LogDir, "cluster.json")
+	scheduled, manual := filepath.Join(t.TempDir(), "scheduled"), filepath.Join(t.TempDir(), "manual")
+	c.addNode("--mesh", "--mesh-genesis", genesis, "--mesh-listen", "/ip4/127.0.0.1/tcp/0")
+	other := c.addNode("--backup-to", scheduled, "--backup-every", "0")
+	dir := filepath.Join(c.Dir, c.nodes[0].name)
+	c.MustRun("genesis", "key", "--data-dir", dir)
+	c.Must(os.Remove(secrets))
+	c.MustRun("cluster", "invite", secrets, "--data-dir", dir)
+	c.MustRun("genesis", "create", "--chain", "lab", "--validator", dir, "--endow", dir+"=100000,20000", "-o", genesis)
+	c.start()
+	at := []string{"--address", "http://" + other.addr}
+	c.Poll("the other member forwards the ledger's calls", func() bool { return c.Shardy(append(at, "ledger", "status")...).Code == 0 })
+	c.MustRun(append(at, "ledger", "transfer", strings.Repeat("ab", 32), "1", "--key", dir)...)
+
+	c.MustRun(append(at, "backup", manual)...)
+	c.MustRun(append(at, "backup", "now")...)
+	c.Poll("the member has made its own backup", func() bool { return c.Shardy("backup", "verify", scheduled).Code == 0 })
+	for _, to := range []string{manual, scheduled} {
+		var report struct {
+			Height int `json:"chain_height"`
+		}
+		c.RunJSON(0, "backup", "verify", to).JSON(t, &report)
+		if report.Height == 0 {
+			t.Errorf("%s has no blocks", to)
+		}
+	}
+}

@@ -2,6 +2,8 @@ package single
 
 import (
 	"bytes"
+	"encoding/json"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/agent/pay"
 )
 
 // A ledgerSite is an orchestrator on a ledger whose genesis file it shares with others.
@@ -42,6 +45,14 @@ func (s ledgerSite) status() (status ledgerStatus) {
 	return status
 }
 
+func (s ledgerSite) terms() (terms pay.Terms) {
+	res, err := http.Get(s.URL() + pay.Path + "?worker=" + strings.Repeat("ab", 32))
+	s.Must(err)
+	defer res.Body.Close()
+	s.Must(json.NewDecoder(res.Body).Decode(&terms))
+	return terms
+}
+
 func (s ledgerSite) transfer() {
 	s.MustRun("ledger", "transfer", strings.Repeat("ab", 32), "1", "--key", s.Dir)
 }
@@ -55,6 +66,9 @@ func TestLedgerContinuesAfterItsQuorumIsLost(t *testing.T) {
 
 func continueLedger(t *testing.T, rules string) {
 	soaktest.SkipShort(t)
+	if rules == "1" {
+		soaktest.Only(t)
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	genesis, next := filepath.Join(dir, "genesis"), filepath.Join(dir, "next")
@@ -87,6 +101,15 @@ func continueLedger(t *testing.T, rules string) {
 	payer.Submit(primes, "unpaid", tasks[1:2], nil)
 	payer.AwaitVerified(tasks[1:2])
 	payer.Poll("the halt is reported", func() bool { return payer.status().Consensus.Stalled })
+	if out := payer.MustRun("ledger", "status").Out; !strings.Contains(out, "STALLED") || strings.Contains(out, "up to date") {
+		t.Errorf("the status of a halted ledger is %s", out)
+	}
+	if age := payer.Metrics(payer.Addr)["shardy_ledger_pending_age_seconds"]; age < 10 {
+		t.Errorf("the oldest pending transaction has the age %g s, want at least 20 heartbeats", age)
+	}
+	payer.Poll("the log and the workers' terms report the halt", func() bool {
+		return payer.terms().Stalled && strings.Contains(strings.Join(payer.Group.LastLines("orchestrator", 100), "\n"), "has stalled")
+	})
 	follower.Poll("both have the last block", func() bool { return follower.status().Block == payer.status().Block })
 	derive := func(from ledgerSite, to string) site.Result {
 		return from.Shardy("genesis", "continue", "--data-dir", from.Dir, "--chain", "lab-2", "--validator", payer.Dir, "--min-stake", "0", "-o", to)
@@ -151,6 +174,7 @@ func TestRestoredSoleValidatorContinuesItsFollowersChain(t *testing.T) {
 	s.transfer()
 	follower.Poll("the follower accepts the new blocks", func() bool { return follower.status().Block == s.status().Block })
 	s.Poll("the restored log is anchored", func() bool {
-		return strings.Contains(s.MustRun("ledger", "proof", "--anchor", s.Dir, "--genesis", genesis).Out, "restored from")
+		r := s.MustRun("ledger", "proof", "--anchor", s.Dir, "--genesis", genesis, "-o", filepath.Join(s.LogDir, "proof"))
+		return strings.Contains(r.Out, "restored from")
 	})
 }

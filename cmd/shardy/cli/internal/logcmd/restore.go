@@ -115,7 +115,7 @@ func printRestored(a *core.App, res backup.Restored) error {
 		next = "give each member a copy of " + res.ClusterFile + " as --cluster, and each other member an empty data directory"
 	}
 	if res.Chain != "" {
-		next += "; give this data directory's orchestrator --mesh, and the ledger's other orchestrators as --mesh-bootstrap"
+		next += "; for the ledger, add --mesh, and name its other orchestrators with --mesh-bootstrap"
 	}
 	if os.Geteuid() == 0 {
 		next += "; if the orchestrator's user does not own the data directory, run chown -R first"
