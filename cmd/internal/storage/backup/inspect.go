@@ -121,7 +121,10 @@ func Verify(ctx context.Context, at, passphrase string) (r Report, err error) {
 	if err := r.count(a.verifyEvents(ctx, c, latest, head, &r)); err != nil {
 		return r, err
 	}
-	if err := r.count(a.verifyChain(ctx, c.chain())); err != nil {
+	newest := c.chain() // A restore takes it even if an earlier release has made the latest backup.
+	r.Chain = newest.ID
+	r.ChainHeight = newest.Height
+	if err := r.count(a.verifyChain(ctx, newest)); err != nil {
 		return r, err
 	}
 	for m := range c.all {
