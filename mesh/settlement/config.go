@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/settle"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // Errors returned by this package.
@@ -39,6 +40,8 @@ type Config struct {
 	File   string // path of the state file
 	// LogCopied reports that Log is a copy of an earlier log, whose positions the file may hold.
 	LogCopied bool
+	// Streams reads the streams of Log. If it is nil, Acknowledge has no effect.
+	Streams logread.StreamReader
 
 	Prices settle.Schedule
 	// Ahead opens an escrow when a job is submitted, so that workers can see that it is funded.

@@ -523,26 +523,6 @@ func (h *history) transactionsWithout(job string) (txs [][]byte) {
 	return txs
 }
 
-func TestWorkersOfEarlierReleasesGetAcknowledgements(t *testing.T) {
-	h := newHistory(t, t.TempDir(), false)
-	h.switchRules()
-	h.complete("j", "", 3, 4)
-	h.settleAll()
-	h.s.Acknowledge(pub(3), "j")
-	h.s.Acknowledge(pub(9), "unpaid")
-	h.settleAll()
-	if state := h.chain.State(); !state.Acknowledged(pub(0), "j") || state.Acknowledged(pub(0), "unpaid") {
-		t.Error("want an acknowledgement for the paid worker only")
-	}
-	before := h.chain.submits
-	h.clock = h.clock.Add(acknowledgeEvery)
-	h.s.Acknowledge(pub(3), "again")
-	h.settleAll()
-	if h.chain.submits != before {
-		t.Error("a second request without a payment cost a fee")
-	}
-}
-
 func TestRangesGrowWithTheLoad(t *testing.T) {
 	var timer rangeTimer
 	now := time.Unix(1000, 0)

@@ -31,6 +31,7 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		Key:          l.storage.key,
 		Ledger:       settlement.On(l.node.Chain(), l.node),
 		Log:          l.storage.sinceBeginning(l.storage.log),
+		Streams:      l.storage.history(),
 		File:         l.meshDir("settlement"),
 		Prices:       c.Prices,
 		Ahead:        c.Ahead,

@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"cmp"
+	"context"
 	"crypto/ed25519"
 	"encoding/hex"
 	"encoding/json"
@@ -66,7 +67,7 @@ func (s *termsServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf(usage, pay.MaxJobs), http.StatusBadRequest)
 		return
 	}
-	terms, err := s.lookUp(pay.Query{Operator: s.ledger.node.Key(), Worker: worker, Jobs: values["job"]}, version, values.Has("ranges"))
+	terms, err := s.lookUp(r.Context(), pay.Query{Operator: s.ledger.node.Key(), Worker: worker, Jobs: values["job"]}, version, values.Has("ranges"))
 	if err != nil {
 		http.Error(w, "the terms are temporarily unavailable; try again later", http.StatusServiceUnavailable)
 		return
@@ -77,7 +78,7 @@ func (s *termsServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // lookUp returns the terms, with proofs if the caller knows a version of the validator set.
-func (s *termsServer) lookUp(q pay.Query, version uint64, knowsRanges bool) (t pay.Terms, err error) {
+func (s *termsServer) lookUp(ctx context.Context, q pay.Query, version uint64, knowsRanges bool) (t pay.Terms, err error) {
 	select {
 	case s.lookups <- struct{}{}:
 		defer func() { <-s.lookups }()
@@ -99,7 +100,8 @@ func (s *termsServer) lookUp(q pay.Query, version uint64, knowsRanges bool) (t p
 		// its results.
 		t.Ledger.JobSettled = t.Ledger.JobSettled || t.Ledger.FromOperator > 0
 		if version > 0 {
-			s.ledger.settlement.Acknowledge(q.Worker, q.Jobs[0])
+			// This reads the log, so it must follow the proofs, which fail if a block is committed meanwhile.
+			defer s.ledger.settlement.Acknowledge(ctx, q.Worker, q.Jobs)
 		}
 	}
 	if version > 0 {
