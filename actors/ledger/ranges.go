@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,14 +18,18 @@ const (
 	MarkBytes            = 16       // size of LogMark.verdict
 	FingerprintBytes     = 4        // size of an element of the lists in a RangeEnd
 	MaxFingerprintsBytes = 16 << 10 // size of one such list
+	MaxDroppedBytes      = 1 << 10  // size of RangeEnd.dropped_results
+	MaxForks             = 64       // length of RangeEnd.forks
+	maxAbandonedBytes    = 48 << 10 // size of Cursor.abandoned, which holds at least one end
 )
 
 const wrongVersion = ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION
 
 var (
-	errRangeEnd = fmt.Errorf("the end of a range must have a mark of %d bytes, and lists of at most %d bytes", MarkBytes, MaxFingerprintsBytes)
-	errPayees   = errors.New("the payees must have ascending keys, and an amount of at least 1 for each result")
-	errPart     = errors.New("a part of a range must have a payee, unless it is the last")
+	errRangeEnd = fmt.Errorf("the end of a range must have marks of %d bytes, at most %d forks, and lists of at most %d bytes",
+		MarkBytes, MaxForks, MaxFingerprintsBytes)
+	errPayees = errors.New("the payees must have ascending keys, and an amount of at least 1 for each result")
+	errPart   = errors.New("a part of a range must have a payee, unless it is the last")
 )
 
 // Cursor returns the record of how far an orchestrator has paid for its log, or nil if it has settled
@@ -63,7 +68,7 @@ func PartID(r *ledgerv1.RangeSettlement) Hash { return sha256.Sum256(encode(r)) 
 
 // checkRangeShape validates the structure of a range settlement.
 func checkRangeShape(r *ledgerv1.RangeSettlement) error {
-	if r.GetEnd() != nil && !validRangeEnd(r.End) {
+	if r.GetEnd() != nil && !ValidRangeEnd(r.End) {
 		return errRangeEnd
 	}
 	previous := r.GetAfterWorker()
@@ -76,9 +81,13 @@ func checkRangeShape(r *ledgerv1.RangeSettlement) error {
 	return firstError(checkDigest(r.GetRoot()), errIf(len(r.GetPayees()) == 0 && !r.GetLast(), errPart))
 }
 
-func validRangeEnd(e *ledgerv1.RangeEnd) bool {
-	validList := func(list []byte) bool { return len(list) <= MaxFingerprintsBytes && len(list)%FingerprintBytes == 0 }
-	return len(e.GetMark().GetVerdict()) == MarkBytes && validList(e.OpenResults) && validList(e.HeldPipelines)
+// ValidRangeEnd reports whether the end of a range is well formed.
+func ValidRangeEnd(e *ledgerv1.RangeEnd) bool {
+	validList := func(list []byte, limit int) bool { return len(list) <= limit && len(list)%FingerprintBytes == 0 }
+	badFork := func(f *ledgerv1.Fork) bool { return len(f.GetMark().GetVerdict()) != MarkBytes }
+	return len(e.GetMark().GetVerdict()) == MarkBytes && len(e.Forks) <= MaxForks && !slices.ContainsFunc(e.Forks, badFork) &&
+		validList(e.OpenResults, MaxFingerprintsBytes) && validList(e.HeldPipelines, MaxFingerprintsBytes) &&
+		validList(e.DroppedResults, MaxDroppedBytes)
 }
 
 func checkAcknowledgementShape(a *ledgerv1.Acknowledgement) (err error) {
@@ -134,7 +143,7 @@ func checkContinues(c *ledgerv1.Cursor, r *ledgerv1.RangeSettlement) *refusal {
 		return refuse(wrongVersion, "the range does not start where the previous one ends")
 	case (r.End == nil) != (c.Partial != nil) || !bytes.Equal(r.AfterWorker, c.LastWorker):
 		return refuse(wrongVersion, "the part does not cover the next workers of the range")
-	case r.End != nil && paid != nil && (r.End.Mark.TimeUs < paid.TimeUs || proto.Equal(r.End.Mark, paid)):
+	case r.End != nil && proto.Equal(r.End.Mark, paid):
 		return refuse(outOfRange, "the range does not end after its start")
 	}
 	return nil
@@ -147,15 +156,30 @@ func advance(c *ledgerv1.Cursor, sender []byte, r *ledgerv1.RangeSettlement, hei
 		end = r.End
 	}
 	id := PartID(r)
-	next := &ledgerv1.Cursor{Orchestrator: sender, Sequence: r.Sequence, Height: height, Part: id[:]}
+	next := &ledgerv1.Cursor{Orchestrator: sender, Sequence: r.Sequence, Height: height, Part: id[:], Abandoned: c.Abandoned, Forgotten: c.Forgotten}
 	if r.Last {
 		next.Paid = end
+		abandon(next, c.Paid)
 		return next
 	}
 	next.Paid = c.Paid
 	next.Partial = end
 	next.LastWorker = r.Payees[len(r.Payees)-1].Worker
 	return next
+}
+
+// abandon keeps the previous end if c has moved to another branch of the log. The sender needs it when
+// it reads its log again, or returns to that branch.
+func abandon(c *ledgerv1.Cursor, previous *ledgerv1.RangeEnd) {
+	if previous == nil || previous.RestoredUs == c.Paid.RestoredUs {
+		return
+	}
+	superseded := func(e *ledgerv1.RangeEnd) bool { return e.RestoredUs == c.Paid.RestoredUs }
+	c.Abandoned = append(slices.DeleteFunc(c.Abandoned, superseded), previous)
+	for proto.Size(&ledgerv1.Cursor{Abandoned: c.Abandoned}) > maxAbandonedBytes {
+		c.Abandoned = c.Abandoned[1:]
+		c.Forgotten = true
+	}
 }
 
 // acknowledgement is the state entry of an acknowledged job. Earlier releases read it as a settlement

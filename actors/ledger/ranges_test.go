@@ -73,10 +73,10 @@ func TestRangeMustContinueCursor(t *testing.T) {
 		"wrong link":        func(r *ledgerv1.RangeSettlement) { r.PreviousHeight++ },
 		"overlapping start": func(r *ledgerv1.RangeSettlement) { r.Start = nil },
 		"same end":          func(r *ledgerv1.RangeSettlement) { r.End = first.End },
-		"earlier end":       func(r *ledgerv1.RangeSettlement) { r.End.Mark.TimeUs = 1 },
-		"continuation":      func(r *ledgerv1.RangeSettlement) { r.End = nil },
-		"too expensive":     func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 8_000_000 },
-		"overflowing":       func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 1<<64 - 1 },
+
+		"continuation":  func(r *ledgerv1.RangeSettlement) { r.End = nil },
+		"too expensive": func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 8_000_000 },
+		"overflowing":   func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 1<<64 - 1 },
 	} {
 		r := w.part(val0, true, payee(worker0, 10, 1))
 		change(r)
@@ -186,5 +186,40 @@ func TestAcknowledgementIsBoundedAndPaysNothing(t *testing.T) {
 	w.must(val0, settleRange(w.part(val0, true, payee(worker0, 10, 1))), acknowledge(worker0, "b"))
 	if w.State.Settled(pub(val0), "c") == nil || w.State.Settled(pub(val0), "b") != nil {
 		t.Error("an acknowledgement was taken for a settlement")
+	}
+}
+
+func TestCursorKeepsLastEndOfEachBranch(t *testing.T) {
+	w := newLatestWorld(t, shortParams())
+	settleIn := func(branch int64, listBytes int) (abandoned []int64) {
+		r := w.part(val0, true, payee(worker0, 10, 1))
+		r.End.RestoredUs = branch
+		r.End.OpenResults = make([]byte, listBytes)
+		w.must(val0, settleRange(r))
+		for _, end := range w.State.Cursor(pub(val0)).Abandoned {
+			abandoned = append(abandoned, end.RestoredUs)
+		}
+		return abandoned
+	}
+	for _, step := range []struct {
+		branch    int64
+		listBytes int
+		abandoned []int64
+		forgotten bool
+	}{
+		{branch: 0},
+		{branch: 0},
+		{branch: 7, abandoned: []int64{0}},
+		{branch: 0, listBytes: MaxFingerprintsBytes, abandoned: []int64{7}},
+		{branch: 8, listBytes: MaxFingerprintsBytes, abandoned: []int64{7, 0}},
+		{branch: 9, listBytes: MaxFingerprintsBytes, abandoned: []int64{7, 0, 8}},
+		{branch: 5, abandoned: []int64{8, 9}, forgotten: true},
+	} {
+		if got := settleIn(step.branch, step.listBytes); !slices.Equal(got, step.abandoned) {
+			t.Fatalf("in branch %d, the cursor keeps the ends of %v, want %v", step.branch, got, step.abandoned)
+		}
+		if got := w.State.Cursor(pub(val0)).Forgotten; got != step.forgotten {
+			t.Fatalf("in branch %d, forgotten is %t", step.branch, got)
+		}
 	}
 }

@@ -47,7 +47,7 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	}
 	if id, ok := strings.CutPrefix(stream, actors.AssignmentType+"-"); ok {
 		if job, slot, err := actors.ParseSlotID(id); err == nil && s.jobs[job] != nil {
-			applySlotFact(s.jobs[job], slot, fact)
+			s.applySlotFact(s.jobs[job], slot, fact)
 		}
 	}
 }
@@ -62,9 +62,11 @@ func (s *Settler) advance(at events.Position, stream string, fact events.Fact) b
 	if uint64(at) <= s.state.Position {
 		return false
 	}
-	s.endReplay(uint64(at) - 1)
+	s.advanceReplay(uint64(at) - 1)
 	s.state.Position = uint64(at)
-	s.noteProgress(stream, fact)
+	if s.KnowsProgress() {
+		noteProgress(s.state.Progress, stream, fact)
+	}
 	return true
 }
 
@@ -72,7 +74,7 @@ func (s *Settler) advance(at events.Position, stream string, fact events.Fact) b
 // to pass over records of other types than [Types].
 func (s *Settler) Skip(to events.Position) {
 	s.state.Position = max(s.state.Position, uint64(to))
-	s.endReplay(s.state.Position)
+	s.advanceReplay(s.state.Position)
 }
 
 // Relocate sets the position to that of the last applied fact in a copy of the log.
@@ -101,12 +103,14 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 		delete(s.jobs, id)
 		s.onVerdict(j, f)
 	case *eventv1.JobDeadLettered:
+		s.noteDropped(j)
 		j.Dead = true
 		s.requestRefund(j, f.Reason)
 	case *eventv1.JobRequeued:
 		j.Round, j.FirstSlot, j.Slots = f.Round, f.FirstSlot, nil
 		j.Dead = false
 	case *eventv1.JobDiscarded, *eventv1.JobCancelled:
+		s.noteDropped(j)
 		delete(s.jobs, id)
 		s.requestRefund(j, noVerdict)
 	}
@@ -168,7 +172,7 @@ func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterRe
 // applySlotFact records a slot's worker and token when it is dispatched, and its result and
 // attestation (the worker's signature) when they are returned. The ledger needs all of them to
 // verify that signature.
-func applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
+func (s *Settler) applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
 		if len(f.Worker) == ed25519.PublicKeySize {
@@ -181,6 +185,8 @@ func applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 		}
 		r := slot.Result
 		r.Status, r.Fuel, r.Output, r.Attestation = f.Status, f.Fuel, f.Output.Sha256, f.Attestation
+		s.state.Results++
+		slot.Arrival = s.state.Results
 	}
 }
 

@@ -83,7 +83,7 @@ func (s *Settler) pay(pay, slash *ledgerv1.Deed) {
 		if !s.settled(pay.Job) {
 			return // The ledger would refuse the slash.
 		}
-	case s.canAddVerdict() && !escrowed && slash == nil && !s.settled(pay.Job):
+	case s.PaysRanges() && !escrowed && slash == nil && !s.settled(pay.Job) && !s.mayBeEscrowed(pay):
 		s.addVerdict(pay)
 	default:
 		// A worker may hold a receipt for a result that a restore has lost. Earlier releases do not
@@ -96,6 +96,12 @@ func (s *Settler) pay(pay, slash *ledgerv1.Deed) {
 	if slash != nil {
 		s.scheduleSlash(slash)
 	}
+}
+
+// mayBeEscrowed reports whether another state may have an escrow and a payment for the job in flight.
+// Only a settlement of the job alone excludes that payment.
+func (s *Settler) mayBeEscrowed(pay *ledgerv1.Deed) bool {
+	return s.config.Ahead && !pay.Released && !pay.PartlyPaid
 }
 
 // payable reports whether the ledger accepts the basis of a decision that has agreeing results.
@@ -313,6 +319,13 @@ func (s *Settler) AnchorAfter(predecessor string, checkpoint []byte) {
 	}
 }
 
+// Ping queues a transfer from the sender to itself, unless another operation will cause a block.
+func (s *Settler) Ping() {
+	if len(s.state.Queue) == 0 && len(s.state.Sent) == 0 && s.state.Checkpoint == nil {
+		s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_PING})
+	}
+}
+
 // actions returns the ledger actions that carry out an operation.
 func (s *Settler) actions(d *ledgerv1.Deed) []*ledgerv1.Action {
 	lock := &ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: d.Escrow}}}
@@ -324,6 +337,8 @@ func (s *Settler) actions(d *ledgerv1.Deed) []*ledgerv1.Action {
 		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_RangeSettlement{RangeSettlement: d.Part}}}
 	case ledgerv1.DeedKind_DEED_KIND_ACKNOWLEDGE:
 		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_Acknowledgement{Acknowledgement: d.Acknowledgement}}}
+	case ledgerv1.DeedKind_DEED_KIND_PING:
+		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: s.config.Sender, Amount: 1}}}}
 	case ledgerv1.DeedKind_DEED_KIND_TRANSFER:
 		return transferActions(d)
 	case ledgerv1.DeedKind_DEED_KIND_PAY:

@@ -37,9 +37,9 @@ const (
 // MaxAcknowledged is the number of jobs that Acknowledge accepts at once. They fit into a transaction.
 const MaxAcknowledged = 350
 
-// StartRanges makes the Settler pay for ranges, which the ledger's rules MUST allow. If the ledger has
-// a cursor for the sender, the Settler MUST be new, and found MUST have read the whole log. Otherwise
-// found is nil.
+// StartRanges makes the Settler pay for ranges. The ledger's rules MUST allow that, and KnowsProgress MUST
+// be true. If the ledger has a cursor for the sender, the Settler MUST be new, and found MUST have read
+// the whole log. Otherwise found is nil.
 func (s *Settler) StartRanges(found *Locator) {
 	s.state.Ranges = &ledgerv1.Ranges{Open: new(ledgerv1.PendingRange)}
 	if found != nil {
@@ -50,10 +50,6 @@ func (s *Settler) StartRanges(found *Locator) {
 
 // PaysRanges reports whether StartRanges has been called.
 func (s *Settler) PaysRanges() bool { return s.state.Ranges != nil }
-
-// canAddVerdict reports whether a payment can be part of a range. The end of a range refers to a
-// verdict, and a state that an earlier release has saved knows none.
-func (s *Settler) canAddVerdict() bool { return s.PaysRanges() && s.state.Progress != nil }
 
 // addVerdict adds a payment to the open range.
 func (s *Settler) addVerdict(pay *ledgerv1.Deed) {
@@ -75,6 +71,7 @@ func (s *Settler) addVerdict(pay *ledgerv1.Deed) {
 	}
 	open.Verdicts = append(open.Verdicts, v)
 	open.Jobs++
+	s.closeFence()
 }
 
 // removeVerdict removes a job from the open range, unless its verdict is already in a page.
@@ -84,14 +81,19 @@ func (s *Settler) removeVerdict(job string) {
 	if i < 0 {
 		return
 	}
-	for _, worker := range open.Verdicts[i].Workers {
-		p := s.payees[string(worker)]
-		p.Results--
-		p.Amount = max(p.Amount-min(p.Amount, open.Verdicts[i].Price), p.Results)
-	}
+	s.deduct(open.Verdicts[i])
 	open.Verdicts = slices.Delete(open.Verdicts, i, i+1)
 	open.Jobs--
 	s.state.Unpaid++
+}
+
+// deduct removes a verdict's amounts from the payees of the open range.
+func (s *Settler) deduct(v *ledgerv1.Verdict) {
+	for _, worker := range v.Workers {
+		p := s.payees[string(worker)]
+		p.Results--
+		p.Amount = max(p.Amount-min(p.Amount, v.Price), p.Results)
+	}
 }
 
 // RangeStatus describes the ranges that are not paid yet.
@@ -114,7 +116,7 @@ func (s *Settler) Ranges() RangeStatus {
 		Closed:   r.Closed.GetJobs(),
 		Closable: s.closable(),
 		Large:    len(r.Open.Pages) >= largePages,
-		Full:     r.Replay == nil && (len(r.Open.Pages) >= maxOpenPages || len(r.Open.Payees) >= maxOpenPayees),
+		Full:     r.Replay == nil && (len(r.Open.Pages) >= maxOpenPages || len(r.Open.Payees) >= maxOpenPayees || s.fenceFull()),
 		Sealable: s.partDue(),
 	}
 }
@@ -124,7 +126,7 @@ func (s *Settler) Ranges() RangeStatus {
 func (s *Settler) closable() bool {
 	r := s.state.Ranges
 	return r != nil && r.Open.Jobs > 0 && r.Closed == nil && r.Replay == nil && !s.Releasing() &&
-		!proto.Equal(s.mark(), r.Cursor.GetPaid().GetMark())
+		keyOf(markOf(s.state.Progress)) != keyOf(r.Cursor.GetPaid().GetMark())
 }
 
 // CloseRange ends the open range at the current position, if RangeStatus.Closable is true.
@@ -167,6 +169,9 @@ func (s *Settler) StoreVerdicts(write func(name [32]byte, content []byte) error)
 		}
 		closed.Root = root[:]
 	}
+	if s.fenced() {
+		return nil
+	}
 	return storePages(r.Open, pageVerdicts, write)
 }
 
@@ -195,7 +200,7 @@ func (s *Settler) partDue() bool {
 		return false
 	}
 	return s.findPending(func(d *ledgerv1.Deed) bool {
-		stuck := d.Escrow == 0 && d.Tries >= stuckTries
+		stuck := d.Escrow == 0 && d.Tries >= stuckTries && s.escrowed(d.Job)
 		return d.BeforeRange && !stuck || d.Part.GetSequence() > r.Cursor.GetSequence()
 	}) == nil
 }
@@ -248,6 +253,9 @@ func (s *Settler) Observe(cursor *ledgerv1.Cursor) bool {
 	id := ledger.PartID(part)
 	if !bytes.Equal(cursor.Part, id[:]) {
 		return false
+	}
+	if s.fenced() {
+		s.removeSettled()
 	}
 	r.Cursor = cursor
 	r.Closed.Payees = r.Closed.Payees[len(part.Payees):]

@@ -21,7 +21,7 @@ func paymentsDue(p *ledgerv1.HeldPipeline) bool { return p.Ended && holdsPayment
 
 // Releasable reports whether Release has work to do.
 func (s *Settler) Releasable() bool {
-	return slices.ContainsFunc(s.state.Pipelines, paymentsDue) && s.queuedReleased() < maxReleased
+	return slices.ContainsFunc(s.state.Pipelines, paymentsDue) && s.queuedReleased() < maxReleased && !s.fenceFull()
 }
 
 // Releasing reports whether payments have to be released before the next fact. A cursor says that all
@@ -44,7 +44,8 @@ func (s *Settler) queuedReleased() (n int) {
 // take turns if the queue has no capacity for all. The function read returns a page that Spill wrote.
 //
 // Release returns the names of the pages that it has used up. The caller MUST keep them until it has
-// stored a later result of Encode. An error concerns one pipeline and does not affect the others.
+// stored a later result of Encode. An error concerns one pipeline. With ranges it keeps Releasing true,
+// so the caller SHOULD replace the Settler if the page is lost.
 func (s *Settler) Release(read func(name [32]byte) ([]byte, error)) (used [][32]byte, failure error) {
 	corrected := map[string]bool{}
 	for _, job := range s.state.Corrected {
@@ -71,7 +72,7 @@ func (s *Settler) Release(read func(name [32]byte) ([]byte, error)) (used [][32]
 	}
 	s.state.Pipelines = append(waiting, served...)
 	s.forgetPipelines()
-	s.endReplay(s.state.Position)
+	s.advanceReplay(s.state.Position)
 	return used, failure
 }
 

@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
@@ -18,68 +17,101 @@ import (
 // This file handles a log that was restored from a backup, and so has lost its end. Each result is paid
 // once: one that the backup has is not paid again, and one that is computed again is a new result.
 
-// fingerprints is a list in a RangeEnd.
-type fingerprints []byte
+// fingerprint identifies a result or a run of a pipeline. A collision can cause a second payment for one
+// of them after a restore.
+type fingerprint [ledger.FingerprintBytes]byte
 
-// fingerprint identifies a result or a run of a pipeline. A collision can only cause a second payment
-// for one of them after a restore.
-func fingerprint(name string, a, b uint64) uint32 {
+func newFingerprint(name string, a, b uint64) fingerprint {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(name), a), b))
-	return binary.BigEndian.Uint32(sum[:])
+	return fingerprint(sum[:])
 }
 
-func resultFingerprint(job string, r *ledgerv1.Result) uint32 {
-	return fingerprint(job, uint64(r.Slot), r.Token)
+func resultFingerprint(job string, r *ledgerv1.Result) fingerprint {
+	return newFingerprint(job+string(r.Worker), uint64(r.Slot), r.Token)
 }
 
 // runFingerprint identifies the payments that a pipeline holds after some resumptions.
-func runFingerprint(p *ledgerv1.HeldPipeline, resumptions uint32) uint32 {
-	if p.PaidBeforeRestore {
-		return fingerprint(p.Id, uint64(resumptions), 1)
-	}
-	return fingerprint(p.Id, uint64(resumptions), 0)
+func runFingerprint(pipeline string, resumptions uint32) fingerprint {
+	return newFingerprint(pipeline, uint64(resumptions), 0)
 }
 
-// listOf encodes fingerprints. It returns nil if they are too many.
-func listOf(all []uint32) fingerprints {
-	if len(all)*ledger.FingerprintBytes > ledger.MaxFingerprintsBytes {
-		return nil
+// setOf decodes lists of a RangeEnd.
+func setOf(lists ...[]byte) map[fingerprint]bool {
+	set := map[fingerprint]bool{}
+	for f := range slices.Chunk(slices.Concat(lists...), ledger.FingerprintBytes) {
+		set[fingerprint(f)] = true
 	}
-	slices.Sort(all)
-	list := fingerprints{}
-	for _, f := range all {
-		list = binary.BigEndian.AppendUint32(list, f)
-	}
-	return list
+	return set
 }
 
-// mayHave reports whether the list has f, or is absent.
-func (list fingerprints) mayHave(f uint32) bool {
-	_, found := sort.Find(len(list)/ledger.FingerprintBytes, func(i int) int {
-		return cmp.Compare(f, binary.BigEndian.Uint32(list[i*ledger.FingerprintBytes:]))
+// openResult is a result that awaits a verdict.
+type openResult struct {
+	job  *ledgerv1.PendingJob
+	slot *ledgerv1.PendingSlot
+}
+
+func (r openResult) fingerprint() fingerprint { return resultFingerprint(r.job.Id, r.slot.Result) }
+
+// openResults returns the results that await a verdict, oldest first.
+func (s *Settler) openResults() (all []openResult) {
+	for _, j := range s.jobs {
+		for _, slot := range j.Slots {
+			if !j.Dead && len(slot.Result.Attestation) > 0 {
+				all = append(all, openResult{job: j, slot: slot})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b openResult) int {
+		return cmp.Or(cmp.Compare(a.slot.Arrival, b.slot.Arrival), cmp.Compare(a.job.Id, b.job.Id), bySlot(a.slot, b.slot.Result.Slot))
 	})
-	return found || list == nil
+	return all
+}
+
+// noteDropped remembers the results of a job that ends without a verdict. A restore may reopen the job,
+// and they would then look as if they had been paid.
+func (s *Settler) noteDropped(j *ledgerv1.PendingJob) {
+	list := s.state.DroppedResults
+	for _, slot := range j.Slots {
+		if !j.Dead && len(slot.Result.Attestation) > 0 && !slot.Paid {
+			f := resultFingerprint(j.Id, slot.Result)
+			list = append(list, f[:]...)
+		}
+	}
+	s.state.DroppedResults = list[max(len(list)-ledger.MaxDroppedBytes, 0):]
 }
 
 // rangeEnd describes the current position as the end of a range.
 func (s *Settler) rangeEnd() *ledgerv1.RangeEnd {
-	var results, runs []uint32
+	p := s.state.Progress
+	end := &ledgerv1.RangeEnd{
+		Mark: markOf(p), RestoredUs: p.GetRestoredUs(), Forks: slices.Clone(p.GetForks()),
+		HeldPipelines: []byte{}, DroppedResults: slices.Clone(s.state.DroppedResults),
+	}
 	for _, p := range s.state.Pipelines {
 		if !p.Ended {
-			runs = append(runs, runFingerprint(p, p.Resumptions))
+			f := runFingerprint(p.Id, p.Resumptions)
+			end.HeldPipelines = append(end.HeldPipelines, f[:]...)
 		}
 	}
-	for _, j := range s.jobs { // listOf sorts the results.
-		if j.Dead || s.running(j.Pipeline) != nil {
+	if len(end.HeldPipelines) > ledger.MaxFingerprintsBytes {
+		end.HeldPipelines = nil
+	}
+	// A backup is older than the last range, so it is the oldest results that a restore asks about.
+	for _, r := range s.openResults() {
+		if r.slot.Paid || s.running(r.job.Pipeline) != nil {
 			continue
 		}
-		for _, slot := range j.Slots {
-			if len(slot.Result.Attestation) > 0 && !slot.Paid {
-				results = append(results, resultFingerprint(j.Id, slot.Result))
+		if len(end.OpenResults) == ledger.MaxFingerprintsBytes {
+			end.MoreResults = true
+			if r.slot.Arrival == 0 { // The order of the listed results is unknown.
+				end.OpenResults = nil
 			}
+			break
 		}
+		f := r.fingerprint()
+		end.OpenResults = append(end.OpenResults, f[:]...)
 	}
-	return &ledgerv1.RangeEnd{Mark: s.mark(), OpenResults: listOf(results), HeldPipelines: listOf(runs), RestoredUs: s.state.RestoredUs}
+	return end
 }
 
 // running returns a pipeline that holds its payments, or nil if it has ended.
@@ -97,37 +129,77 @@ func (s *Settler) onRestored(f *eventv1.DeploymentRestored) {
 	for _, j := range s.jobs {
 		j.Interrupted = true
 	}
-	if r := s.state.Ranges; r.GetReplay() != nil {
-		s.dropPaidWork(cmp.Or(r.Cursor.Partial, r.Cursor.Paid))
-	}
 }
 
-// dropPaidWork marks the open work that was paid in a lost part of the log. The range that ends with
-// end has passed the current position, so it has paid all such work that it does not list.
+// dropPaidWork marks the open work that another branch of the log has paid for. That branch leaves this
+// log at the current position, and has paid for all such work that its last end does not list. Work
+// that the end, which may be nil, says nothing about is paid, perhaps for the second time, and counted.
 func (s *Settler) dropPaidWork(end *ledgerv1.RangeEnd) {
-	results, runs := fingerprints(end.GetOpenResults()), fingerprints(end.GetHeldPipelines())
-	unpaid := func(p *ledgerv1.HeldPipeline) bool {
+	runs, runsKnown := setOf(end.GetHeldPipelines()), end.GetHeldPipelines() != nil
+	stillHeld := func(p *ledgerv1.HeldPipeline) bool {
 		// A state that an earlier release has saved lacks the number of resumptions.
-		return p != nil && (runs.mayHave(runFingerprint(p, p.Resumptions)) || runs.mayHave(runFingerprint(p, 0)))
+		return p != nil && (runs[runFingerprint(p.Id, p.Resumptions)] || runs[runFingerprint(p.Id, 0)])
 	}
-	for _, j := range s.jobs {
-		if j.Escrowed || unpaid(s.running(j.Pipeline)) {
-			continue
-		}
-		for _, slot := range j.Slots {
-			if len(slot.Result.Attestation) > 0 && !results.mayHave(resultFingerprint(j.Id, slot.Result)) {
-				slot.Paid = true
-			}
+	open := s.openResults()
+	unpaid, known := setOf(end.GetOpenResults(), end.GetDroppedResults()), s.knownResults(end, open)
+	for i, r := range open {
+		p := s.running(r.job.Pipeline)
+		switch {
+		case r.slot.Paid, r.job.Escrowed, stillHeld(p), unpaid[r.fingerprint()]:
+		case i < known && (p == nil || runsKnown):
+			r.slot.Paid = true
+		default:
+			s.state.Uncertain++
 		}
 	}
 	for _, p := range s.state.Pipelines {
-		if p.Ended || unpaid(p) {
-			continue
+		held := uint64(len(p.Pages)*pagePayments + len(p.Payments))
+		switch {
+		case p.Ended, stillHeld(p):
+		case runsKnown:
+			s.state.Paid += held
+			p.Pages = nil
+			p.Payments = nil
+		default:
+			s.state.Uncertain += held
 		}
-		s.state.Paid += uint64(len(p.Pages)*pagePayments + len(p.Payments))
-		p.Pages = nil
-		p.Payments = nil
-		p.PaidBeforeRestore = true
+	}
+}
+
+// knownResults returns the number of the oldest open results that end lists if they are unpaid.
+func (s *Settler) knownResults(end *ledgerv1.RangeEnd, open []openResult) int {
+	listed, dropped := end.GetOpenResults(), end.GetDroppedResults()
+	switch {
+	case end == nil, end.MoreResults && len(listed) == 0:
+		return 0
+	case len(dropped) == ledger.MaxDroppedBytes && !setOf(s.state.DroppedResults)[fingerprint(dropped)]:
+		return 0 // The list begins after the current position.
+	case !end.MoreResults:
+		return len(open)
+	}
+	// The last listed result is open here as well, unless it arrived later than all that are.
+	last := fingerprint(listed[len(listed)-ledger.FingerprintBytes:])
+	if i := slices.IndexFunc(open, func(r openResult) bool { return r.fingerprint() == last }); i >= 0 {
+		return i + 1
+	}
+	return len(open)
+}
+
+// Uncertain returns the number of results and jobs that count as unpaid although they may have been paid.
+func (s *Settler) Uncertain() uint64 { return s.state.Uncertain }
+
+// HasPaidRange reports whether the cursor has passed a record of the log. It then shows what has been
+// paid, however long ago, except for the jobs after it that were settled alone.
+func (s *Settler) HasPaidRange() bool {
+	paid := s.state.Ranges.GetCursor().GetPaid()
+	return paid != nil && keyOf(paid.Mark) != keyOf(markOf(nil))
+}
+
+// NoteForgotten counts the last verdict as uncertain, unless the cursor has passed it. The caller has
+// found it to be so old that the ledger would have forgotten a settlement of that job alone.
+func (s *Settler) NoteForgotten() {
+	if !s.covered() {
+		s.state.Uncertain++
 	}
 }
 
@@ -156,13 +228,23 @@ func (s *Settler) interrupted(pipeline string) bool {
 	return s.state.RestoredUs != 0 && pipeline != "" && !later
 }
 
-// payRecomputed pays the new results of a job that the ledger had settled alone before a restore, and
-// reports whether there were any. The ledger refuses a second settlement of that job.
-func (s *Settler) payRecomputed(pay *ledgerv1.Deed) bool {
-	if offer.RestoredUs(pay.Decision) == 0 || s.config.Settlement == nil {
-		return false
+// settlementAcrossRestore returns the decision with which the ledger has settled a job alone, if that
+// may be for results in another branch of the log. The verdict at hand is in the branch restoredUs.
+func (s *Settler) settlementAcrossRestore(job string, restoredUs int64) *ledgerv1.Decision {
+	if s.config.Settlement == nil || restoredUs == 0 && !s.PaysRanges() {
+		return nil
 	}
-	earlier := s.config.Settlement(pay.Job)
+	earlier := s.config.Settlement(job)
+	if earlier == nil || restoredUs == 0 && offer.RestoredUs(earlier) == 0 {
+		return nil
+	}
+	return earlier
+}
+
+// payRecomputed pays the new results of a job that the ledger has settled alone in another branch of
+// the log, and reports whether there were any. The ledger refuses a second settlement of that job.
+func (s *Settler) payRecomputed(pay *ledgerv1.Deed) bool {
+	earlier := s.settlementAcrossRestore(pay.Job, offer.RestoredUs(pay.Decision))
 	if earlier == nil {
 		return false
 	}
@@ -179,7 +261,7 @@ func (s *Settler) payRecomputed(pay *ledgerv1.Deed) bool {
 	switch {
 	case s.covered() || s.escrowed(transferLock(pay)):
 		s.state.Paid++
-	case s.canAddVerdict():
+	case s.PaysRanges():
 		s.addVerdict(pay)
 	default:
 		pay.Kind = ledgerv1.DeedKind_DEED_KIND_TRANSFER

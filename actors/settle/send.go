@@ -68,11 +68,15 @@ func (s *Settler) validUntil() uint64 {
 // nextBatch removes from the queue as many ready operations as fit into one transaction.
 //
 // The payment of a job states the cursor's sequence number, so it must not follow a part of a range
-// before that part is known to be executed.
+// before that part is known to be executed. A part that waits for funds is an exception, because
+// the surplus of the jobs' escrows may be the only source of those funds. For the same reason, a part
+// has a transaction of its own.
 func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	var paid []*ledgerv1.Deed
-	isPart := func(d *ledgerv1.Deed) bool { return d.Part != nil }
+	isPart := func(d *ledgerv1.Deed) bool {
+		return d.Part != nil && (s.config.Affordable == nil || s.config.Affordable(d.Part))
+	}
 	afterPart := slices.ContainsFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool { return slices.ContainsFunc(t.Deeds, isPart) })
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if full || d.NotBefore > s.state.Height {
@@ -90,11 +94,12 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 		for _, a := range more {
 			n += proto.Size(a) + 8
 		}
-		if full = len(acts)+len(more) > ledger.MaxActions || size+n > maxActionBytes && len(acts) > 0; full {
+		full = len(acts)+len(more) > ledger.MaxActions || len(acts) > 0 && (size+n > maxActionBytes || d.Part != nil)
+		if full {
 			return false
 		}
 		size += n
-		afterPart = afterPart || isPart(d)
+		full = d.Part != nil
 		ops, acts = append(ops, d), append(acts, more...)
 		return true
 	})

@@ -18,6 +18,7 @@
 //   - Pass every block to Committed in order.
 //   - After a restart, call Decode, resume the log after Position, and resubmit the transactions
 //     that Sent returns.
+//   - Call Fence if the log has facts after Position when the Settler is created or decoded.
 //   - Give a new Settler the chain's height with Committed(height, nil) before the first Seal.
 //
 // A checkpoint older than the chain's evidence_blocks must not be used, because the ledger has by
@@ -105,6 +106,9 @@ type Config struct {
 	Settlement func(job string) *ledgerv1.Decision
 	// Escrowed, if set, reports whether the ledger has an escrow of this sender for a job.
 	Escrowed func(job string) bool
+	// Affordable, if set, reports whether the sender's balance covers a part of a range. The payments of
+	// single jobs do not wait for a part that it does not cover.
+	Affordable func(*ledgerv1.RangeSettlement) bool
 }
 
 // Validate returns an error that wraps ErrConfig if c is invalid.
@@ -143,7 +147,7 @@ func New(c Config) (*Settler, error) {
 	return &Settler{
 		config:    c,
 		jobs:      map[string]*ledgerv1.PendingJob{},
-		state:     new(ledgerv1.SettlerState),
+		state:     &ledgerv1.SettlerState{Progress: new(ledgerv1.LogProgress)},
 		pipelines: map[string]*ledgerv1.HeldPipeline{},
 		payees:    map[string]*ledgerv1.Payee{},
 	}, nil
@@ -181,6 +185,14 @@ func validState(state *ledgerv1.SettlerState) bool {
 		dec := d.GetDecision()
 		return dec == nil || len(dec.Module) == sha256.Size && len(dec.Input) == sha256.Size && len(dec.Checksum) == sha256.Size &&
 			!slices.ContainsFunc(slices.Concat(dec.Agreeing, dec.Contradicted), func(r *ledgerv1.Result) bool { return len(r.GetOutput()) != sha256.Size })
+	}
+	if len(state.DroppedResults)%ledger.FingerprintBytes != 0 {
+		return false
+	}
+	for _, d := range state.Ranges.GetReplay().GetDivergences() {
+		if d.End != nil && !ledger.ValidRangeEnd(d.End) {
+			return false
+		}
 	}
 	ops := slices.Concat(state.Queue, state.Doubts)
 	for _, t := range state.Sent {

@@ -110,7 +110,10 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 		s.inHistory = false // All further records are newer than the state file.
 	}
 	s.header.logMark = logMark{before: s.header.logMark.last, last: r.Pos, id: r.ID}
-	old := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
+	// The cursor shows what ranges have paid for, however old it is. With Ahead, most jobs are settled
+	// alone and do not move it.
+	forgotten := s.inHistory && r.Time.Before(s.horizon.time)
+	old := r.Time.Before(s.config.Since) || forgotten && (s.config.Ahead || !s.settler.HasPaidRange())
 	// A pipeline's facts and a restore are never too old, because they determine who is paid for later jobs.
 	_, restored := fact.(*eventv1.DeploymentRestored)
 	if old && !restored && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
@@ -120,6 +123,9 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	}
 	if fact != nil {
 		s.settler.Hear(r.Pos, r.Stream, fact)
+	}
+	if _, verdict := fact.(*eventv1.TaskVerified); verdict && forgotten {
+		s.settler.NoteForgotten()
 	}
 }
 
@@ -225,8 +231,21 @@ func (s *Settlement) updateHorizon(ctx context.Context, batch []events.Record) e
 func (s *Settlement) setStale(is bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stale = is; is && s.shouldLog("stale") {
+	if is && !s.stale {
+		signal(s.wakeSender)
+	}
+	s.stale = is
+	if is && s.shouldLog("stale") {
 		s.config.Logger.Info("settlement has no saved state and waits for a recent block before it processes older events")
+	}
+}
+
+// pingIfStale causes the block that updateHorizon waits for. An idle chain makes none, and the log
+// cannot always be anchored. s.mu must be held.
+func (s *Settlement) pingIfStale() {
+	if s.stale && !s.now().Before(s.nextPing) {
+		s.nextPing = s.now().Add(freshMargin)
+		s.settler.Ping()
 	}
 }
 

@@ -35,17 +35,19 @@
 // # Starting without a state file
 //
 // Without a file, the log is processed from the start. The ledger's cursor says how far it has been
-// paid in ranges. A state that does not account for the cursor, such as an old copy, can pay nothing,
-// and Recover replaces it. The verdicts after the cursor are paid. They may have been
-// paid alone before; those count as paid once the local ledger shows them, or rejects them with
-// ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. Log records
-// that predate the state file are therefore skipped if they are older than the ledger's settlement
-// records. Records older than Config.Since are always skipped. Status.Passed counts both.
+// paid in ranges, whichever backup the log comes from. A state that does not account for the cursor,
+// such as an old copy, can pay nothing, and Recover replaces it. The verdicts after the cursor are paid.
+// They may have been paid alone before; those count as paid once the local ledger shows them, or rejects
+// them with ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. If no
+// range has been paid, or with Config.Ahead, log records that predate the state file are therefore
+// skipped if they are older than the ledger's settlement records. Records older than Config.Since are
+// always skipped. Status.Passed counts both. Work that is paid although the ledger cannot show that it
+// is unpaid is counted in Status.Uncertain.
 //
 // How far back the ledger's records reach is known only once the local chain has a block from about
 // the time when the state file was created, because the chain may have been lost together with the
-// file and still be syncing. Anchoring the log produces such a block. Until then, earlier records
-// are not processed and Status.Stale is true.
+// file and still be syncing. An anchor, or else a transfer to the sender itself, produces such a
+// block. Until then, earlier records are not processed and Status.Stale is true.
 //
 // A new state also requests refunds for the escrows of jobs that the log lacks, as it does after a
 // restore.

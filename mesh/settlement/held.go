@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
@@ -35,6 +36,14 @@ func (s *Settlement) releaseHeld() error {
 	s.pageErr = nil
 	if err == nil {
 		return nil
+	}
+	// Ranges cannot pass the end of the pipeline, so a lost page would stop all payments.
+	if s.settler.PaysRanges() && (errors.Is(err, settle.ErrCheckpoint) || errors.Is(err, os.ErrNotExist)) {
+		s.pageErr = err
+		if s.requestRecovery() {
+			s.config.Logger.Warn("a page of held payments is damaged, so the log is read again", "error", err)
+		}
+		return err
 	}
 	s.pageErr = fmt.Errorf("%w; to rebuild them from the log, remove %s while the process is stopped", err, s.config.File)
 	if s.shouldLog("page") {

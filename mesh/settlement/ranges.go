@@ -3,6 +3,7 @@ package settlement
 import (
 	"context"
 	"fmt"
+	"math"
 	"runtime"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 var _ projections.Loser = (*Settlement)(nil)
@@ -55,30 +57,36 @@ func (t *rangeTimer) closeTime(linger time.Duration) time.Time {
 }
 
 // locateCursor lets a new Settler continue after the ranges that the ledger has executed. It reads the
-// whole log if there are any.
+// whole log if there are any. For a state of an earlier release, it reads the log up to that state.
 func (s *Settlement) locateCursor(ctx context.Context) error {
 	state := s.config.Ledger.State()
 	s.mu.Lock()
 	s.observe(state)
-	isNew := !s.settler.PaysRanges() && s.settler.Position() == 0
+	started, known, position := s.settler.PaysRanges(), s.settler.KnowsProgress(), s.settler.Position()
 	s.mu.Unlock()
-	if !isNew {
+	if started || state.Rules() < ledger.RulesPerWorker {
 		return nil
 	}
-	cursor := state.Cursor(s.settlerConfig.Sender)
-	if cursor == nil {
-		return nil
-	}
-	found := settle.NewLocator(cursor)
-	for r, err := range s.config.Log.ReadAll(ctx, 0, events.Filter{Types: settle.MarkTypes}) {
-		if err != nil {
-			return fmt.Errorf("settlement: looking for the end of the paid ranges: %w", err)
-		}
-		facts, err := projections.Facts([]events.Record{r})
+	if !known {
+		read, err := s.readMarks(ctx, nil, position)
 		if err != nil {
 			return err
 		}
-		found.Hear(r.Pos, r.Stream, facts[0])
+		s.mu.Lock()
+		s.settler.SetProgress(read)
+		s.observe(state)
+		s.mu.Unlock()
+	}
+	cursor := state.Cursor(s.settlerConfig.Sender)
+	if cursor == nil || position > 0 {
+		return nil
+	}
+	found, err := s.readMarks(ctx, cursor, math.MaxUint64)
+	if err != nil {
+		return err
+	}
+	if !found.Exact() {
+		s.config.Logger.Warn("the log lacks paid verdicts but records no restore, so the verdicts' times decide which are paid")
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,6 +94,53 @@ func (s *Settlement) locateCursor(ctx context.Context) error {
 	s.dirty = true
 	s.setPace()
 	return nil
+}
+
+// readMarks returns a Locator that has read the log up to a position.
+func (s *Settlement) readMarks(ctx context.Context, cursor *ledgerv1.Cursor, upTo events.Position) (*settle.Locator, error) {
+	found := settle.NewLocator(cursor)
+	for r, err := range s.config.Log.ReadAll(ctx, 0, events.Filter{Types: settle.MarkTypes}) {
+		if err != nil {
+			return nil, fmt.Errorf("settlement: looking for the end of the paid ranges: %w", err)
+		}
+		if r.Pos > upTo {
+			break
+		}
+		facts, err := projections.Facts([]events.Record{r})
+		if err != nil {
+			return nil, err
+		}
+		found.Hear(r.Pos, r.Stream, facts[0])
+	}
+	return found, nil
+}
+
+// fenceIfBehind calls Settler.Fence if the log has records that another state may have paid for.
+func (s *Settlement) fenceIfBehind(ctx context.Context) error {
+	for _, err := range s.config.Log.ReadAll(ctx, s.settler.Position(), filter()) {
+		if err != nil {
+			return fmt.Errorf("settlement: reading the log: %w", err)
+		}
+		s.settler.Fence()
+		break
+	}
+	return nil
+}
+
+// affordable implements settle.Config.Affordable.
+func (s *Settlement) affordable(part *ledgerv1.RangeSettlement) bool {
+	state := s.config.Ledger.State()
+	account, _ := state.Account(s.settlerConfig.Sender)
+	return account.GetBalance() >= state.Cost(part)+state.Params().GetFee()
+}
+
+// reportUncertain logs that the Settler may pay twice. s.mu must be held.
+func (s *Settlement) reportUncertain() {
+	n := s.settler.Uncertain()
+	if n > s.uncertain && s.shouldLog("uncertain") {
+		s.uncertain = n
+		s.config.Logger.Warn("the ledger does not show whether some results were paid before, so they may be paid twice", "results", n)
+	}
 }
 
 // observe passes the ledger's rules and cursor to the Settler. If the Settler has missed a range, observe
@@ -97,6 +152,8 @@ func (s *Settlement) observe(state ledger.State) bool {
 	cursor := state.Cursor(s.settlerConfig.Sender)
 	if !s.settler.PaysRanges() {
 		switch {
+		case cursor == nil && !s.settler.KnowsProgress():
+			return true // The next Apply completes the state.
 		case cursor == nil:
 			s.settler.StartRanges(nil)
 			s.setPace()
@@ -107,13 +164,21 @@ func (s *Settlement) observe(state ledger.State) bool {
 	if s.settler.Observe(cursor) {
 		return true
 	}
-	select {
-	case <-s.lost:
-	default:
+	if s.requestRecovery() {
 		s.config.Logger.Warn("the ledger has a range that the settlement state lacks, so the log is read again", "sequence", cursor.Sequence)
-		close(s.lost)
 	}
 	return false
+}
+
+// requestRecovery asks for a call of Recover, and returns false if it has done so before. s.mu must be held.
+func (s *Settlement) requestRecovery() bool {
+	select {
+	case <-s.lost:
+		return false
+	default:
+		close(s.lost)
+		return true
+	}
 }
 
 // setPace sets the CPU share for the Settler's way of paying. s.mu must be held, except during Open.
@@ -131,7 +196,7 @@ func (s *Settlement) setPace() {
 
 // Lost returns a channel that is closed when the ledger has executed a range that the state does not
 // account for. That happens if the state file is an old copy, or if the chain was still catching up when
-// the state was created.
+// the state was created. It is also closed when a range needs a page of held payments that is damaged.
 func (s *Settlement) Lost() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,6 +208,7 @@ func (s *Settlement) Recover(context.Context) error {
 	s.storeMu.Lock()
 	s.mu.Lock()
 	err := s.resetState()
+	s.settler.Fence() // The payments of the replaced state may be in flight.
 	s.mu.Unlock()
 	s.storeMu.Unlock()
 	if err != nil {
@@ -162,6 +228,7 @@ func (s *Settlement) prepareRange() {
 		s.settler.CloseRange()
 		s.dirty = true
 	}
+	s.reportUncertain()
 	s.verdictErr = s.settler.StoreVerdicts(s.verdicts.write)
 	if s.verdictErr != nil && s.shouldLog("verdicts") {
 		s.config.Logger.Error("cannot store the verdicts of a range", "error", s.verdictErr)

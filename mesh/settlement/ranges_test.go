@@ -35,7 +35,8 @@ type result struct{ job, worker string }
 type history struct {
 	*scene
 	entries []entry
-	ticks   int64               // the time of the last verdict
+	ticks   int64               // the number of verdicts and restores
+	skew    int64               // the error of the clock, in microseconds
 	open    map[string][]string // the workers that have returned a result, by open job
 	due     map[result]bool     // the results of the log's verdicts
 	paid    map[result]int
@@ -108,6 +109,8 @@ func (h *history) add(stream string, facts ...events.Fact) {
 				h.due[result{job, h.open[job][slot]}] = isJob
 			}
 			delete(h.open, job)
+		case *eventv1.JobCancelled:
+			delete(h.open, job)
 		}
 	}
 }
@@ -136,11 +139,16 @@ func (h *history) work(job string, worker int, fuel uint64) {
 	h.add(actors.SlotAddress(job, slot).Stream(), worked(job, slot, worker, fuel)...)
 }
 
+// tick returns the time of a new verdict or restore.
+func (h *history) tick() int64 {
+	h.ticks++
+	return h.ticks + h.skew
+}
+
 // verify logs a verdict in which all results agree, except the given number of last ones.
 func (h *history) verify(job string, wrong int) {
 	v := verdict()
-	h.ticks++
-	v.AtUs = h.ticks
+	v.AtUs = h.tick()
 	v.Agreeing = nil
 	for slot := range len(h.open[job]) {
 		if slot < len(h.open[job])-wrong {
@@ -207,9 +215,16 @@ func (h *history) rewriteLog(n int) {
 // restore restarts from a backup that has the first n facts.
 func (h *history) restore(n int) {
 	h.rewriteLog(n)
-	h.ticks++
-	h.add("deployment-restores", &eventv1.DeploymentRestored{AtUs: h.ticks})
+	h.add("deployment-restores", &eventv1.DeploymentRestored{AtUs: h.tick()})
 	h.replaceFile(nil)
+}
+
+func (h *history) backup() []entry { return slices.Clone(h.entries) }
+
+// restoreFrom restarts from a backup, which may belong to another branch of the log.
+func (h *history) restoreFrom(backup []entry) {
+	h.entries = backup
+	h.restore(len(backup))
 }
 
 // recoverIfLost does what the projection runner does.
@@ -290,6 +305,8 @@ func (h *history) randomWork(t *rapid.T, w int) {
 		h.work(name, w, honest)
 	case what == 3 && len(open) > 0:
 		h.finishJob(open[0], w)
+	case what == 4 && len(open) > 0:
+		h.add("job-"+open[0], &eventv1.JobCancelled{})
 	default:
 		h.complete(name, rapid.SampledFrom([]string{"", pipeline}).Draw(t, "pipeline"), w, w+1)
 	}
@@ -301,21 +318,24 @@ func (h *history) finishJob(job string, w int) {
 }
 
 // TestEveryResultIsPaidOnce mixes work with crashes, failures, the switch of the rules, lost and old state
-// files, and restores.
+// files, late transactions, a wrong clock, and restores of any backup.
 func TestEveryResultIsPaidOnce(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		must(t, os.RemoveAll(dir))
 		h := newHistory(t, dir, rapid.IntRange(0, 3).Draw(t, "ahead") == 0)
 		var files [][]byte
-		backups := []int{0}
+		var late []ledger.Checked
+		backups := [][]entry{nil}
 		switched, worker := false, 2
-		for step := range rapid.IntRange(10, 80).Draw(t, "steps") {
-			if !switched && step >= rapid.SampledFrom([]int{0, 0, 0, 40}).Draw(t, "switch") {
+		switchAt := rapid.SampledFrom([]int{0, 0, 8, 20}).Draw(t, "switch")
+		for step := range rapid.IntRange(30, 100).Draw(t, "steps") {
+			if step == switchAt {
 				h.switchRules()
 				switched = true
 			}
-			switch rapid.IntRange(0, 17).Draw(t, "step") {
+			// The product spreads rapid's numbers, which are mostly small, over all steps.
+			switch rapid.Uint64().Draw(t, "step") * 0x9e3779b97f4a7c15 >> 32 % 22 {
 			case 0, 1, 2, 3, 4:
 				h.randomWork(t, worker)
 			case 5, 6:
@@ -333,12 +353,15 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 				h.sendOnce()
 				h.storage.before, h.storage.after, h.chain.deny = nil, nil, nil
 			case 12:
+				h.applyLog(1 << 20)
+				h.sendOnce()
+				late = append(late, h.chain.pool...)
 				h.chain.pool = nil
 			case 13:
 				h.start()
-			case 14:
+			case 14, 18:
 				files = append(files, h.storage.file)
-				backups = append(backups, len(h.entries))
+				backups = append(backups, h.backup())
 			case 15:
 				h.replaceFile(rapid.SampledFrom(append(files, nil)).Draw(t, "file"))
 			case 16:
@@ -348,12 +371,17 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 			case 17:
 				// Without ranges, recomputed results are paid by transfers, which name no job.
 				if switched && worker < 14 {
-					i := rapid.IntRange(0, len(backups)-1).Draw(t, "backup")
-					h.restore(backups[i])
-					backups = backups[:i+1]
+					h.restoreFrom(rapid.SampledFrom(backups).Draw(t, "backup"))
 					files = nil
 					worker += 4
 				}
+			case 19:
+				h.skew = rapid.Int64Range(0, 3).Draw(t, "skew") << 32
+			case 20, 21:
+				h.applyLog(1 << 20)
+				h.chain.pool = append(h.chain.pool, late...)
+				late = nil
+				h.step()
 			}
 			h.recoverIfLost()
 		}
@@ -380,6 +408,12 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 func (h *history) unsignedJob(n int) {
 	job := fmt.Sprint("j", n)
 	h.submit(job, "")
+	h.unsignedResults(job, n)
+	h.verify(job, 0)
+}
+
+// unsignedResults logs two results of a job, from workers whose keys depend on n.
+func (h *history) unsignedResults(job string, n int) {
 	for slot := range uint32(2) {
 		key := sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(2*n)+slot))
 		output := sha256.Sum256(binary.BigEndian.AppendUint64(nil, honest))
@@ -390,7 +424,6 @@ func (h *history) unsignedJob(n int) {
 				Output: &eventv1.BlobRef{Sha256: output[:]}, Attestation: make([]byte, ed25519.SignatureSize),
 			})
 	}
-	h.verify(job, 0)
 }
 
 func TestRangeOfManyWorkersSurvivesLossBetweenParts(t *testing.T) {

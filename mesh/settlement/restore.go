@@ -149,7 +149,7 @@ func (s *Settlement) settlementOf(job string) *ledgerv1.Decision {
 	b, err := s.config.Ledger.Follow(settled.Height).Next(context.Background()) // The block is committed, so Next does not wait.
 	if err != nil {
 		if s.shouldLog("settlement block") {
-			s.config.Logger.Warn("cannot tell whether a job's results were paid before the restore, so they are not paid", "job", job, "error", err)
+			s.config.Logger.Warn("cannot read a job's settlement, so any results that were computed again after a restore are not paid", "job", job, "error", err)
 		}
 		return nil
 	}

@@ -110,6 +110,7 @@ func (s *Settlement) sealIfDue() {
 		return
 	}
 	s.queueAcknowledgements(state)
+	s.pingIfStale()
 	s.prepareRange()
 	if !s.sealDue(state.Height()) {
 		return

@@ -62,6 +62,8 @@ type Settlement struct {
 	acknowledged acknowledgements
 	decisions    blockDecisions // the block that settlementOf has read last
 	lost         chan struct{}  // see Lost
+	uncertain    uint64         // the value of Settler.Uncertain that was logged last
+	nextPing     time.Time      // the earliest time of the next call of Settler.Ping
 	resubmits    uint64
 	lastLogged   map[string]time.Time // last log time per topic, for rate limiting
 }
@@ -102,6 +104,7 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 		lastLogged: map[string]time.Time{},
 	}
 	s.settlerConfig.Settlement = s.settlementOf
+	s.settlerConfig.Affordable = s.affordable
 	s.anchor.next = now() // Verify the anchor at once, because the log may have been restored from a backup.
 	switch b, err := store.read(); {
 	case errors.Is(err, os.ErrNotExist):
@@ -115,6 +118,9 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 		if err := s.resume(ctx, b); err != nil {
 			return nil, err
 		}
+	}
+	if err := s.fenceIfBehind(ctx); err != nil {
+		return nil, err
 	}
 	if err := s.pages.removeExcept(s.settler.Pages()); err != nil {
 		return nil, fmt.Errorf("settlement: %w", err)
@@ -156,9 +162,9 @@ func (s *Settlement) resetState() error {
 	s.inFlight = nil
 	s.usedPages = nil
 	s.pageErr = nil
+	s.uncertain = 0
 	s.lost = make(chan struct{})
-	// Submit a log checkpoint at once, so that even an idle chain gets the block newer than the
-	// state file that updateHorizon waits for.
+	// An anchor also gives an idle chain the block that updateHorizon waits for, and saves a ping.
 	s.anchor = anchorState{next: s.now()}
 	s.updateQueueState()
 	return nil

@@ -33,6 +33,8 @@ type Status struct {
 	Refused uint64 // operations rejected permanently
 	Unpaid  uint64 // verified jobs that could not be paid, such as those without enough attestations
 	Passed  uint64 // records skipped as older than the ledger's settlement records or Config.Since
+	// results and jobs that count as unpaid although the ledger may have paid them, as after some restores
+	Uncertain uint64
 
 	Held      int    // payments for pipelines with a bound that are not yet queued
 	Forfeited uint64 // results in such pipelines that were not paid because their workers were distrusted
@@ -70,6 +72,7 @@ func (s *Settlement) Status() Status {
 		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: cmp.Or(s.lastErr, s.pageErr, s.verdictErr), Failed: s.failed, Resubmits: s.resubmits,
 	}
 	out.Paid, out.Refused, out.Unpaid = s.settler.Counts()
+	out.Uncertain = s.settler.Uncertain()
 	out.Held, out.Forfeited = s.settler.Held()
 	out.Open, out.Waiting, out.Sent = s.settler.Open()
 	ranges := s.settler.Ranges()

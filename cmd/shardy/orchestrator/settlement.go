@@ -154,6 +154,7 @@ func (l *sharedLedger) settlementStatus() *operatorv1.SettlementStatus {
 		Held:       count(s.Held),
 		Forfeited:  s.Forfeited,
 		Passed:     s.Passed,
+		Uncertain:  s.Uncertain,
 		Anchored:   s.Anchored,
 		Trouble:    settlementTrouble(s),
 		LagSeconds: l.views.lag(l.settlement.Name()).Seconds(),

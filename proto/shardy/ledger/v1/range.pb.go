@@ -201,8 +201,8 @@ func (x *Payee) GetResults() uint64 {
 type LogMark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdict       []byte                 `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`              // 16 bytes that identify the latest verdict or restore up to the record.
-	Pipelines     uint32                 `protobuf:"varint,2,opt,name=pipelines,proto3" json:"pipelines,omitempty"`         // Number of pipelines that ended after that verdict.
-	TimeUs        int64                  `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // No verdict or restore up to the record has a later time.
+	Facts         uint32                 `protobuf:"varint,2,opt,name=facts,proto3" json:"facts,omitempty"`                 // Number of results and changes of pipelines after that verdict.
+	TimeUs        int64                  `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // The latest time of the recent verdicts.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,9 +244,9 @@ func (x *LogMark) GetVerdict() []byte {
 	return nil
 }
 
-func (x *LogMark) GetPipelines() uint32 {
+func (x *LogMark) GetFacts() uint32 {
 	if x != nil {
-		return x.Pipelines
+		return x.Facts
 	}
 	return 0
 }
@@ -258,17 +258,22 @@ func (x *LogMark) GetTimeUs() int64 {
 	return 0
 }
 
-// RangeEnd is the end of a range. It lists the work that was unpaid at that point, so that a sender
-// that is restored from an earlier backup can tell which of its open work has been paid since.
+// RangeEnd is the end of a range. It describes the log up to that point and lists the work that was
+// unpaid there, so that a sender that is restored from a backup can tell what has been paid.
+//
+// Each restore starts a branch of the log, which is named by the time of that restore. The first
+// branch is 0. The lists hold fingerprints of 4 bytes each, and have at most 16 KiB.
 type RangeEnd struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Mark  *LogMark               `protobuf:"bytes,1,opt,name=mark,proto3" json:"mark,omitempty"`
-	// Sorted fingerprints of 4 bytes each. A list is absent if it would exceed 16 KiB.
-	OpenResults   []byte `protobuf:"bytes,2,opt,name=open_results,json=openResults,proto3,oneof" json:"open_results,omitempty"`       // Results that await a verdict.
-	HeldPipelines []byte `protobuf:"bytes,3,opt,name=held_pipelines,json=heldPipelines,proto3,oneof" json:"held_pipelines,omitempty"` // Pipelines whose payments are held.
-	RestoredUs    int64  `protobuf:"varint,4,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`               // Time of the log's last restore from a backup, or 0.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Mark           *LogMark               `protobuf:"bytes,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	OpenResults    []byte                 `protobuf:"bytes,2,opt,name=open_results,json=openResults,proto3" json:"open_results,omitempty"`             // Results that await a verdict, oldest first.
+	HeldPipelines  []byte                 `protobuf:"bytes,3,opt,name=held_pipelines,json=heldPipelines,proto3,oneof" json:"held_pipelines,omitempty"` // Pipelines whose payments are held. Absent if they are too many.
+	RestoredUs     int64                  `protobuf:"varint,4,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`               // The branch that has the mark.
+	Forks          []*Fork                `protobuf:"bytes,5,rep,name=forks,proto3" json:"forks,omitempty"`                                            // The log's last 64 restores, oldest first.
+	MoreResults    bool                   `protobuf:"varint,6,opt,name=more_results,json=moreResults,proto3" json:"more_results,omitempty"`            // open_results omits the newest results.
+	DroppedResults []byte                 `protobuf:"bytes,7,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`    // The last 256 results whose jobs ended without a verdict, oldest first.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RangeEnd) Reset() {
@@ -329,23 +334,100 @@ func (x *RangeEnd) GetRestoredUs() int64 {
 	return 0
 }
 
+func (x *RangeEnd) GetForks() []*Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
+}
+
+func (x *RangeEnd) GetMoreResults() bool {
+	if x != nil {
+		return x.MoreResults
+	}
+	return false
+}
+
+func (x *RangeEnd) GetDroppedResults() []byte {
+	if x != nil {
+		return x.DroppedResults
+	}
+	return nil
+}
+
+// Fork is the point at which a restore has left a branch of the log.
+type Fork struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RestoredUs    int64                  `protobuf:"varint,1,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // The branch that was left.
+	Mark          *LogMark               `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`                                // The last record that the backup had.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fork) Reset() {
+	*x = Fork{}
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fork) ProtoMessage() {}
+
+func (x *Fork) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fork.ProtoReflect.Descriptor instead.
+func (*Fork) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Fork) GetRestoredUs() int64 {
+	if x != nil {
+		return x.RestoredUs
+	}
+	return 0
+}
+
+func (x *Fork) GetMark() *LogMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
 // Cursor records how far an orchestrator has paid for its log.
 type Cursor struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`               // The orchestrator's public key.
-	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`                      // Number of executed parts.
-	Height        uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`                          // Height of the block with the last part, or 0 if that is on an earlier chain.
-	Paid          *RangeEnd              `protobuf:"bytes,4,opt,name=paid,proto3" json:"paid,omitempty"`                               // End of the last complete range, if any.
-	Partial       *RangeEnd              `protobuf:"bytes,5,opt,name=partial,proto3" json:"partial,omitempty"`                         // End of the next range, if only some of its parts were executed.
-	LastWorker    []byte                 `protobuf:"bytes,6,opt,name=last_worker,json=lastWorker,proto3" json:"last_worker,omitempty"` // The last payee of those parts.
-	Part          []byte                 `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`                               // SHA-256 of the last part, in its deterministic encoding.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`               // The orchestrator's public key.
+	Sequence     uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`                      // Number of executed parts.
+	Height       uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`                          // Height of the block with the last part, or 0 if that is on an earlier chain.
+	Paid         *RangeEnd              `protobuf:"bytes,4,opt,name=paid,proto3" json:"paid,omitempty"`                               // End of the last complete range, if any.
+	Partial      *RangeEnd              `protobuf:"bytes,5,opt,name=partial,proto3" json:"partial,omitempty"`                         // End of the next range, if only some of its parts were executed.
+	LastWorker   []byte                 `protobuf:"bytes,6,opt,name=last_worker,json=lastWorker,proto3" json:"last_worker,omitempty"` // The last payee of those parts.
+	Part         []byte                 `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`                               // SHA-256 of the last part, in its deterministic encoding.
+	// The last complete end in each other branch of the log, oldest first. They have at most 48 KiB.
+	Abandoned     []*RangeEnd `protobuf:"bytes,8,rep,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Forgotten     bool        `protobuf:"varint,9,opt,name=forgotten,proto3" json:"forgotten,omitempty"` // An end was removed from abandoned to keep that limit.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +439,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +452,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Cursor) GetOrchestrator() []byte {
@@ -422,6 +504,20 @@ func (x *Cursor) GetPart() []byte {
 	return nil
 }
 
+func (x *Cursor) GetAbandoned() []*RangeEnd {
+	if x != nil {
+		return x.Abandoned
+	}
+	return nil
+}
+
+func (x *Cursor) GetForgotten() bool {
+	if x != nil {
+		return x.Forgotten
+	}
+	return false
+}
+
 // Earnings is the sum of one orchestrator's range settlements for one worker.
 type Earnings struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
@@ -434,7 +530,7 @@ type Earnings struct {
 
 func (x *Earnings) Reset() {
 	*x = Earnings{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -446,7 +542,7 @@ func (x *Earnings) String() string {
 func (*Earnings) ProtoMessage() {}
 
 func (x *Earnings) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -459,7 +555,7 @@ func (x *Earnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Earnings.ProtoReflect.Descriptor instead.
 func (*Earnings) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Earnings) GetEarned() uint64 {
@@ -496,7 +592,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +604,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +617,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Acknowledgement) GetJobs() []*AcknowledgedJob {
@@ -541,7 +637,7 @@ type AcknowledgedJob struct {
 
 func (x *AcknowledgedJob) Reset() {
 	*x = AcknowledgedJob{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +649,7 @@ func (x *AcknowledgedJob) String() string {
 func (*AcknowledgedJob) ProtoMessage() {}
 
 func (x *AcknowledgedJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +662,7 @@ func (x *AcknowledgedJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgedJob.ProtoReflect.Descriptor instead.
 func (*AcknowledgedJob) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{7}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AcknowledgedJob) GetWorker() []byte {
@@ -594,7 +690,7 @@ type VerdictPage struct {
 
 func (x *VerdictPage) Reset() {
 	*x = VerdictPage{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +702,7 @@ func (x *VerdictPage) String() string {
 func (*VerdictPage) ProtoMessage() {}
 
 func (x *VerdictPage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +715,7 @@ func (x *VerdictPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerdictPage.ProtoReflect.Descriptor instead.
 func (*VerdictPage) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{8}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *VerdictPage) GetVerdicts() []*Verdict {
@@ -646,7 +742,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -658,7 +754,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -671,7 +767,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{9}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Verdict) GetJob() string {
@@ -748,19 +844,25 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\x05Payee\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\x04R\x06amount\x12\x18\n" +
-	"\aresults\x18\x03 \x01(\x04R\aresults\"Z\n" +
+	"\aresults\x18\x03 \x01(\x04R\aresults\"R\n" +
 	"\aLogMark\x12\x18\n" +
-	"\averdict\x18\x01 \x01(\fR\averdict\x12\x1c\n" +
-	"\tpipelines\x18\x02 \x01(\rR\tpipelines\x12\x17\n" +
-	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\"\xd2\x01\n" +
+	"\averdict\x18\x01 \x01(\fR\averdict\x12\x14\n" +
+	"\x05facts\x18\x02 \x01(\rR\x05facts\x12\x17\n" +
+	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\"\xb6\x02\n" +
 	"\bRangeEnd\x12-\n" +
-	"\x04mark\x18\x01 \x01(\v2\x19.shardy.ledger.v1.LogMarkR\x04mark\x12&\n" +
-	"\fopen_results\x18\x02 \x01(\fH\x00R\vopenResults\x88\x01\x01\x12*\n" +
-	"\x0eheld_pipelines\x18\x03 \x01(\fH\x01R\rheldPipelines\x88\x01\x01\x12\x1f\n" +
+	"\x04mark\x18\x01 \x01(\v2\x19.shardy.ledger.v1.LogMarkR\x04mark\x12!\n" +
+	"\fopen_results\x18\x02 \x01(\fR\vopenResults\x12*\n" +
+	"\x0eheld_pipelines\x18\x03 \x01(\fH\x00R\rheldPipelines\x88\x01\x01\x12\x1f\n" +
 	"\vrestored_us\x18\x04 \x01(\x03R\n" +
-	"restoredUsB\x0f\n" +
-	"\r_open_resultsB\x11\n" +
-	"\x0f_held_pipelines\"\xfb\x01\n" +
+	"restoredUs\x12,\n" +
+	"\x05forks\x18\x05 \x03(\v2\x16.shardy.ledger.v1.ForkR\x05forks\x12!\n" +
+	"\fmore_results\x18\x06 \x01(\bR\vmoreResults\x12'\n" +
+	"\x0fdropped_results\x18\a \x01(\fR\x0edroppedResultsB\x11\n" +
+	"\x0f_held_pipelines\"V\n" +
+	"\x04Fork\x12\x1f\n" +
+	"\vrestored_us\x18\x01 \x01(\x03R\n" +
+	"restoredUs\x12-\n" +
+	"\x04mark\x18\x02 \x01(\v2\x19.shardy.ledger.v1.LogMarkR\x04mark\"\xd3\x02\n" +
 	"\x06Cursor\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x16\n" +
@@ -769,7 +871,9 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\apartial\x18\x05 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\apartial\x12\x1f\n" +
 	"\vlast_worker\x18\x06 \x01(\fR\n" +
 	"lastWorker\x12\x12\n" +
-	"\x04part\x18\a \x01(\fR\x04part\"~\n" +
+	"\x04part\x18\a \x01(\fR\x04part\x128\n" +
+	"\tabandoned\x18\b \x03(\v2\x1a.shardy.ledger.v1.RangeEndR\tabandoned\x12\x1c\n" +
+	"\tforgotten\x18\t \x01(\bR\tforgotten\"~\n" +
 	"\bEarnings\x12\x16\n" +
 	"\x06earned\x18\x01 \x01(\x04R\x06earned\x12)\n" +
 	"\x10acknowledged_job\x18\x02 \x01(\tR\x0facknowledgedJob\x12/\n" +
@@ -806,33 +910,37 @@ func file_shardy_ledger_v1_range_proto_rawDescGZIP() []byte {
 	return file_shardy_ledger_v1_range_proto_rawDescData
 }
 
-var file_shardy_ledger_v1_range_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_shardy_ledger_v1_range_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_shardy_ledger_v1_range_proto_goTypes = []any{
 	(*RangeSettlement)(nil), // 0: shardy.ledger.v1.RangeSettlement
 	(*Payee)(nil),           // 1: shardy.ledger.v1.Payee
 	(*LogMark)(nil),         // 2: shardy.ledger.v1.LogMark
 	(*RangeEnd)(nil),        // 3: shardy.ledger.v1.RangeEnd
-	(*Cursor)(nil),          // 4: shardy.ledger.v1.Cursor
-	(*Earnings)(nil),        // 5: shardy.ledger.v1.Earnings
-	(*Acknowledgement)(nil), // 6: shardy.ledger.v1.Acknowledgement
-	(*AcknowledgedJob)(nil), // 7: shardy.ledger.v1.AcknowledgedJob
-	(*VerdictPage)(nil),     // 8: shardy.ledger.v1.VerdictPage
-	(*Verdict)(nil),         // 9: shardy.ledger.v1.Verdict
+	(*Fork)(nil),            // 4: shardy.ledger.v1.Fork
+	(*Cursor)(nil),          // 5: shardy.ledger.v1.Cursor
+	(*Earnings)(nil),        // 6: shardy.ledger.v1.Earnings
+	(*Acknowledgement)(nil), // 7: shardy.ledger.v1.Acknowledgement
+	(*AcknowledgedJob)(nil), // 8: shardy.ledger.v1.AcknowledgedJob
+	(*VerdictPage)(nil),     // 9: shardy.ledger.v1.VerdictPage
+	(*Verdict)(nil),         // 10: shardy.ledger.v1.Verdict
 }
 var file_shardy_ledger_v1_range_proto_depIdxs = []int32{
-	2, // 0: shardy.ledger.v1.RangeSettlement.start:type_name -> shardy.ledger.v1.LogMark
-	3, // 1: shardy.ledger.v1.RangeSettlement.end:type_name -> shardy.ledger.v1.RangeEnd
-	1, // 2: shardy.ledger.v1.RangeSettlement.payees:type_name -> shardy.ledger.v1.Payee
-	2, // 3: shardy.ledger.v1.RangeEnd.mark:type_name -> shardy.ledger.v1.LogMark
-	3, // 4: shardy.ledger.v1.Cursor.paid:type_name -> shardy.ledger.v1.RangeEnd
-	3, // 5: shardy.ledger.v1.Cursor.partial:type_name -> shardy.ledger.v1.RangeEnd
-	7, // 6: shardy.ledger.v1.Acknowledgement.jobs:type_name -> shardy.ledger.v1.AcknowledgedJob
-	9, // 7: shardy.ledger.v1.VerdictPage.verdicts:type_name -> shardy.ledger.v1.Verdict
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	2,  // 0: shardy.ledger.v1.RangeSettlement.start:type_name -> shardy.ledger.v1.LogMark
+	3,  // 1: shardy.ledger.v1.RangeSettlement.end:type_name -> shardy.ledger.v1.RangeEnd
+	1,  // 2: shardy.ledger.v1.RangeSettlement.payees:type_name -> shardy.ledger.v1.Payee
+	2,  // 3: shardy.ledger.v1.RangeEnd.mark:type_name -> shardy.ledger.v1.LogMark
+	4,  // 4: shardy.ledger.v1.RangeEnd.forks:type_name -> shardy.ledger.v1.Fork
+	2,  // 5: shardy.ledger.v1.Fork.mark:type_name -> shardy.ledger.v1.LogMark
+	3,  // 6: shardy.ledger.v1.Cursor.paid:type_name -> shardy.ledger.v1.RangeEnd
+	3,  // 7: shardy.ledger.v1.Cursor.partial:type_name -> shardy.ledger.v1.RangeEnd
+	3,  // 8: shardy.ledger.v1.Cursor.abandoned:type_name -> shardy.ledger.v1.RangeEnd
+	8,  // 9: shardy.ledger.v1.Acknowledgement.jobs:type_name -> shardy.ledger.v1.AcknowledgedJob
+	10, // 10: shardy.ledger.v1.VerdictPage.verdicts:type_name -> shardy.ledger.v1.Verdict
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_range_proto_init() }
@@ -847,7 +955,7 @@ func file_shardy_ledger_v1_range_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_range_proto_rawDesc), len(file_shardy_ledger_v1_range_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

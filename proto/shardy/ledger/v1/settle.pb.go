@@ -38,6 +38,7 @@ const (
 	DeedKind_DEED_KIND_RANGE       DeedKind = 6
 	DeedKind_DEED_KIND_ACKNOWLEDGE DeedKind = 7
 	DeedKind_DEED_KIND_TRANSFER    DeedKind = 8 // Pays for results that were computed again after a restore, without ranges.
+	DeedKind_DEED_KIND_PING        DeedKind = 9 // Causes a block, and has no other effect.
 )
 
 // Enum value maps for DeedKind.
@@ -52,6 +53,7 @@ var (
 		6: "DEED_KIND_RANGE",
 		7: "DEED_KIND_ACKNOWLEDGE",
 		8: "DEED_KIND_TRANSFER",
+		9: "DEED_KIND_PING",
 	}
 	DeedKind_value = map[string]int32{
 		"DEED_KIND_UNSPECIFIED": 0,
@@ -63,6 +65,7 @@ var (
 		"DEED_KIND_RANGE":       6,
 		"DEED_KIND_ACKNOWLEDGE": 7,
 		"DEED_KIND_TRANSFER":    8,
+		"DEED_KIND_PING":        9,
 	}
 )
 
@@ -110,11 +113,15 @@ type SettlerState struct {
 	Pipelines        []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`                                        // In the order in which they may release payments.
 	Corrected        []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`                                        // Jobs whose verdicts were corrected while payments were held, oldest first.
 	Forfeited        uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"`                                       // Number of results that were not paid because their workers were distrusted.
-	Progress         *LogProgress           `protobuf:"bytes,14,opt,name=progress,proto3" json:"progress,omitempty"`                                          // Unset before the first verdict.
+	Progress         *LogProgress           `protobuf:"bytes,14,opt,name=progress,proto3" json:"progress,omitempty"`                                          // Unset in a state that an earlier release has saved.
 	Ranges           *Ranges                `protobuf:"bytes,15,opt,name=ranges,proto3" json:"ranges,omitempty"`                                              // Unset while the ledger's rules have no range settlements.
 	RestoredUs       int64                  `protobuf:"varint,16,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`                   // Time of the last restore in the log, or 0.
 	SinceRestore     []string               `protobuf:"bytes,17,rep,name=since_restore,json=sinceRestore,proto3" json:"since_restore,omitempty"`              // Running pipelines that were submitted after that restore, sorted.
 	EscrowsRecovered bool                   `protobuf:"varint,18,opt,name=escrows_recovered,json=escrowsRecovered,proto3" json:"escrows_recovered,omitempty"` // The escrows of jobs that the log lacks have been looked for.
+	Results          uint64                 `protobuf:"varint,19,opt,name=results,proto3" json:"results,omitempty"`                                           // Number of results that have arrived.
+	DroppedResults   []byte                 `protobuf:"bytes,20,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`        // As in RangeEnd.
+	Uncertain        uint64                 `protobuf:"varint,21,opt,name=uncertain,proto3" json:"uncertain,omitempty"`                                       // Number of results and jobs that count as unpaid, although they may have been paid.
+	Fence            bool                   `protobuf:"varint,22,opt,name=fence,proto3" json:"fence,omitempty"`                                               // A payment by another state may be in flight. Only the first part of a range excludes that.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -282,13 +289,43 @@ func (x *SettlerState) GetEscrowsRecovered() bool {
 	return false
 }
 
+func (x *SettlerState) GetResults() uint64 {
+	if x != nil {
+		return x.Results
+	}
+	return 0
+}
+
+func (x *SettlerState) GetDroppedResults() []byte {
+	if x != nil {
+		return x.DroppedResults
+	}
+	return nil
+}
+
+func (x *SettlerState) GetUncertain() uint64 {
+	if x != nil {
+		return x.Uncertain
+	}
+	return 0
+}
+
+func (x *SettlerState) GetFence() bool {
+	if x != nil {
+		return x.Fence
+	}
+	return false
+}
+
 // LogProgress holds the values from which a LogMark is computed.
 type LogProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`                      // The stream of the last verdict.
-	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`             // The time of that verdict.
-	Pipelines     uint32                 `protobuf:"varint,3,opt,name=pipelines,proto3" json:"pipelines,omitempty"`               // As in LogMark.
-	LatestUs      int64                  `protobuf:"varint,4,opt,name=latest_us,json=latestUs,proto3" json:"latest_us,omitempty"` // As LogMark.time_us.
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`                            // The stream of the last verdict.
+	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`                   // The time of that verdict.
+	Facts         uint32                 `protobuf:"varint,3,opt,name=facts,proto3" json:"facts,omitempty"`                             // As in LogMark.
+	LatestUs      int64                  `protobuf:"varint,4,opt,name=latest_us,json=latestUs,proto3" json:"latest_us,omitempty"`       // As LogMark.time_us.
+	RestoredUs    int64                  `protobuf:"varint,5,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // As in RangeEnd.
+	Forks         []*Fork                `protobuf:"bytes,6,rep,name=forks,proto3" json:"forks,omitempty"`                              // As in RangeEnd.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,9 +374,9 @@ func (x *LogProgress) GetAtUs() int64 {
 	return 0
 }
 
-func (x *LogProgress) GetPipelines() uint32 {
+func (x *LogProgress) GetFacts() uint32 {
 	if x != nil {
-		return x.Pipelines
+		return x.Facts
 	}
 	return 0
 }
@@ -349,6 +386,20 @@ func (x *LogProgress) GetLatestUs() int64 {
 		return x.LatestUs
 	}
 	return 0
+}
+
+func (x *LogProgress) GetRestoredUs() int64 {
+	if x != nil {
+		return x.RestoredUs
+	}
+	return 0
+}
+
+func (x *LogProgress) GetForks() []*Fork {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
 }
 
 // Ranges is the state of range settlement.
@@ -423,8 +474,9 @@ func (x *Ranges) GetReplay() *Replay {
 // Replay locates the cursor in a log that is read again.
 type Replay struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Paid          uint64                 `protobuf:"varint,1,opt,name=paid,proto3" json:"paid,omitempty"`       // The position of Cursor.paid, or 0.
-	Partial       uint64                 `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"` // The position of Cursor.partial, or else that of Cursor.paid.
+	Paid          uint64                 `protobuf:"varint,1,opt,name=paid,proto3" json:"paid,omitempty"`              // The position up to which complete ranges have paid.
+	Partial       uint64                 `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"`        // The same, including Cursor.partial.
+	Divergences   []*Divergence          `protobuf:"bytes,3,rep,name=divergences,proto3" json:"divergences,omitempty"` // Those that are still ahead, ordered by position.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -473,6 +525,66 @@ func (x *Replay) GetPartial() uint64 {
 	return 0
 }
 
+func (x *Replay) GetDivergences() []*Divergence {
+	if x != nil {
+		return x.Divergences
+	}
+	return nil
+}
+
+// Divergence is the last position that this log shares with another, for which ranges were paid.
+type Divergence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	End           *RangeEnd              `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"` // The last end in the other log. Unset if it is unknown what was paid there.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Divergence) Reset() {
+	*x = Divergence{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Divergence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Divergence) ProtoMessage() {}
+
+func (x *Divergence) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Divergence.ProtoReflect.Descriptor instead.
+func (*Divergence) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Divergence) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *Divergence) GetEnd() *RangeEnd {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // PendingRange is a range that is not completely paid.
 type PendingRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -488,7 +600,7 @@ type PendingRange struct {
 
 func (x *PendingRange) Reset() {
 	*x = PendingRange{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -500,7 +612,7 @@ func (x *PendingRange) String() string {
 func (*PendingRange) ProtoMessage() {}
 
 func (x *PendingRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -513,7 +625,7 @@ func (x *PendingRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRange.ProtoReflect.Descriptor instead.
 func (*PendingRange) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PendingRange) GetPages() [][]byte {
@@ -560,21 +672,20 @@ func (x *PendingRange) GetRoot() []byte {
 
 // HeldPipeline is a pipeline with a bound, whose payments are held until it ends.
 type HeldPipeline struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Id                string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Ended             bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
-	Distrusted        [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
-	Pages             [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
-	Payments          []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
-	Resumptions       uint32                 `protobuf:"varint,6,opt,name=resumptions,proto3" json:"resumptions,omitempty"`
-	PaidBeforeRestore bool                   `protobuf:"varint,7,opt,name=paid_before_restore,json=paidBeforeRestore,proto3" json:"paid_before_restore,omitempty"` // Earlier payments of this run were made in a part of the log that is lost.
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ended         bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
+	Distrusted    [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
+	Pages         [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
+	Payments      []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
+	Resumptions   uint32                 `protobuf:"varint,6,opt,name=resumptions,proto3" json:"resumptions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeldPipeline) Reset() {
 	*x = HeldPipeline{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +697,7 @@ func (x *HeldPipeline) String() string {
 func (*HeldPipeline) ProtoMessage() {}
 
 func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +710,7 @@ func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPipeline.ProtoReflect.Descriptor instead.
 func (*HeldPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HeldPipeline) GetId() string {
@@ -644,13 +755,6 @@ func (x *HeldPipeline) GetResumptions() uint32 {
 	return 0
 }
 
-func (x *HeldPipeline) GetPaidBeforeRestore() bool {
-	if x != nil {
-		return x.PaidBeforeRestore
-	}
-	return false
-}
-
 // PaymentPage is a fixed number of held payments, stored outside the SettlerState.
 type PaymentPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -661,7 +765,7 @@ type PaymentPage struct {
 
 func (x *PaymentPage) Reset() {
 	*x = PaymentPage{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +777,7 @@ func (x *PaymentPage) String() string {
 func (*PaymentPage) ProtoMessage() {}
 
 func (x *PaymentPage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +790,7 @@ func (x *PaymentPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentPage.ProtoReflect.Descriptor instead.
 func (*PaymentPage) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PaymentPage) GetPayments() []*Deed {
@@ -716,7 +820,7 @@ type PendingJob struct {
 
 func (x *PendingJob) Reset() {
 	*x = PendingJob{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +832,7 @@ func (x *PendingJob) String() string {
 func (*PendingJob) ProtoMessage() {}
 
 func (x *PendingJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +845,7 @@ func (x *PendingJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingJob.ProtoReflect.Descriptor instead.
 func (*PendingJob) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{7}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PendingJob) GetId() string {
@@ -824,15 +928,16 @@ func (x *PendingJob) GetInterrupted() bool {
 type PendingSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"` // Has no attestation until the result has arrived.
-	Paid          bool                   `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`    // The result was paid in a part of the log that is lost.
+	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`    // Has no attestation until the result has arrived.
+	Paid          bool                   `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`       // The result was paid in a part of the log that is lost.
+	Arrival       uint64                 `protobuf:"varint,4,opt,name=arrival,proto3" json:"arrival,omitempty"` // SettlerState.results after the result arrived, or 0 if an earlier release saw that.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PendingSlot) Reset() {
 	*x = PendingSlot{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +949,7 @@ func (x *PendingSlot) String() string {
 func (*PendingSlot) ProtoMessage() {}
 
 func (x *PendingSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +962,7 @@ func (x *PendingSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSlot.ProtoReflect.Descriptor instead.
 func (*PendingSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{8}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PendingSlot) GetAttempt() uint32 {
@@ -879,6 +984,13 @@ func (x *PendingSlot) GetPaid() bool {
 		return x.Paid
 	}
 	return false
+}
+
+func (x *PendingSlot) GetArrival() uint64 {
+	if x != nil {
+		return x.Arrival
+	}
+	return 0
 }
 
 // Deed is a ledger operation, such as the escrow, payment, slash or refund of one job.
@@ -909,7 +1021,7 @@ type Deed struct {
 
 func (x *Deed) Reset() {
 	*x = Deed{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1033,7 @@ func (x *Deed) String() string {
 func (*Deed) ProtoMessage() {}
 
 func (x *Deed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1046,7 @@ func (x *Deed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deed.ProtoReflect.Descriptor instead.
 func (*Deed) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{9}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Deed) GetKind() DeedKind {
@@ -1082,7 +1194,7 @@ type SentDeeds struct {
 
 func (x *SentDeeds) Reset() {
 	*x = SentDeeds{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1206,7 @@ func (x *SentDeeds) String() string {
 func (*SentDeeds) ProtoMessage() {}
 
 func (x *SentDeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1219,7 @@ func (x *SentDeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentDeeds.ProtoReflect.Descriptor instead.
 func (*SentDeeds) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SentDeeds) GetBody() []byte {
@@ -1135,7 +1247,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xe5\x05\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xdc\x06\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -1159,27 +1271,39 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\vrestored_us\x18\x10 \x01(\x03R\n" +
 	"restoredUs\x12#\n" +
 	"\rsince_restore\x18\x11 \x03(\tR\fsinceRestore\x12+\n" +
-	"\x11escrows_recovered\x18\x12 \x01(\bR\x10escrowsRecovered\"u\n" +
+	"\x11escrows_recovered\x18\x12 \x01(\bR\x10escrowsRecovered\x12\x18\n" +
+	"\aresults\x18\x13 \x01(\x04R\aresults\x12'\n" +
+	"\x0fdropped_results\x18\x14 \x01(\fR\x0edroppedResults\x12\x1c\n" +
+	"\tuncertain\x18\x15 \x01(\x04R\tuncertain\x12\x14\n" +
+	"\x05fence\x18\x16 \x01(\bR\x05fence\"\xbc\x01\n" +
 	"\vLogProgress\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x13\n" +
-	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x1c\n" +
-	"\tpipelines\x18\x03 \x01(\rR\tpipelines\x12\x1b\n" +
-	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\"\xd8\x01\n" +
+	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x14\n" +
+	"\x05facts\x18\x03 \x01(\rR\x05facts\x12\x1b\n" +
+	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\x12\x1f\n" +
+	"\vrestored_us\x18\x05 \x01(\x03R\n" +
+	"restoredUs\x12,\n" +
+	"\x05forks\x18\x06 \x03(\v2\x16.shardy.ledger.v1.ForkR\x05forks\"\xd8\x01\n" +
 	"\x06Ranges\x120\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x18.shardy.ledger.v1.CursorR\x06cursor\x122\n" +
 	"\x04open\x18\x02 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x04open\x126\n" +
 	"\x06closed\x18\x03 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x06closed\x120\n" +
-	"\x06replay\x18\x04 \x01(\v2\x18.shardy.ledger.v1.ReplayR\x06replay\"6\n" +
+	"\x06replay\x18\x04 \x01(\v2\x18.shardy.ledger.v1.ReplayR\x06replay\"v\n" +
 	"\x06Replay\x12\x12\n" +
 	"\x04paid\x18\x01 \x01(\x04R\x04paid\x12\x18\n" +
-	"\apartial\x18\x02 \x01(\x04R\apartial\"\xe2\x01\n" +
+	"\apartial\x18\x02 \x01(\x04R\apartial\x12>\n" +
+	"\vdivergences\x18\x03 \x03(\v2\x1c.shardy.ledger.v1.DivergenceR\vdivergences\"V\n" +
+	"\n" +
+	"Divergence\x12\x1a\n" +
+	"\bposition\x18\x01 \x01(\x04R\bposition\x12,\n" +
+	"\x03end\x18\x02 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\"\xe2\x01\n" +
 	"\fPendingRange\x12\x14\n" +
 	"\x05pages\x18\x01 \x03(\fR\x05pages\x125\n" +
 	"\bverdicts\x18\x02 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\x12/\n" +
 	"\x06payees\x18\x03 \x03(\v2\x17.shardy.ledger.v1.PayeeR\x06payees\x12\x12\n" +
 	"\x04jobs\x18\x04 \x01(\x04R\x04jobs\x12,\n" +
 	"\x03end\x18\x05 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\x12\x12\n" +
-	"\x04root\x18\x06 \x01(\fR\x04root\"\xf0\x01\n" +
+	"\x04root\x18\x06 \x01(\fR\x04root\"\xc0\x01\n" +
 	"\fHeldPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1e\n" +
@@ -1188,8 +1312,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"distrusted\x12\x14\n" +
 	"\x05pages\x18\x04 \x03(\fR\x05pages\x122\n" +
 	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12 \n" +
-	"\vresumptions\x18\x06 \x01(\rR\vresumptions\x12.\n" +
-	"\x13paid_before_restore\x18\a \x01(\bR\x11paidBeforeRestore\"A\n" +
+	"\vresumptions\x18\x06 \x01(\rR\vresumptions\"A\n" +
 	"\vPaymentPage\x122\n" +
 	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xcf\x02\n" +
 	"\n" +
@@ -1206,11 +1329,12 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bpipeline\x18\t \x01(\tR\bpipeline\x12\x12\n" +
 	"\x04dead\x18\n" +
 	" \x01(\bR\x04dead\x12 \n" +
-	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"m\n" +
+	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"\x87\x01\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x12\x12\n" +
-	"\x04paid\x18\x03 \x01(\bR\x04paid\"\xc6\x05\n" +
+	"\x04paid\x18\x03 \x01(\bR\x04paid\x12\x18\n" +
+	"\aarrival\x18\x04 \x01(\x04R\aarrival\"\xc6\x05\n" +
 	"\x04Deed\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.shardy.ledger.v1.DeedKindR\x04kind\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
@@ -1240,7 +1364,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1f\n" +
 	"\vvalid_until\x18\x02 \x01(\x04R\n" +
 	"validUntil\x12,\n" +
-	"\x05deeds\x18\x03 \x03(\v2\x16.shardy.ledger.v1.DeedR\x05deeds*\xd7\x01\n" +
+	"\x05deeds\x18\x03 \x03(\v2\x16.shardy.ledger.v1.DeedR\x05deeds*\xeb\x01\n" +
 	"\bDeedKind\x12\x19\n" +
 	"\x15DEED_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10DEED_KIND_ESCROW\x10\x01\x12\x11\n" +
@@ -1250,7 +1374,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x10DEED_KIND_ANCHOR\x10\x05\x12\x13\n" +
 	"\x0fDEED_KIND_RANGE\x10\x06\x12\x19\n" +
 	"\x15DEED_KIND_ACKNOWLEDGE\x10\a\x12\x16\n" +
-	"\x12DEED_KIND_TRANSFER\x10\bBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
+	"\x12DEED_KIND_TRANSFER\x10\b\x12\x12\n" +
+	"\x0eDEED_KIND_PING\x10\tBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
 
 var (
 	file_shardy_ledger_v1_settle_proto_rawDescOnce sync.Once
@@ -1265,61 +1390,66 @@ func file_shardy_ledger_v1_settle_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_settle_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(DeedKind)(0),            // 0: shardy.ledger.v1.DeedKind
 	(*SettlerState)(nil),     // 1: shardy.ledger.v1.SettlerState
 	(*LogProgress)(nil),      // 2: shardy.ledger.v1.LogProgress
 	(*Ranges)(nil),           // 3: shardy.ledger.v1.Ranges
 	(*Replay)(nil),           // 4: shardy.ledger.v1.Replay
-	(*PendingRange)(nil),     // 5: shardy.ledger.v1.PendingRange
-	(*HeldPipeline)(nil),     // 6: shardy.ledger.v1.HeldPipeline
-	(*PaymentPage)(nil),      // 7: shardy.ledger.v1.PaymentPage
-	(*PendingJob)(nil),       // 8: shardy.ledger.v1.PendingJob
-	(*PendingSlot)(nil),      // 9: shardy.ledger.v1.PendingSlot
-	(*Deed)(nil),             // 10: shardy.ledger.v1.Deed
-	(*SentDeeds)(nil),        // 11: shardy.ledger.v1.SentDeeds
-	(*Cursor)(nil),           // 12: shardy.ledger.v1.Cursor
-	(*Verdict)(nil),          // 13: shardy.ledger.v1.Verdict
-	(*Payee)(nil),            // 14: shardy.ledger.v1.Payee
+	(*Divergence)(nil),       // 5: shardy.ledger.v1.Divergence
+	(*PendingRange)(nil),     // 6: shardy.ledger.v1.PendingRange
+	(*HeldPipeline)(nil),     // 7: shardy.ledger.v1.HeldPipeline
+	(*PaymentPage)(nil),      // 8: shardy.ledger.v1.PaymentPage
+	(*PendingJob)(nil),       // 9: shardy.ledger.v1.PendingJob
+	(*PendingSlot)(nil),      // 10: shardy.ledger.v1.PendingSlot
+	(*Deed)(nil),             // 11: shardy.ledger.v1.Deed
+	(*SentDeeds)(nil),        // 12: shardy.ledger.v1.SentDeeds
+	(*Fork)(nil),             // 13: shardy.ledger.v1.Fork
+	(*Cursor)(nil),           // 14: shardy.ledger.v1.Cursor
 	(*RangeEnd)(nil),         // 15: shardy.ledger.v1.RangeEnd
-	(*Result)(nil),           // 16: shardy.ledger.v1.Result
-	(*Decision)(nil),         // 17: shardy.ledger.v1.Decision
-	(v1.DeadLetterReason)(0), // 18: shardy.event.v1.DeadLetterReason
-	(*RangeSettlement)(nil),  // 19: shardy.ledger.v1.RangeSettlement
-	(*Acknowledgement)(nil),  // 20: shardy.ledger.v1.Acknowledgement
+	(*Verdict)(nil),          // 16: shardy.ledger.v1.Verdict
+	(*Payee)(nil),            // 17: shardy.ledger.v1.Payee
+	(*Result)(nil),           // 18: shardy.ledger.v1.Result
+	(*Decision)(nil),         // 19: shardy.ledger.v1.Decision
+	(v1.DeadLetterReason)(0), // 20: shardy.event.v1.DeadLetterReason
+	(*RangeSettlement)(nil),  // 21: shardy.ledger.v1.RangeSettlement
+	(*Acknowledgement)(nil),  // 22: shardy.ledger.v1.Acknowledgement
 }
 var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
-	8,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
-	10, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
-	11, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
-	10, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
-	6,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
+	9,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
+	11, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
+	12, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
+	11, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
+	7,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
 	2,  // 5: shardy.ledger.v1.SettlerState.progress:type_name -> shardy.ledger.v1.LogProgress
 	3,  // 6: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
-	12, // 7: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
-	5,  // 8: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
-	5,  // 9: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
-	4,  // 10: shardy.ledger.v1.Ranges.replay:type_name -> shardy.ledger.v1.Replay
-	13, // 11: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
-	14, // 12: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.Payee
-	15, // 13: shardy.ledger.v1.PendingRange.end:type_name -> shardy.ledger.v1.RangeEnd
-	10, // 14: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
-	10, // 15: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
-	9,  // 16: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
-	16, // 17: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
-	0,  // 18: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
-	17, // 19: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
-	18, // 20: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
-	10, // 21: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
-	19, // 22: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
-	20, // 23: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
-	10, // 24: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	13, // 7: shardy.ledger.v1.LogProgress.forks:type_name -> shardy.ledger.v1.Fork
+	14, // 8: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
+	6,  // 9: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
+	6,  // 10: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
+	4,  // 11: shardy.ledger.v1.Ranges.replay:type_name -> shardy.ledger.v1.Replay
+	5,  // 12: shardy.ledger.v1.Replay.divergences:type_name -> shardy.ledger.v1.Divergence
+	15, // 13: shardy.ledger.v1.Divergence.end:type_name -> shardy.ledger.v1.RangeEnd
+	16, // 14: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
+	17, // 15: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.Payee
+	15, // 16: shardy.ledger.v1.PendingRange.end:type_name -> shardy.ledger.v1.RangeEnd
+	11, // 17: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
+	11, // 18: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
+	10, // 19: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
+	18, // 20: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
+	0,  // 21: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
+	19, // 22: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
+	20, // 23: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
+	11, // 24: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
+	21, // 25: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
+	22, // 26: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
+	11, // 27: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_settle_proto_init() }
@@ -1335,7 +1465,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_settle_proto_rawDesc), len(file_shardy_ledger_v1_settle_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -358,6 +358,7 @@ type SettlementStatus struct {
 	LagSeconds    float64 `protobuf:"fixed64,15,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	Held          uint64  `protobuf:"varint,16,opt,name=held,proto3" json:"held,omitempty"`           // Payments for pipelines with a bound that are not yet counted as waiting.
 	Forfeited     uint64  `protobuf:"varint,17,opt,name=forfeited,proto3" json:"forfeited,omitempty"` // Results in such pipelines that were not paid, because their workers were caught or banned.
+	Uncertain     uint64  `protobuf:"varint,18,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // Results and jobs that count as unpaid, although the ledger may have paid them before.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -507,6 +508,13 @@ func (x *SettlementStatus) GetHeld() uint64 {
 func (x *SettlementStatus) GetForfeited() uint64 {
 	if x != nil {
 		return x.Forfeited
+	}
+	return 0
+}
+
+func (x *SettlementStatus) GetUncertain() uint64 {
+	if x != nil {
+		return x.Uncertain
 	}
 	return 0
 }
@@ -2230,7 +2238,7 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\aawaited\x18\t \x03(\fR\aawaited\x12\x1d\n" +
 	"\n" +
 	"not_voting\x18\n" +
-	" \x01(\tR\tnotVoting\"\xcd\x03\n" +
+	" \x01(\tR\tnotVoting\"\xeb\x03\n" +
 	"\x10SettlementStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x19\n" +
 	"\blog_head\x18\x02 \x01(\x04R\alogHead\x12\x12\n" +
@@ -2252,7 +2260,8 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\vlag_seconds\x18\x0f \x01(\x01R\n" +
 	"lagSeconds\x12\x12\n" +
 	"\x04held\x18\x10 \x01(\x04R\x04held\x12\x1c\n" +
-	"\tforfeited\x18\x11 \x01(\x04R\tforfeited\"\x13\n" +
+	"\tforfeited\x18\x11 \x01(\x04R\tforfeited\x12\x1c\n" +
+	"\tuncertain\x18\x12 \x01(\x04R\tuncertain\"\x13\n" +
 	"\x11GetGenesisRequest\".\n" +
 	"\x12GetGenesisResponse\x12\x18\n" +
 	"\agenesis\x18\x01 \x01(\fR\agenesis\"\xf0\x02\n" +

@@ -89,6 +89,9 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 			pairs = append(pairs, "runs with a bound",
 				fmt.Sprintf("%d payments held, %d results forfeited", t.Held, t.Forfeited))
 		}
+		if t.Uncertain > 0 {
+			pairs = append(pairs, "possibly paid twice", fmt.Sprintf("%d results or jobs", t.Uncertain))
+		}
 	}
 	return pairs
 }

@@ -1,0 +1,338 @@
+package settlement
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/settle"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+)
+
+// newRangeHistory returns a history on a ledger that has ranges.
+func newRangeHistory(t *testing.T) *history {
+	h := newHistory(t, t.TempDir(), false)
+	h.switchRules()
+	return h
+}
+
+// expectExact settles the log, and checks that each result was paid once and that the status says so.
+func (h *history) expectExact() {
+	h.t.Helper()
+	h.settleAll()
+	h.expectPaidOnce()
+	if n := h.s.Status().Uncertain; n != 0 {
+		h.t.Fatalf("%d results are reported as uncertain", n)
+	}
+}
+
+// expectReported settles the log, and checks that no result is unpaid and that the status counts want
+// results, which include those that were paid twice.
+func (h *history) expectReported(want uint64) {
+	h.t.Helper()
+	h.settleAll()
+	var twice uint64
+	for r := range h.due {
+		if h.paid[r] == 0 {
+			h.t.Fatalf("job %s: worker %.4x was not paid", r.job, r.worker)
+		}
+		twice += uint64(h.paid[r] - 1)
+	}
+	if got := h.s.Status().Uncertain; got != want || twice > want {
+		h.t.Fatalf("%d results were paid twice and %d are reported, want %d", twice, got, want)
+	}
+}
+
+func TestNewerBackupIsRestoredAfterOlder(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("a", "", 3, 4)
+	h.beginPipeline("shared")
+	h.complete("s", "shared", 3, 4)
+	older := h.backup()
+	h.beginPipeline("p")
+	h.complete("held", "p", 5, 6)
+	h.complete("paid", "", 5, 6)
+	h.settleAll()
+	h.complete("unpaid", "", 5, 6)
+	newer := h.backup()
+
+	h.restoreFrom(older)
+	h.add("pipeline-shared", &eventv1.PipelineCompleted{})
+	h.complete("c", "", 7, 8)
+	h.expectExact()
+
+	h.restoreFrom(newer)
+	h.add("pipeline-shared", &eventv1.PipelineCompleted{})
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.expectExact()
+}
+
+func TestJobWasSettledAloneInAnotherBranch(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.switchRules()
+	h.complete("j", "", 3, 4)
+	newer := h.backup()
+	h.restore(0)
+	h.complete("j", "", 7, 8)
+	h.settleAll()
+	h.restoreFrom(newer)
+	h.expectExact()
+}
+
+func TestRestoreAfterClockWasAhead(t *testing.T) {
+	h := newRangeHistory(t)
+	h.skew = 1 << 40
+	h.complete("future", "", 3, 4)
+	h.settleAll()
+	h.skew = 0
+	h.complete("a", "", 3, 4)
+	backup := h.backup()
+	h.complete("lost", "", 3, 4)
+	h.settleAll()
+	h.restoreFrom(backup)
+	h.complete("new", "", 7, 8)
+	h.expectExact()
+}
+
+func TestLogLosesItsEndWithoutRestore(t *testing.T) {
+	h := newRangeHistory(t)
+	h.beginPipeline("p")
+	h.complete("held", "p", 5, 6)
+	h.complete("kept", "", 3, 4)
+	kept := len(h.entries)
+	h.complete("lost", "", 3, 4)
+	h.settleAll()
+	h.rewriteLog(kept)
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.complete("new", "", 7, 8)
+	h.replaceFile(nil)
+	h.expectExact()
+}
+
+// openMany logs jobs with more open results than the end of a range can list, and returns their number.
+func (h *history) openMany() (jobs int) {
+	jobs = ledger.MaxFingerprintsBytes/ledger.FingerprintBytes/2 + 2
+	for n := range jobs {
+		h.submit(fmt.Sprint("o", n), "")
+		h.unsignedResults(fmt.Sprint("o", n), 0)
+	}
+	return jobs
+}
+
+func TestManyResultsOpenAfterBackup(t *testing.T) {
+	h := newRangeHistory(t)
+	h.submit("x", "")
+	h.work("x", 3, honest)
+	backup := h.backup()
+	h.openMany()
+	h.finishJob("x", 4)
+	h.settleAll()
+	h.restoreFrom(backup)
+	h.finishJob("x", 7)
+	h.expectExact()
+}
+
+func TestManyResultsOpenInBackup(t *testing.T) {
+	h := newRangeHistory(t)
+	jobs := h.openMany()
+	backup := h.backup()
+	h.verify("o0", 0)
+	h.settleAll()
+	h.restoreFrom(backup)
+	for n := range jobs {
+		h.verify(fmt.Sprint("o", n), 0)
+	}
+	h.expectReported(2) // The list omits the last job.
+}
+
+func TestRestoreReopensJobsWithoutVerdict(t *testing.T) {
+	for cancelled, uncertain := range map[int]uint64{0: 0, ledger.MaxDroppedBytes / ledger.FingerprintBytes: 3} {
+		h := newRangeHistory(t)
+		jobs := []string{"cancelled", "dead", "paid"}
+		for _, job := range jobs {
+			h.submit(job, "")
+			h.work(job, 3, honest)
+		}
+		backup := h.backup()
+		h.add("job-cancelled", &eventv1.JobCancelled{})
+		h.add("job-dead", &eventv1.JobDeadLettered{})
+		for n := range cancelled {
+			job := fmt.Sprint("c", n)
+			h.submit(job, "")
+			h.unsignedResults(job, 0)
+			h.add("job-"+job, &eventv1.JobCancelled{})
+		}
+		h.finishJob("paid", 4)
+		h.settleAll()
+		h.restoreFrom(backup)
+		for _, job := range jobs {
+			h.finishJob(job, 7)
+		}
+		h.expectReported(uncertain)
+	}
+}
+
+func TestLostStateHasPaymentInFlightAtSwitch(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.complete("a", "", 3, 4)
+	h.applyLog(99)
+	h.sendOnce()
+	late := h.chain.pool
+	h.chain.pool = nil
+	h.switchRules()
+	h.complete("b", "", 3, 4)
+	h.replaceFile(nil)
+	h.applyLog(99)
+	h.sendOnce()
+	h.chain.pool = append(late, h.chain.pool...)
+	h.expectExact()
+}
+
+// The state of an earlier release does not say which branch its log is in.
+func TestUpgradedStateFindsItsBranch(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.restore(0)
+	h.complete("alone", "", 3, 4)
+	h.settleAll()
+	header, encoded, err := decodeFile(h.storage.file)
+	must(t, err)
+	state := new(ledgerv1.SettlerState)
+	must(t, proto.Unmarshal(encoded, state))
+	state.Progress = nil
+	state.RestoredUs = 0
+	encoded, err = proto.Marshal(state)
+	must(t, err)
+	h.replaceFile(header.encode(encoded))
+	h.switchRules()
+	h.complete("kept", "", 3, 4)
+	backup := h.backup()
+	h.complete("lost", "", 3, 4)
+	h.settleAll()
+	if h.chain.State().Cursor(pub(0)) == nil {
+		t.Fatal("no range was paid")
+	}
+	h.restoreFrom(backup)
+	h.expectExact()
+}
+
+func TestOldVerdictsAfterCursorArePaid(t *testing.T) {
+	h := newRangeHistory(t)
+	h.beginPipeline("p")
+	h.complete("held", "p", 5, 6)
+	h.complete("paid", "", 3, 4)
+	h.settleAll()
+	h.complete("unpaid", "", 3, 4)
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.clock = time.Now().Add(time.Second)
+	for range h.chain.State().Params().EvidenceBlocks {
+		h.chain.block()
+	}
+	h.replaceFile(nil)
+	h.expectReported(1)
+	h.expectPaidOnce()
+}
+
+func TestDamagedHeldPageIsRebuilt(t *testing.T) {
+	h := newRangeHistory(t)
+	h.beginPipeline("p")
+	for n := range 520 {
+		job := fmt.Sprint("j", n)
+		h.submit(job, "p")
+		h.unsignedResults(job, 0)
+		h.verify(job, 0)
+	}
+	h.settleAll()
+	must(t, os.WriteFile(h.s.pages.path(h.s.settler.Pages()[0]), []byte("damaged"), 0o600))
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.complete("later", "", 3, 4)
+	if err := h.apply(99); !errors.Is(err, settle.ErrCheckpoint) {
+		t.Fatalf("Apply returned %v, want %v", err, settle.ErrCheckpoint)
+	}
+	h.expectExact()
+}
+
+func TestEscrowedJobsFundWaitingRange(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.conf.Prices.PerMegafuel = 200_000
+	h.start()
+	h.switchRules()
+	for n := range 7 {
+		h.submit(fmt.Sprint("e", n), "")
+	}
+	h.settleAll()
+	account, _ := h.chain.State().Account(pub(0))
+	h.beginPipeline("p")
+	for n := range account.Balance/(2*h.conf.Prices.Price(honest)) + 1 {
+		h.complete(fmt.Sprint("b", n), "p", 3, 4)
+	}
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.applyLog(1 << 20)
+	h.step()
+	if h.s.Status().Poor == nil {
+		t.Fatal("the balance covers the range")
+	}
+	for n := range 7 {
+		job := fmt.Sprint("e", n)
+		h.work(job, 7, honest)
+		h.finishJob(job, 7)
+	}
+	h.expectExact()
+}
+
+// A payment whose escrow was never opened has nothing on the ledger to show that it is due.
+func TestRangeWaitsForExpiringPayment(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.switchRules()
+	h.complete("alone", "", 3, 4)
+	h.beginPipeline("p")
+	h.complete("held", "p", 5, 6)
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.applyLog(99)
+	for range 60 {
+		h.sendOnce()
+		var parts []ledger.Checked
+		for _, tx := range h.chain.pool {
+			if actions := tx.Body().Actions; len(actions) == 1 && actions[0].GetRangeSettlement() != nil {
+				parts = append(parts, tx)
+			}
+		}
+		h.chain.pool = parts
+		h.chain.block()
+		h.follow()
+	}
+	h.replaceFile(nil)
+	h.expectExact()
+}
+
+func TestNewStateCausesBlockOnIdleLedger(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.complete("j", "", 3, 4)
+	h.clock = time.Now().Add(2 * freshMargin)
+	h.storage.file = nil
+	h.start()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for r, err := range h.log.ReadAll(t.Context(), 0, filter()) {
+		must(t, err)
+		if h.s.Apply(ctx, []events.Record{r}, r.Pos) == nil || !h.s.Status().Stale {
+			t.Fatal("Apply did not wait for a recent block")
+		}
+		break
+	}
+	for range 5 {
+		h.sendOnce()
+	}
+	if len(h.chain.pool) != 1 {
+		t.Fatalf("%d transactions were submitted, want 1", len(h.chain.pool))
+	}
+	h.chain.block()
+	h.expectExact()
+}
