@@ -175,6 +175,19 @@ func (s *Settler) StoreVerdicts(write func(name [32]byte, content []byte) error)
 	return storePages(r.Open, pageVerdicts, write)
 }
 
+// UnpaidVerdicts returns the names that StoreVerdicts has written for the open range and for the closed one.
+func (s *Settler) UnpaidVerdicts() (open, closed [][32]byte) {
+	names := func(r *ledgerv1.PendingRange) (all [][32]byte) {
+		for _, name := range append(slices.Clip(r.GetPages()), r.GetRoot()) {
+			if len(name) == sha256.Size {
+				all = append(all, [32]byte(name))
+			}
+		}
+		return all
+	}
+	return names(s.state.Ranges.GetOpen()), names(s.state.Ranges.GetClosed())
+}
+
 // storePages moves verdicts of r to pages for as long as it has the given number of them.
 func storePages(r *ledgerv1.PendingRange, least int, write func([32]byte, []byte) error) error {
 	for len(r.Verdicts) >= least {

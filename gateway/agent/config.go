@@ -125,6 +125,9 @@ type Config struct {
 	// goroutine that reads the socket, so it MUST NOT wait for the agent. It MUST NOT modify its
 	// argument.
 	OnReceipt func(Receipt)
+	// KeepVerdicts, if set, stores the verdicts with which the worker may prove that an orchestrator paid it too
+	// little. files holds pages of verdicts and their list, by their hashes.
+	KeepVerdicts func(orchestrator []byte, files map[[32]byte][]byte) error
 	// OpenJournal, if set, opens for reading and writing the file in which the agent lists the results that still lack
 	// an orchestrator's receipt, so that the worker's next process can request those. Unless create is set, it returns
 	// fs.ErrNotExist for a missing file. It MUST NOT wait for the agent, which closes the file.

@@ -14,10 +14,11 @@ func (a *Agent) watchPayment(ctx context.Context) (stop func()) {
 		return func() {}
 	}
 	link := pay.Link{
-		HTTP:   a.blobs.client,
-		Server: func() string { return a.gateways.current().base },
-		Stop:   func(reason string) { a.SetHold("payment", reason) },
-		Log:    a.cfg.Log,
+		HTTP:         a.blobs.client,
+		Server:       func() string { return a.gateways.current().base },
+		Stop:         func(reason string) { a.SetHold("payment", reason) },
+		Log:          a.cfg.Log,
+		KeepVerdicts: a.cfg.KeepVerdicts,
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var running sync.WaitGroup

@@ -29,7 +29,7 @@ const (
 	defaultJobShare   = 0.03
 )
 
-// minKeepVerdicts is the least Config.KeepVerdicts. It holds a large range.
+// minKeepVerdicts is the least Config.KeepVerdicts.
 const minKeepVerdicts = 64 << 20
 
 // Config configures a Settlement. A zero number or duration selects the default.
@@ -71,6 +71,7 @@ type Config struct {
 	// are paid in ranges, and otherwise 0.03.
 	Share float64
 	// KeepVerdicts is the disk space in bytes for the verdicts of the latest ranges. The default is 1 GiB.
+	// Those of unpaid ranges and of the last 15 minutes are kept even if they exceed it, and an error is logged.
 	KeepVerdicts int64
 
 	// Linger is how long a payment or other ledger operation waits for others to share its

@@ -161,7 +161,7 @@ func (s *Settlement) observe(state ledger.State) bool {
 			return true // The first Apply locates the cursor.
 		}
 	}
-	if s.settler.Observe(cursor) {
+	if s.observeCursor(cursor) {
 		return true
 	}
 	if s.requestRecovery() {

@@ -587,6 +587,36 @@ func TestRangesGrowWithTheLoad(t *testing.T) {
 	}
 }
 
+func TestVerdictsOfUnpaidAndJustPaidRangesAreKept(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.switchRules()
+	h.s.verdicts.limit = blockBytes
+	h.complete("j", "", 3, 4)
+	h.applyLog(100)
+	h.clock = h.clock.Add(time.Minute)
+	h.sendOnce()
+	_, names := h.s.settler.UnpaidVerdicts()
+	if len(names) != 2 {
+		t.Fatalf("%d files, want a page and its list", len(names))
+	}
+	expect := func(after time.Duration, kept bool) {
+		t.Helper()
+		h.clock = h.clock.Add(after)
+		if err := h.s.pruneVerdicts(); kept != (err != nil) {
+			t.Errorf("the report of an exceeded limit is %v", err)
+		}
+		for _, name := range names {
+			if _, err := h.s.Verdicts(name); kept != (err == nil) {
+				t.Fatalf("want kept = %t, got %v", kept, err)
+			}
+		}
+	}
+	expect(time.Hour, true)
+	h.settleAll()
+	expect(disclosureTime-2*time.Minute, true)
+	expect(3*time.Minute, false)
+}
+
 func TestOldestVerdictsAreRemoved(t *testing.T) {
 	v := newVerdictDir(t.TempDir(), 16*blockBytes)
 	for n := range byte(40) {
@@ -594,7 +624,7 @@ func TestOldestVerdictsAreRemoved(t *testing.T) {
 		at := time.Unix(int64(n), 0)
 		must(t, os.Chtimes(v.dir.path([32]byte{n}), at, at))
 	}
-	must(t, v.prune())
+	must(t, v.prune(time.Now(), func() [][32]byte { return nil }))
 	for n := range byte(40) {
 		if _, err := v.dir.read([32]byte{n}); (err == nil) != (n >= 25) {
 			t.Errorf("file %d: %v", n, err)

@@ -22,7 +22,7 @@ const upkeepInterval = time.Second
 // upkeepLoop does the work that reads much of the disk, until ctx is done.
 func (s *Settlement) upkeepLoop(ctx context.Context) {
 	for ctxtime.Sleep(ctx, upkeepInterval) == nil {
-		err := errors.Join(s.verdicts.prune(), s.recoverEscrows(ctx))
+		err := errors.Join(s.pruneVerdicts(), s.recoverEscrows(ctx))
 		if err == nil || ctx.Err() != nil {
 			continue
 		}

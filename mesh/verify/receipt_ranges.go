@@ -159,8 +159,11 @@ type rangeReading struct {
 func (x *receiptChecker) readRange(ctx context.Context, p settledPart, worker []byte, wanted map[string][]*ReceiptRow) (served bool, err error) {
 	reading := rangeReading{evidence: map[int][]byte{}}
 	reading.hashes, served, err = x.fetchPageHashes(ctx, p)
-	for i := 0; served && err == nil && i < len(reading.hashes); i++ {
-		served, err = x.readPage(ctx, p, &reading, i, worker, wanted)
+	// A worker keeps only the pages that concern it, so a missing one does not end the search.
+	for i := 0; err == nil && i < len(reading.hashes); i++ {
+		var found bool
+		found, err = x.readPage(ctx, p, &reading, i, worker, wanted)
+		served = served && found
 	}
 	if err != nil || len(reading.paid) == 0 {
 		return served, err

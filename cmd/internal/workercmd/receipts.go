@@ -24,6 +24,7 @@ func keepReceipts(
 			log.Error("cannot store receipt", "folder", dir, "error", err)
 		}
 	}
+	cfg.KeepVerdicts = store.KeepVerdicts
 	cfg.OpenJournal = func(orchestrator []byte, create bool) (*os.File, error) {
 		return store.OpenJournal(orchestrator, worker, create)
 	}

@@ -159,15 +159,32 @@ func TestWithheldVerdictsAreReported(t *testing.T) {
 	hashes := c.settleRange(7, verdictOf("shown", c.worker), verdictOf("hidden", c.worker))
 	hidden := [32]byte(hashes[1])
 	c.verdicts.Delete(hidden)
-	c.expectVerdicts(core.ExitOK, map[string]string{"shown": "undisclosed", "hidden": "undisclosed"})
+	c.expectVerdicts(core.ExitUnavailable, map[string]string{"shown": "undisclosed", "hidden": "undisclosed"})
 	args := []string{"--receipts-dir", c.dir + "/kept", "--genesis", c.genesis, "--check"}
-	if out := c.shardy(core.ExitOK, args...); !strings.Contains(out, "2 results cannot be checked") {
+	if out := c.shardy(core.ExitUnavailable, args...); !strings.Contains(out, "2 results cannot be checked") {
 		t.Errorf("no warning in:\n%s", out)
 	}
 	c.verdicts.Store(hidden, c.encode(&ledgerv1.VerdictPage{}))
 	if out := c.shardy(core.ExitRefused, args...); !strings.Contains(out, "another page") {
 		t.Errorf("a forged page:\n%s", out)
 	}
+}
+
+func TestKeptVerdictsProveAnOmissionWithoutTheOrchestrator(t *testing.T) {
+	c := newRangesFixture(t)
+	c.keepRecorded(0, agreed, true, "cheated")
+	hashes := c.settleRange(0, verdictOf("another"), verdictOf("cheated", chaintest.Key(1003)))
+	kept := map[[32]byte][]byte{}
+	for _, hash := range [][32]byte{seal.Root(hashes), [32]byte(hashes[1])} {
+		content, _ := c.verdicts.Load(hash)
+		kept[hash] = content.([]byte)
+	}
+	c.verdicts.Clear()
+	c.expectVerdicts(core.ExitUnavailable, map[string]string{"cheated": "undisclosed"})
+	if err := c.store.KeepVerdicts(chaintest.Public(chaintest.Key(0)), kept); err != nil {
+		t.Fatal(err)
+	}
+	c.exportClaim("cheated")
 }
 
 func TestRestoreIsNoAccusationButIsReported(t *testing.T) {

@@ -8,6 +8,9 @@
 // limited size, and the number of directories is limited too. An orchestrator can evict its own
 // oldest receipts by signing very many new ones.
 //
+// An orchestrator's directory also holds the verdicts that show its short payments, within a limit of the
+// same size.
+//
 // The package does not verify signatures. The agent verifies them before a receipt is stored, and
 // any code that uses a stored receipt verifies them again.
 package receipts

@@ -51,6 +51,8 @@ type debt struct {
 	held   time.Duration // such time during which the operator held payments
 	pause  time.Duration // the length of the latest pause
 	left   time.Duration // the rest of the pause; positive while the operator is overdue
+
+	withheld bool // the pay is short and its verdicts are not served, so no payment counts
 }
 
 // record adds a result that the worker has computed.
@@ -87,9 +89,24 @@ func (d *debt) observe(t *Terms) {
 	d.terms = t
 	d.offered = d.offered || t.Price != nil
 	inRanges := d.paidInRanges > 0 && 2*d.paidInRanges >= d.owed
-	if d.results > 0 && (inRanges || t.Ledger.JobSettled && 2*d.paid >= d.owed) {
+	if d.results > 0 && !d.withheld && (inRanges || t.Ledger.JobSettled && 2*d.paid >= d.owed) {
 		*d = debt{policy: d.policy, terms: t, offered: d.offered, earned: d.earned, fromOperator: d.fromOperator}
 	}
+}
+
+// withhold notes that the operator has not served the verdicts of short pay. One that refused them is overdue at
+// once. One that may only be busy has the usual timeout.
+func (d *debt) withhold(refused bool) {
+	d.withheld = true
+	if refused && d.left == 0 {
+		d.waited = d.policy.Timeout
+		d.beginPause()
+	}
+}
+
+func (d *debt) beginPause() {
+	d.pause = min(max(2*d.pause, firstPause), lastPause)
+	d.left = d.pause
 }
 
 // advance lets time pass. It needs no new terms, so an operator gains nothing by withholding them.
@@ -111,8 +128,7 @@ func (d *debt) advance(elapsed time.Duration) {
 	case d.waited < d.policy.Timeout:
 		d.waited += elapsed
 	default:
-		d.pause = min(max(2*d.pause, firstPause), lastPause)
-		d.left = d.pause
+		d.beginPause()
 	}
 }
 
@@ -135,6 +151,8 @@ func (d *debt) objection() string {
 			FormatUnits(t.Ledger.Funds))
 	case !canPay(t):
 		return fmt.Sprintf("the operator cannot pay: its account has %s units", FormatUnits(t.Ledger.Funds))
+	case d.left > 0 && d.withheld:
+		return "the operator has paid too little, and does not serve the verdicts of its payments"
 	case d.left > 0:
 		return "the operator has stopped paying: the ledger shows too little for this worker's latest results"
 	}

@@ -15,6 +15,7 @@ import (
 
 const (
 	submitPath     = "/shardy.operator.v1.LedgerService/SubmitTransaction"
+	jsonType       = "application/json"
 	requestTimeout = 15 * time.Second
 	blockWait      = 10 * time.Second // how long the orchestrator waits for a transfer's block
 	maxAnswerBytes = 4 << 20
@@ -26,13 +27,15 @@ type Link struct {
 	Server func() string       // returns the base URL of the orchestrator in use
 	Stop   func(reason string) // keeps the agent from taking tasks, until it is called with ""
 	Log    *slog.Logger
+	// KeepVerdicts, if set, stores pages of an operator's verdicts and their list, by their hashes.
+	KeepVerdicts func(operator []byte, files map[[32]byte][]byte) error
 }
 
 // errNoTerms means that the orchestrator has no ledger, or is of a release without terms.
 var errNoTerms = errors.New("the orchestrator states no terms")
 
 func (l Link) fetchTerms(ctx context.Context, query url.Values) (*Terms, error) {
-	status, body, err := l.request(ctx, http.MethodGet, Path+"?"+query.Encode(), nil)
+	status, body, err := l.request(ctx, http.MethodGet, Path+"?"+query.Encode(), jsonType, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +60,7 @@ func (l Link) submit(ctx context.Context, transaction []byte) (block uint64, err
 	if err != nil {
 		return 0, err
 	}
-	status, body, err := l.request(ctx, http.MethodPost, submitPath, request)
+	status, body, err := l.request(ctx, http.MethodPost, submitPath, jsonType, request)
 	if err != nil {
 		return 0, err
 	}
@@ -78,14 +81,14 @@ func (l Link) submit(ctx context.Context, transaction []byte) (block uint64, err
 	return answer.Height, fmt.Errorf("the ledger refused the transfer: %.200q", answer.Receipt.Detail)
 }
 
-func (l Link) request(ctx context.Context, method, path string, body []byte) (status int, answer []byte, err error) {
+func (l Link) request(ctx context.Context, method, path, contentType string, body []byte) (status int, answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, l.Server()+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}
-	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Content-Type", contentType)
 	// An idle connection for each worker would double the orchestrator's connections.
 	req.Close = true
 	res, err := l.HTTP.Do(req)

@@ -56,6 +56,7 @@ func NewLedger(chain string, height uint64, params *ledgerv1.Params, operator, w
 		Balance:     worker.GetBalance(),
 		Stake:       worker.GetStake(),
 		Earned:      worker.GetEarned(),
+		Results:     worker.GetSettled(),
 	}
 	for _, part := range worker.GetUnbonding() {
 		l.Stake += part.GetAmount()

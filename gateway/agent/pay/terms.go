@@ -11,6 +11,23 @@
 // times its usual timeout. An operator may pay for new work although an old debt remains, so a worker that has stopped
 // tries new tasks after pauses that grow from a minute to an hour.
 //
+// # Audits
+//
+// A range settlement states only a sum for each worker, and the operator keeps the verdicts behind it for as little
+// as 15 minutes. The worker therefore compares its results with its pay every two minutes. If more than a tenth is
+// missing, it reads the verdicts of the latest ranges, and keeps the pages that omit or underpay it. With its receipts
+// and a block from any node, those make an offline proof. If the operator does not serve them, its payments are
+// overdue until it does, or until it pays two periods in a row in full. A worker that is paid in full reads nothing.
+//
+// Some cheating remains unprovable. The ledger cannot tell withheld verdicts from lost ones, so a worker can only stop.
+// No verdict shows that a job was left out of every range, or that its price is below the offer. An operator can
+// state a forfeit or a restore that did not happen.
+//
+// Other cheating is provable, but only by a check of the receipts while the operator still serves the verdicts. That
+// applies to a shortfall below a tenth, to one of less than a period's pay during a long run, and to ranges beyond the
+// limits of an audit: 48 MiB, and 1 KiB a second on average. It also applies to a worker that ends within four minutes
+// of its results, and to browser tabs, which make no audits.
+//
 // This package is not offered to other programs, and may change in any release.
 package pay
 
@@ -54,7 +71,8 @@ type Ledger struct {
 	Balance     uint64 `json:"balance,string"`
 	Stake       uint64 `json:"stake,string"` // includes stake that is being withdrawn
 	Earned      uint64 `json:"earned,string"`
-	JobSettled  bool   `json:"job_settled"` // the operator has settled one of the jobs in the request
+	Results     uint64 `json:"results,string"` // the number of results that all operators have paid
+	JobSettled  bool   `json:"job_settled"`    // the operator has settled one of the jobs in the request
 	// FromOperator is the part of Earned that this operator has paid in ranges.
 	FromOperator uint64 `json:"from_operator,string"`
 }

@@ -1,6 +1,7 @@
 package pay
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -54,10 +55,12 @@ type Watcher struct {
 	wake   chan struct{} // asks Run to read the terms now
 
 	mu         sync.Mutex
-	debt       debt      // guarded by mu
-	inPool     bool      // guarded by mu
-	unproven   bool      // the latest terms failed verification; guarded by mu
-	lastResult time.Time // guarded by mu
+	debt       debt       // guarded by mu
+	tally      tally      // guarded by mu
+	recent     recentJobs // guarded by mu
+	inPool     bool       // guarded by mu
+	unproven   bool       // the latest terms failed verification; guarded by mu
+	lastResult time.Time  // guarded by mu
 
 	// These fields are owned by Run.
 	verifier       *verifier // nil without a genesis
@@ -65,6 +68,9 @@ type Watcher struct {
 	failing        bool // the last request for the terms failed
 	payoutAt       time.Time
 	payoutInterval time.Duration
+	previous       standing  // of the last period that was decided
+	auditAt        time.Time // the earliest time of the next audit
+	audited        uint64    // the height up to which an audit has read the ranges
 }
 
 // NewWatcher returns a watcher for one operator. If that operator has announced a price in the mesh,
@@ -104,6 +110,8 @@ func (w *Watcher) Record(job string, fuel uint64) {
 		return
 	}
 	w.debt.record(job, fuel)
+	w.tally.record(w.debt.terms, fuel)
+	w.recent.add(job)
 	if time.Since(w.lastResult) >= idleInterval {
 		w.wakeUp()
 	}
@@ -142,6 +150,9 @@ func (w *Watcher) Run(ctx context.Context, link Link) {
 		l, ok := w.refresh(ctx, link)
 		now := time.Now()
 		expecting := w.advance(now.Sub(last))
+		if ok {
+			w.checkPay(ctx, link, now.Sub(last))
+		}
 		last = now
 		if w.report(link) {
 			interval = tick
@@ -168,7 +179,46 @@ func (w *Watcher) advance(elapsed time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.debt.advance(elapsed)
-	return time.Since(w.lastResult) < idleInterval || w.debt.results >= minUnpaid
+	return time.Since(w.lastResult) < idleInterval || w.debt.results >= minUnpaid || w.tally.pending()
+}
+
+// checkPay lets time pass for the tally, and makes an audit if the pay is short.
+func (w *Watcher) checkPay(ctx context.Context, link Link, elapsed time.Duration) {
+	w.mu.Lock()
+	terms := w.debt.terms
+	s, age := w.tally.advance(elapsed, terms.Held)
+	if s == paidInFull && w.previous == paidInFull { // One period may have had an additional range.
+		w.debt.withheld = false
+	}
+	w.previous = cmp.Or(s, w.previous)
+	if s != paidShort || time.Now().Before(w.auditAt) {
+		w.mu.Unlock()
+		return
+	}
+	a := audit{
+		link: link, verifier: w.verifier, operator: terms.Operator, worker: w.wallet.public(),
+		jobs: slices.Clone(w.recent.hashes), after: w.audited,
+		since: time.Now().Add(-max(age, disclosureTime)),
+	}
+	w.mu.Unlock()
+	slices.Sort(a.jobs)
+	err := a.run(ctx)
+	w.auditAt = time.Now().Add(max(time.Duration(a.bytes/auditBytesPerSecond)*time.Second, minAuditPause))
+	if a.suspect > 0 {
+		link.Log.Warn(`the operator's verdicts omit or underpay this worker; "shardy worker receipts --check --limit 0" tells whether that proves cheating`,
+			"ranges", a.suspect)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		w.audited = a.newest
+		w.debt.withheld = false
+	case a.newest > 0 || terms.Ledger.FromOperator > 0: // Otherwise the operator may know no ranges.
+		link.Log.Warn("the pay is short, and the operator does not serve its verdicts", "error", err)
+		w.debt.withhold(errors.Is(err, errWithheld))
+	}
 }
 
 // refresh reads and applies the terms. It returns false if there are none.
@@ -187,6 +237,7 @@ func (w *Watcher) refresh(ctx context.Context, link Link) (Ledger, bool) {
 	}
 	w.unproven = false
 	w.debt.observe(t)
+	w.tally.observe(t.Ledger)
 	return t.Ledger, true
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -33,6 +34,7 @@ type scene struct {
 	terms     Terms
 	stopped   string
 	transfers []*ledgerv1.Transaction
+	ranges
 }
 
 func play(t *testing.T, name string, wallet *Wallet, status int, script func(*scene)) {
@@ -41,6 +43,9 @@ func play(t *testing.T, name string, wallet *Wallet, status int, script func(*sc
 	t.Run(name, func(t *testing.T) {
 		bubbletest.Run(t, func(t *testing.T) {
 			s := &scene{T: t, watcher: NewWatcher(wallet, false), status: status}
+			s.served = map[[32]byte][]byte{}
+			s.kept = map[[32]byte][]byte{}
+			s.terms.Operator = bytes.Repeat([]byte{1}, ed25519.PublicKeySize)
 			s.terms.Price = &Price{PerMegafuel: 10, Least: 1000}
 			s.terms.Ledger = Ledger{Chain: "lab", Height: 7, Fee: 100, Window: 600, Funds: million}
 			link := Link{
@@ -48,6 +53,10 @@ func play(t *testing.T, name string, wallet *Wallet, status int, script func(*sc
 				Server: func() string { return "http://127.0.0.1" },
 				Stop:   func(reason string) { s.locked(func() { s.stopped = reason }) },
 				Log:    slog.New(slog.DiscardHandler),
+				KeepVerdicts: func(_ []byte, files map[[32]byte][]byte) error {
+					maps.Copy(s.kept, files)
+					return nil
+				},
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			var running sync.WaitGroup
@@ -77,6 +86,9 @@ func (s *scene) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Path == Path {
 		err := json.NewEncoder(w.Body).Encode(s.terms)
 		return w.Result(), err
+	}
+	if r.URL.Path != submitPath {
+		return s.serveAudit(r)
 	}
 	var request struct{ Transaction []byte }
 	signed := new(ledgerv1.SignedTransaction)

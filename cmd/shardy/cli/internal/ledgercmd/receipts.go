@@ -1,6 +1,7 @@
 package ledgercmd
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/mesh/verify"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -23,6 +25,23 @@ type receiptFlags struct {
 	check             bool
 	to, verify        string
 	genesis           string
+}
+
+func (f receiptFlags) directory() string { return cmp.Or(f.dir, receipts.Beside(f.keyFile)) }
+
+// keptVerdicts is an orchestrator's API with the verdicts that the worker has kept.
+type keptVerdicts struct {
+	verify.Source
+	served verify.VerdictSource
+	dir    string
+}
+
+// GetVerdicts asks the orchestrator only for content that the worker lacks.
+func (k keptVerdicts) GetVerdicts(ctx context.Context, req *operatorv1.GetVerdictsRequest) (*operatorv1.GetVerdictsResponse, error) {
+	if content, ok := receipts.ReadVerdicts(k.dir, req.Hash); ok {
+		return &operatorv1.GetVerdictsResponse{Content: content}, nil
+	}
+	return k.served.GetVerdicts(ctx, req)
 }
 
 func workerReceipts(a *core.App) *cobra.Command {
@@ -78,10 +97,7 @@ func workerReceipts(a *core.App) *cobra.Command {
 // loadReceipts returns the stored receipts that match the flags, newest first. It skips receipts
 // with an invalid signature.
 func loadReceipts(a *core.App, f receiptFlags) ([]*verify.ReceiptRow, error) {
-	dir := f.dir
-	if dir == "" {
-		dir = receipts.Beside(f.keyFile)
-	}
+	dir := f.directory()
 	var rows []*verify.ReceiptRow
 	// A worker that was killed may have requested and stored the receipt for a result a second time.
 	type resultKey struct {
@@ -193,7 +209,7 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ver
 	if !trusted {
 		a.Logf("the genesis %x came from the orchestrator: use --genesis to give one that you trust", root.Hash)
 	}
-	claims, err := verify.CheckReceipts(ctx, api, root, rows)
+	claims, err := verify.CheckReceipts(ctx, keptVerdicts{Source: api, served: api, dir: f.directory()}, root, rows)
 	if err != nil {
 		return err
 	}
@@ -207,6 +223,9 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ver
 	if n := countVerdicts(rows, verify.VerdictCheated); n > 0 {
 		return core.Exitf(core.ExitFailed,
 			"%d recorded results were settled without this worker, or for too little: use --export FILE --job JOB to write a proof", n)
+	}
+	if n := countVerdicts(rows, verify.VerdictUndisclosed); n > 0 {
+		return core.Exitf(core.ExitUnavailable, "the pay for %d results is unknown, because its verdicts are not served", n)
 	}
 	return nil
 }
@@ -229,6 +248,6 @@ func warnOfUnchecked(a *core.App, rows []*verify.ReceiptRow) {
 	}
 	if n := countVerdicts(rows, verify.VerdictUndisclosed); n > 0 {
 		a.Logf("warning: %d results cannot be checked, because the verdicts of their payments are not served. Ask the orchestrator "+
-			"that signed the receipts. It keeps only its latest verdicts, and loses them in a restore; otherwise it is withholding them", n)
+			"that signed the receipts. It keeps verdicts for at least 15 minutes, and loses them in a restore; otherwise it is withholding them", n)
 	}
 }
