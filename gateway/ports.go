@@ -141,6 +141,10 @@ type Deps struct {
 	// Events, if set, is the event log, from which the gateway answers requests for lost receipts. Its reads MUST
 	// yield only durable events.
 	Events logread.StreamReader
+	// PaidBeforeRestore, if set, reports whether the ledger may have settled a job in a part of the log that a
+	// restore has lost. A new result for that job gets its receipt only on request. Earlier releases make no
+	// such request, and would take the receipt and the old settlement for a proof of cheating. It MUST NOT block.
+	PaidBeforeRestore func(job string) bool
 	// Log defaults to slog.Default.
 	Log *slog.Logger
 }

@@ -101,6 +101,24 @@ func TestOnlyLoggedResultsGetRequestedReceipts(t *testing.T) {
 	other.expectNoReceipt()
 }
 
+// A worker of an earlier release makes no request, and so gets no receipt with which to accuse the operator.
+func TestJobPaidBeforeRestoreGetsReceiptOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
+		c.ReceiptInterval = 20 * time.Millisecond
+		d.PaidBeforeRestore = func(job string) bool { return job == "paid" }
+	})
+	w, _ := r.join(t, nil)
+	spec := r.spec(t, []byte("input"))
+	paid, _ := w.assign("paid", spec)
+	w.expectRecorded(paid)
+	fresh, _ := w.assign("fresh", spec)
+	w.expectRecorded(fresh)
+	w.expectReceipt(fresh)
+	w.expectAnswer([]*workerv1.TaskAssign{paid})
+	w.expectReceipt(paid)
+}
+
 // A lapsed attempt may still get its result into the log, until the slot closes.
 func TestLapsedAttemptIsUndecided(t *testing.T) {
 	t.Parallel()

@@ -367,6 +367,9 @@ func (p *pendingResult) settle(e tasktable.Settled, reply *workerv1.TaskSettled)
 // addToReceipt queues the recorded result for the worker's next receipt. s is the worker's session, or nil. The caller
 // holds the worker's lock.
 func (p *pendingResult) addToReceipt(s *session) {
+	if paid := p.session.gw.deps.PaidBeforeRestore; paid != nil && paid(p.task.Job) {
+		return
+	}
 	m := p.meta
 	r := proof.Recorded{
 		Job: p.task.Job, Slot: p.task.Slot, Token: p.task.Token, Attested: len(m.GetAttestation()) > 0,

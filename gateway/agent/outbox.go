@@ -17,6 +17,7 @@ type sentResult struct {
 	checksum  [32]byte
 	inherited bool // an earlier process sent it, so its checksum is unknown
 	recorded  bool // the current session has acknowledged it as recorded, so a receipt is due
+	rounds    int  // the rounds of requests since it was recorded
 	requested bool // the current round of requests has covered it; see requestReceipts
 }
 

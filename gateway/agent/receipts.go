@@ -58,6 +58,10 @@ func (tt *taskTable) trimOutbox() {
 // receiptRequestInterval is the time between two requests for the receipt of the same result.
 const receiptRequestInterval = 5 * time.Second
 
+// receiptRounds is the number of those intervals after which a receipt that is due is requested. An orchestrator
+// sends none by itself for a job that it had paid before a restore.
+const receiptRounds = 12
+
 // requestReceipts asks for all receipts that the session will not bring by itself. They belong to results of earlier
 // sessions, and to those whose task has ended without the outcome RECORDED. The log may have such a result all the
 // same, if an orchestrator wrote it and then crashed, or never learned that the write had succeeded.
@@ -73,6 +77,9 @@ func (s *session) requestReceipts() {
 	}
 	for _, sent := range tt.outbox.results {
 		sent.requested = false
+		if sent.recorded {
+			sent.rounds++
+		}
 	}
 	tt.requestNextReceipts(s)
 }
@@ -85,7 +92,7 @@ func (tt *taskTable) requestNextReceipts(s *session) {
 		if len(results) == wire.MaxRequestedReceipts {
 			break
 		}
-		if sent.recorded || sent.requested || tt.byToken[token] != nil {
+		if sent.recorded && sent.rounds <= receiptRounds || sent.requested || tt.byToken[token] != nil {
 			continue
 		}
 		sent.requested = true

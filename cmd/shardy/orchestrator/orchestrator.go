@@ -275,6 +275,9 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		MinWorkerVersion: func() string { return o.policy.Load().GetMinWorkerVersion() },
 		Events:           o.storage.history(),
 	}
+	if cfg.RestoredUs != 0 && o.ledger.settlement != nil {
+		deps.PaidBeforeRestore = func(job string) bool { return o.ledger.mayHaveSettled(job, cfg.RestoredUs) }
+	}
 	if o.ledger.attestations != nil {
 		deps.Attested = o.ledger.attestations.Verify
 	}

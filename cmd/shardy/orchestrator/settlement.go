@@ -91,7 +91,7 @@ const checkAnchorTimeout = time.Minute
 // also returns nil while the ledger node is catching up with the chain, because a missing block may
 // record an earlier checkpoint that contradicts this one.
 func (l *sharedLedger) latestCheckpoint() ([]byte, error) {
-	if s := l.node.Status(); s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height {
+	if l.catchingUp() {
 		return nil, nil
 	}
 	signed, err := l.views.tree.Latest()
@@ -99,6 +99,19 @@ func (l *sharedLedger) latestCheckpoint() ([]byte, error) {
 		return nil, nil
 	}
 	return signed, err
+}
+
+// catchingUp reports whether the ledger node may lack committed blocks.
+func (l *sharedLedger) catchingUp() bool {
+	s := l.node.Status()
+	return s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height
+}
+
+// mayHaveSettled reports whether the ledger has settled a job alone, or may have done so before the restore in a
+// block that this node still lacks.
+func (l *sharedLedger) mayHaveSettled(job string, restoredUs int64) bool {
+	state := l.node.Chain().State()
+	return state.Settled(l.node.Key(), job) != nil || state.TimeUs() < restoredUs && l.catchingUp()
 }
 
 // errNotComputed reports that the referee cannot compute a job at the moment.
