@@ -28,8 +28,15 @@ func (s *Settler) Seal() [][]byte {
 	}
 	s.queuePart()
 	var bodies [][]byte
+	// A payment returns the surplus of its escrow, which may be the only source of funds. It must not
+	// share a transaction with a payment that waits for them.
+	fundedFirst := !s.affordable(s.unfunded(), nil)
 	for len(s.state.Sent) < MaxSent {
-		ops, acts := s.nextBatch()
+		ops, acts := s.nextBatch(fundedFirst)
+		if len(ops) == 0 && fundedFirst {
+			fundedFirst = false
+			continue
+		}
 		if len(ops) == 0 {
 			break
 		}
@@ -45,6 +52,25 @@ func (s *Settler) Seal() [][]byte {
 		bodies = append(bodies, body)
 	}
 	return bodies
+}
+
+func (s *Settler) affordable(escrows uint64, part *ledgerv1.RangeSettlement) bool {
+	return s.config.Affordable == nil || s.config.Affordable(escrows, part)
+}
+
+// opensEscrow reports whether d is a payment that needs funds from the balance.
+func opensEscrow(d *ledgerv1.Deed) bool {
+	return d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow > 0
+}
+
+// unfunded returns the sum of the escrows that the pending payments open.
+func (s *Settler) unfunded() (sum uint64) {
+	for d := range s.pending() {
+		if opensEscrow(d) {
+			sum = min(sum+d.Escrow, ledger.MaxSupply)
+		}
+	}
+	return sum
 }
 
 // Sent returns the bodies of the in-flight transactions: those that Seal has built and that are not
@@ -65,17 +91,17 @@ func (s *Settler) validUntil() uint64 {
 	return (s.state.Height/half + 2) * half
 }
 
-// nextBatch removes from the queue as many ready operations as fit into one transaction.
+// nextBatch removes from the queue as many ready operations as fit into one transaction. If
+// fundedOnly is set, it leaves the payments that open an escrow.
 //
 // The payment of a job states the cursor's sequence number, so it must not follow a part of a range
-// before that part is known to be executed. A part that waits for funds is an exception, because
-// the surplus of the jobs' escrows may be the only source of those funds. For the same reason, a part
-// has a transaction of its own.
-func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
+// before that part is known to be executed. A part that waits for funds is an exception, and has a
+// transaction of its own so that nothing else waits with it.
+func (s *Settler) nextBatch(fundedOnly bool) (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	var paid []*ledgerv1.Deed
 	isPart := func(d *ledgerv1.Deed) bool {
-		return d.Part != nil && (s.config.Affordable == nil || s.config.Affordable(d.Part))
+		return d.Part != nil && s.affordable(0, d.Part)
 	}
 	afterPart := slices.ContainsFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool { return slices.ContainsFunc(t.Deeds, isPart) })
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
@@ -86,7 +112,7 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 			paid = append(paid, d)
 			return true
 		}
-		if afterPart && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
+		if afterPart && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || fundedOnly && opensEscrow(d) {
 			return false
 		}
 		more := s.actions(d)

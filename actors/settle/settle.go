@@ -106,9 +106,9 @@ type Config struct {
 	Settlement func(job string) *ledgerv1.Decision
 	// Escrowed, if set, reports whether the ledger has an escrow of this sender for a job.
 	Escrowed func(job string) bool
-	// Affordable, if set, reports whether the sender's balance covers a part of a range. The payments of
-	// single jobs do not wait for a part that it does not cover.
-	Affordable func(*ledgerv1.RangeSettlement) bool
+	// Affordable, if set, reports whether the sender's balance covers some escrows and a part of a range,
+	// which may be nil. Payments from existing escrows do not wait for operations that it does not cover.
+	Affordable func(escrows uint64, part *ledgerv1.RangeSettlement) bool
 }
 
 // Validate returns an error that wraps ErrConfig if c is invalid.

@@ -128,10 +128,10 @@ func (s *Settlement) fenceIfBehind(ctx context.Context) error {
 }
 
 // affordable implements settle.Config.Affordable.
-func (s *Settlement) affordable(part *ledgerv1.RangeSettlement) bool {
+func (s *Settlement) affordable(escrows uint64, part *ledgerv1.RangeSettlement) bool {
 	state := s.config.Ledger.State()
 	account, _ := state.Account(s.settlerConfig.Sender)
-	return account.GetBalance() >= state.Cost(part)+state.Params().GetFee()
+	return account.GetBalance() >= escrows+state.Cost(part)+state.Params().GetFee()
 }
 
 // reportUncertain logs that the Settler may pay twice. s.mu must be held.

@@ -317,13 +317,28 @@ func (h *history) finishJob(job string, w int) {
 	h.verify(job, 0)
 }
 
+// lockBalance submits a job whose escrow leaves less than the price of a result. Its name sorts last, so
+// the job usually stays open.
+func (h *history) lockBalance() {
+	account, _ := h.chain.State().Account(pub(0))
+	f := submitted("z")
+	perMegafuel := h.conf.Prices.PerMegafuel * (1e6 + h.chain.State().Params().StakeBonusPpm) / 1e6 * uint64(f.Policy.MaxReplicas)
+	f.Spec.FuelLimit = (account.Balance - h.conf.Prices.Price(honest)/2) * 1e6 / perMegafuel
+	h.add("job-z", f)
+	h.work("z", 2, honest)
+	h.settleAll()
+}
+
 // TestEveryResultIsPaidOnce mixes work with crashes, failures, the switch of the rules, lost and old state
-// files, late transactions, a wrong clock, and restores of any backup.
+// files, late transactions, a wrong clock, a lack of funds, and restores of any backup.
 func TestEveryResultIsPaidOnce(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		must(t, os.RemoveAll(dir))
 		h := newHistory(t, dir, rapid.IntRange(0, 3).Draw(t, "ahead") == 0)
+		if h.conf.Ahead && rapid.Bool().Draw(t, "poor") {
+			h.lockBalance()
+		}
 		var files [][]byte
 		var late []ledger.Checked
 		backups := [][]entry{nil}
@@ -371,6 +386,12 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 			case 17:
 				// Without ranges, recomputed results are paid by transfers, which name no job.
 				if switched && worker < 14 {
+					if rapid.IntRange(0, 40).Draw(t, "many open") == 13 {
+						h.complete(fmt.Sprint("last", step), "", worker, worker+1)
+						h.openMany()
+						h.applyLog(1 << 20)
+						h.step()
+					}
 					h.restoreFrom(rapid.SampledFrom(backups).Draw(t, "backup"))
 					files = nil
 					worker += 4

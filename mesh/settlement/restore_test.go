@@ -287,6 +287,16 @@ func TestEscrowedJobsFundWaitingRange(t *testing.T) {
 	h.expectExact()
 }
 
+func TestEscrowedJobFundsWaitingPayment(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.lockBalance()
+	h.beginPipeline("p")
+	h.complete("held", "p", 3, 4)
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.finishJob("z", 3)
+	h.expectExact()
+}
+
 // A payment whose escrow was never opened has nothing on the ledger to show that it is due.
 func TestRangeWaitsForExpiringPayment(t *testing.T) {
 	h := newHistory(t, t.TempDir(), true)
