@@ -24,7 +24,9 @@ const (
 	// disclosureTime is the age up to which an operator must serve the verdicts of a range. Package
 	// settlement keeps them for 15 minutes, which leaves a margin for the audit itself and for clocks.
 	disclosureTime = 12 * time.Minute
-	auditTimeout   = 2 * time.Minute
+	// recentBlocks is the number of blocks that an operator must serve. It may have pruned older ones.
+	recentBlocks = 1000
+	auditTimeout = 2 * time.Minute
 	// maxAuditBytes limits the traffic of one audit. The pages that it keeps then fit into a claim.
 	maxAuditBytes = 48 << 20
 	// enoughPageBytes is the size of the pages after which an audit that times out counts as served.
@@ -58,6 +60,7 @@ type audit struct {
 	verifier         *verifier // nil without a genesis
 	operator, worker []byte
 	jobs             []uint64  // the sorted hashes of the worker's recent jobs
+	height           uint64    // the ledger's height
 	since            time.Time // earlier ranges are not read
 	after            uint64    // nor are those up to this height
 
@@ -86,6 +89,9 @@ func (a *audit) readRanges(ctx context.Context) (err error) {
 	overdue := time.Now().Add(-disclosureTime)
 	for height := a.newest; height > a.after; {
 		header, parts, err := a.readBlock(ctx, height)
+		if errors.Is(err, errWithheld) && height+recentBlocks < a.height {
+			return nil
+		}
 		if err != nil {
 			return err
 		}

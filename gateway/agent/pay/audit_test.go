@@ -54,6 +54,9 @@ func (s *scene) serveAudit(r *http.Request) (*http.Response, error) {
 	case operatorv1connect.LedgerServiceGetBlockProcedure:
 		var req operatorv1.GetBlockRequest
 		err = proto.Unmarshal(body, &req)
+		if s.blocks[req.GetHeight()-1] == nil {
+			w.WriteHeader(http.StatusNotFound)
+		}
 		w.Body.Write(s.encode(&operatorv1.GetBlockResponse{Hash: []byte{1}, Block: s.blocks[req.GetHeight()-1]}))
 	case operatorv1connect.VerdictServiceGetVerdictsProcedure:
 		var req operatorv1.GetVerdictsRequest
@@ -164,6 +167,21 @@ func TestWithheldVerdictsStopTheWorker(t *testing.T) {
 		}
 		s.keepsWorking(time.Hour)
 	})
+}
+
+func TestOnlyOldBlocksMayBePruned(t *testing.T) {
+	for height, stops := range map[uint64]bool{2: true, 2 * recentBlocks: false} {
+		play(t, fmt.Sprint("height ", height), &Wallet{}, http.StatusOK, func(s *scene) {
+			s.locked(func() {
+				s.blocks = append(s.blocks, nil)
+				s.terms.Ledger.Height = height
+			})
+			s.payMinute(14, 14)
+			if s.await(10*time.Minute, "does not serve") != stops {
+				s.Errorf("want stops = %t", stops)
+			}
+		})
+	}
 }
 
 func FuzzFieldOf(f *testing.F) {

@@ -197,7 +197,7 @@ func (w *Watcher) checkPay(ctx context.Context, link Link, elapsed time.Duration
 	}
 	a := audit{
 		link: link, verifier: w.verifier, operator: terms.Operator, worker: w.wallet.public(),
-		jobs: slices.Clone(w.recent.hashes), after: w.audited,
+		jobs: slices.Clone(w.recent.hashes), after: w.audited, height: terms.Ledger.Height,
 		since: time.Now().Add(-max(age, disclosureTime)),
 	}
 	w.mu.Unlock()
