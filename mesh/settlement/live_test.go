@@ -60,24 +60,29 @@ func (o *orderer) order(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		o.mu.Lock()
-		txs := o.pool
-		o.pool = nil
-		o.mu.Unlock()
-		if len(txs) == 0 {
-			continue
-		}
-		set := o.chain.Validators()
-		at := chain.Place{Height: o.chain.Height() + 1, Proposer: chaintest.Public(o.maker.Validators[0]), ValidatorsVersion: set.Version}
-		header, err := o.chain.Propose(at, txs, time.Now())
-		if err == nil {
-			err = o.chain.Commit(&ledgerv1.Block{Header: header, Transactions: txs}, o.maker.Certify(header))
-		}
-		if err != nil {
-			o.t.Error(err)
-			return
-		}
+		o.commit()
 	}
+}
+
+// commit commits the pending transactions, and reports whether it has made a block.
+func (o *orderer) commit() bool {
+	o.mu.Lock()
+	txs := o.pool
+	o.pool = nil
+	o.mu.Unlock()
+	if len(txs) == 0 {
+		return false
+	}
+	set := o.chain.Validators()
+	at := chain.Place{Height: o.chain.Height() + 1, Proposer: chaintest.Public(o.maker.Validators[0]), ValidatorsVersion: set.Version}
+	header, err := o.chain.Propose(at, txs, time.Now())
+	if err == nil {
+		err = o.chain.Commit(&ledgerv1.Block{Header: header, Transactions: txs}, o.maker.Certify(header))
+	}
+	if err != nil {
+		o.t.Error(err)
+	}
+	return err == nil
 }
 
 // TestLive runs settlement end to end with a log and a chain on disk, a projection runner and

@@ -64,3 +64,24 @@ func TestSharedDebtCases(t *testing.T) {
 		}
 	}
 }
+
+// Another operator of the ledger pays in full, so only the ranges show how much this one pays.
+func TestRangesShowEachOperatorsPay(t *testing.T) {
+	for pay, overdue := range map[uint64]bool{100_000: false, 99_000: true} {
+		terms := Terms{Price: &Price{PerMegafuel: 10}, Ledger: Ledger{Chain: "lab", Funds: million, FromOperator: million}}
+		d := debt{policy: Policy{Timeout: DefaultTimeout}}
+		d.observe(new(terms))
+		for range 11 {
+			for range 20 {
+				d.record("job", 1000*million)
+			}
+			terms.Ledger.Earned += million
+			terms.Ledger.FromOperator += pay
+			d.observe(new(terms))
+			d.advance(time.Minute)
+		}
+		if got := d.objection(); (got != "") != overdue {
+			t.Errorf("%d of 200,000 micro-units a minute: objection %q", pay, got)
+		}
+	}
+}

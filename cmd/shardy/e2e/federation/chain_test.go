@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -172,7 +173,8 @@ type chainSummary struct {
 	included      map[ledger.Hash]int // number of times each transaction appears in a block
 	executed      map[ledger.Hash]int // number of times each transaction was executed successfully
 	height        map[ledger.Hash]uint64
-	paid          map[string]int // number of payments for each job, by jobKey
+	paid          map[string]int          // number of payments for each job, by jobKey
+	ranges        []*ledgerv1.Transaction // the transactions that begin a range
 	slashed       map[string]int
 	equivocations int // number of accepted proofs of equivocation
 	refused       map[ledgerv1.ReceiptCode]int
@@ -202,6 +204,13 @@ func (o *operator) summarizeChain(top uint64) *chainSummary {
 			o.Must(r.add(h, tx, res.Receipts[i]))
 		}
 	}
+	for _, t := range r.ranges {
+		payer := o.fed.operators[slices.IndexFunc(o.fed.operators, func(p *operator) bool { return bytes.Equal(p.public(), t.Sender) })]
+		at := slices.IndexFunc(t.Actions, func(a *ledgerv1.Action) bool { return a.GetRangeSettlement() != nil })
+		for _, job := range payer.jobsOf(t.Actions[at].GetRangeSettlement()) {
+			r.paid[jobKey(t.Sender, job)]++
+		}
+	}
 	return r
 }
 
@@ -227,6 +236,9 @@ func (r *chainSummary) add(height uint64, encoded []byte, receipt *ledgerv1.Rece
 	for _, a := range body.Actions {
 		if s := a.GetTaskVerified(); s != nil {
 			r.paid[jobKey(body.Sender, s.Decision.Job)]++
+		}
+		if a.GetRangeSettlement().GetEnd() != nil {
+			r.ranges = append(r.ranges, body)
 		}
 		if a.GetEquivocation() != nil {
 			r.equivocations++

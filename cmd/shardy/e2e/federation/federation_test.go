@@ -71,8 +71,9 @@ type federationConfig struct {
 	validators int
 	workers    int // per operator
 	clients    int
-	observers  []string // names of non-validator operators, which have enough funds for a stake and are not started
-	flags      []string // passed to every orchestrator
+	observers  []string     // names of non-validator operators, which have enough funds for a stake and are not started
+	flags      []string     // passed to every orchestrator
+	rules      ledger.Rules // the default is version 1, in which the chain shows each job
 }
 
 // validityBlocks is the number of blocks for which a transaction stays valid. It is large because
@@ -103,6 +104,7 @@ func newFederation(t *testing.T, c federationConfig) *federation {
 		f.clients = append(f.clients, key)
 		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: public(key), Balance: initialBalance})
 	}
+	ledger.SetRules(g, c.rules)
 	var err error
 	f.genesis, err = (proto.MarshalOptions{Deterministic: true}).Marshal(g)
 	f.must(err)
