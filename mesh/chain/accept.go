@@ -281,6 +281,7 @@ func (c *Chain) publish(v view) {
 	v.changed = make(chan struct{})
 	c.recent.add(v.state, v.receipts)
 	c.drafts.clear()
+	c.verified.drop(v.block.GetBlock().GetTransactions())
 	old := c.view.Swap(&v)
 	close(old.changed)
 	c.requestSnapshot()

@@ -67,6 +67,19 @@ func (v *verified) put(key ledgerHash, c ledger.Checked) {
 	}
 }
 
+// drop removes committed transactions, which no later block needs.
+func (v *verified) drop(txs [][]byte) {
+	for _, encoded := range txs {
+		key := sha256.Sum256(encoded)
+		v.mu.Lock()
+		if c, ok := v.entries.Peek(key); ok {
+			v.entries.Remove(key)
+			v.size -= cachedSize(c)
+		}
+		v.mu.Unlock()
+	}
+}
+
 // cachedSize estimates the memory of a cache entry in bytes: three times the encoded size, which
 // includes the decoded form, plus a constant for the cache's own structures.
 func cachedSize(c ledger.Checked) int { return 3*len(c.Encoded()) + 512 }
