@@ -193,6 +193,8 @@ func (m *fakeLedger) GetProof(_ context.Context, req *operatorv1.GetProofRequest
 		trieKey = seal.SupplyKey()
 	case *operatorv1.GetProofRequest_Settled:
 		trieKey = seal.SettledKey(p.Settled.Orchestrator, p.Settled.Job)
+	case *operatorv1.GetProofRequest_Cursor:
+		trieKey = seal.CursorKey(p.Cursor)
 	case *operatorv1.GetProofRequest_Escrow:
 		trieKey = seal.EscrowKey(p.Escrow.Orchestrator, p.Escrow.Job)
 	case *operatorv1.GetProofRequest_Penalty:
