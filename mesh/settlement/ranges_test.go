@@ -317,6 +317,29 @@ func (h *history) finishJob(job string, w int) {
 	h.verify(job, 0)
 }
 
+// sendLate sends what is due, and returns the transactions instead of leaving them for the next block.
+func (h *history) sendLate() []ledger.Checked {
+	h.applyLog(1 << 20)
+	h.sendOnce()
+	late := h.chain.pool
+	h.chain.pool = nil
+	return late
+}
+
+// backUpBeforeManyOpen returns a backup with an open job, and pays for that job while many others are open.
+func (h *history) backUpBeforeManyOpen(job string, w int) []entry {
+	h.submit(job, "")
+	h.work(job, w, honest)
+	backup := h.backup()
+	h.openMany()
+	h.finishJob(job, w)
+	for range 3 {
+		h.applyLog(1 << 20)
+		h.step()
+	}
+	return backup
+}
+
 // lockBalance submits a job whose escrow leaves less than the price of a result. Its name sorts last, so
 // the job usually stays open.
 func (h *history) lockBalance() {
@@ -346,7 +369,11 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 		switchAt := rapid.SampledFrom([]int{0, 0, 8, 20}).Draw(t, "switch")
 		for step := range rapid.IntRange(30, 100).Draw(t, "steps") {
 			if step == switchAt {
+				late = append(late, h.sendLate()...)
 				h.switchRules()
+				if rapid.Bool().Draw(t, "lose file") {
+					h.replaceFile(nil)
+				}
 				switched = true
 			}
 			// The product spreads rapid's numbers, which are mostly small, over all steps.
@@ -368,10 +395,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 				h.sendOnce()
 				h.storage.before, h.storage.after, h.chain.deny = nil, nil, nil
 			case 12:
-				h.applyLog(1 << 20)
-				h.sendOnce()
-				late = append(late, h.chain.pool...)
-				h.chain.pool = nil
+				late = append(late, h.sendLate()...)
 			case 13:
 				h.start()
 			case 14, 18:
@@ -386,11 +410,9 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 			case 17:
 				// Without ranges, recomputed results are paid by transfers, which name no job.
 				if switched && worker < 14 {
-					if rapid.IntRange(0, 40).Draw(t, "many open") == 13 {
-						h.complete(fmt.Sprint("last", step), "", worker, worker+1)
-						h.openMany()
-						h.applyLog(1 << 20)
-						h.step()
+					// With Ahead, so many escrows would block Apply.
+					if !h.conf.Ahead && rapid.IntRange(0, 20).Draw(t, "many open") == 13 {
+						backups = [][]entry{h.backUpBeforeManyOpen(fmt.Sprint("last", step), worker)}
 					}
 					h.restoreFrom(rapid.SampledFrom(backups).Draw(t, "backup"))
 					files = nil
@@ -400,7 +422,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 				h.skew = rapid.Int64Range(0, 3).Draw(t, "skew") << 32
 			case 20, 21:
 				h.applyLog(1 << 20)
-				h.chain.pool = append(h.chain.pool, late...)
+				h.chain.pool = append(late, h.chain.pool...)
 				late = nil
 				h.step()
 			}
