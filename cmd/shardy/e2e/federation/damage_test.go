@@ -15,7 +15,7 @@ import (
 
 // These patterns match the files in a data directory that are written during block production.
 const (
-	voteLogGlob    = "mesh/votes/votes/*.wal"
+	voteLogGlob    = "mesh/votes/votes/signed"
 	blockFilesGlob = "mesh/chain/blocks/*.blocks"
 )
 
