@@ -112,8 +112,8 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	s.header.logMark = logMark{before: s.header.logMark.last, last: r.Pos, id: r.ID}
 	// The cursor shows what ranges have paid for, however old it is. With Ahead, most jobs are settled
 	// alone and do not move it.
-	forgotten := s.inHistory && r.Time.Before(s.horizon.time)
-	old := r.Time.Before(s.config.Since) || forgotten && (s.config.Ahead || !s.settler.HasPaidRange())
+	forgotten := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
+	old := forgotten && (s.config.Ahead || !s.settler.HasPaidRange())
 	// A pipeline's facts and a restore are never too old, because they determine who is paid for later jobs.
 	_, restored := fact.(*eventv1.DeploymentRestored)
 	if old && !restored && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {

@@ -50,7 +50,8 @@ type Config struct {
 	// Life is the number of blocks for which a transaction is valid. It must not exceed the chain's
 	// window_blocks. The default is 100, or window_blocks if that is less.
 	Life uint64
-	// Since is a cutoff: events recorded before it are not settled.
+	// Since is a cutoff: events recorded before it are not settled, unless the ledger's cursor shows that
+	// no range has paid for them and Ahead is not set.
 	Since time.Time
 
 	Referee     Referee       // if nil, slashes that need the referee's confirmation are never sent

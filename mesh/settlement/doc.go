@@ -42,7 +42,7 @@
 // them with ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. If no
 // range has been paid, or with Config.Ahead, log records that predate the state file are therefore
 // skipped if they are older than the ledger's settlement records. Records older than Config.Since are
-// always skipped. Status.Passed counts both. Work that is paid although the ledger cannot show that it
+// skipped then too. Status.Passed counts both. Work that is paid although the ledger cannot show that it
 // is unpaid is counted in Status.Uncertain.
 //
 // How far back the ledger's records reach is known only once the local chain has a block from about

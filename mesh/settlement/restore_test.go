@@ -240,6 +240,17 @@ func TestOldVerdictsAfterCursorArePaid(t *testing.T) {
 	h.expectPaidOnce()
 }
 
+func TestVerdictsBetweenCursorAndSinceArePaid(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("paid", "", 3, 4)
+	h.settleAll()
+	h.complete("unpaid", "", 3, 4)
+	h.conf.Since = time.Now().Add(time.Hour)
+	h.replaceFile(nil)
+	h.expectReported(1)
+	h.expectPaidOnce()
+}
+
 func TestDamagedHeldPageIsRebuilt(t *testing.T) {
 	h := newRangeHistory(t)
 	h.beginPipeline("p")
