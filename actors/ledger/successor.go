@@ -32,6 +32,7 @@ func (s State) Successor(header []byte) (*ledgerv1.Genesis, error) {
 	for a := range s.Accounts() {
 		r.account(a)
 	}
+	r.listedEscrows()
 	r.schedule()
 	p := &ledgerv1.Predecessor{Genesis: s.genesis[:], Header: header}
 	for _, key := range slices.SortedFunc(maps.Keys(r.entries), func(a, b Hash) int { return bytes.Compare(a[:], b[:]) }) {
@@ -69,6 +70,18 @@ func (r rebasing) account(a *ledgerv1.Account) {
 	if cursor := r.old.Cursor(a.Key); cursor != nil {
 		cursor.Height = 0
 		r.entries[seal.CursorKey(a.Key)] = encode(cursor)
+	}
+}
+
+// listedEscrows rewrites the escrows that name their owner and job. Nothing identifies the others until a refund is
+// scheduled, so they keep Escrow.opened, which no rule reads.
+func (r rebasing) listedEscrows() {
+	for trieKey, v := range r.old.trie.All(Hash{}) {
+		e := decode(v, new(ledgerv1.Escrow))
+		if e.Job != "" && seal.EscrowKey(e.Owner, e.Job) == trieKey {
+			e.Opened = 0
+			r.entries[trieKey] = encode(e)
+		}
 	}
 }
 

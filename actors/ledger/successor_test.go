@@ -118,6 +118,26 @@ func TestSuccessorRemembersPaymentsAndOffences(t *testing.T) {
 	}
 }
 
+func TestSuccessorRebasesListedEscrows(t *testing.T) {
+	w := newLatestWorld(t, shortParams())
+	listed := escrow("listed", 1_000)
+	listed.GetJobEscrow().Listed = true
+	w.must(val0, listed)
+	last, err := w.State.Propose(0, pub(val0), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, err := last.State.Successor(last.Header)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.ChainId = nextChain
+	g.Validators = []*ledgerv1.Validator{{Key: pub(val0)}}
+	if e := successorWorld(t, g).State.Escrow(pub(val0), "listed"); e.GetAmount() != 1_000 || e.GetOpened() != 0 {
+		t.Errorf("the successor has the escrow %v", e)
+	}
+}
+
 func TestInvalidSuccessorsAreRefused(t *testing.T) {
 	_, valid := busyWorld(t)
 	for name, edit := range map[string]func(*ledgerv1.Genesis){

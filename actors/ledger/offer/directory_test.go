@@ -134,3 +134,20 @@ func TestJailedOperatorIsFundedUnlessTombstoned(t *testing.T) {
 		}
 	}
 }
+
+func TestContinuedGenesisKeepsItsRulesAndFunds(t *testing.T) {
+	with := func(trieKey seal.Hash, value proto.Message) *ledgerv1.Genesis {
+		entry := &ledgerv1.StateEntry{Key: trieKey[:], Value: encode(value)}
+		return &ledgerv1.Genesis{Predecessor: &ledgerv1.Predecessor{Entries: []*ledgerv1.StateEntry{entry}}}
+	}
+	if !NewClient(with(seal.RulesKey(), &ledgerv1.RulesChangeBody{Version: 2})).Bound {
+		t.Error("under version 2 of the rules, the client accepts headers that name no genesis")
+	}
+	g := with(seal.AccountKey(public(operatorKey)), &ledgerv1.Account{Balance: 7})
+	if NewClient(g).Bound {
+		t.Error("under version 1 of the rules, the client wants headers to name the genesis")
+	}
+	if got := Funds(Endowed(g, public(operatorKey))); got != 7 {
+		t.Errorf("the operator has %d micro-units, want 7", got)
+	}
+}

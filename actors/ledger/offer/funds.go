@@ -22,15 +22,34 @@ func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
 
 // NewClient returns a light client that trusts the validators of a genesis. The caller should set its GenesisFile.
 func NewClient(g *ledgerv1.Genesis) light.Client {
-	mark := Endowed(g, []byte(seal.RulesMark))
 	return light.Client{
 		Chain: g.ChainId, Validators: &ledgerv1.ValidatorSet{Version: 1, Validators: g.Validators},
-		Bound: mark != nil && mark.Balance == 0 && mark.Stake == 0,
+		Bound: startsWithSecondRules(g),
 	}
 }
 
-// Endowed returns an account as a genesis creates it, or nil.
+// startsWithSecondRules reports whether a genesis chooses or inherits version 2 of the rules, or a later one.
+func startsWithSecondRules(g *ledgerv1.Genesis) bool {
+	mark := Endowed(g, []byte(seal.RulesMark))
+	return mark != nil && mark.Balance == 0 && mark.Stake == 0 || inherited(g, seal.RulesKey()) != nil
+}
+
+// inherited returns the value of a state entry that a genesis takes over from its predecessor, or nil.
+func inherited(g *ledgerv1.Genesis, trieKey seal.Hash) []byte {
+	for _, e := range g.GetPredecessor().GetEntries() {
+		if bytes.Equal(e.GetKey(), trieKey[:]) {
+			return e.Value
+		}
+	}
+	return nil
+}
+
+// Endowed returns an account as a genesis creates or inherits it, or nil.
 func Endowed(g *ledgerv1.Genesis, key []byte) *ledgerv1.Account {
+	a := new(ledgerv1.Account)
+	if v := inherited(g, seal.AccountKey(key)); v != nil && proto.Unmarshal(v, a) == nil {
+		return a
+	}
 	for _, e := range g.Endowments {
 		if bytes.Equal(e.Key, key) {
 			return &ledgerv1.Account{Balance: e.Balance, Stake: e.Stake}

@@ -117,7 +117,7 @@ type Predecessor struct {
 	// The state has a Settled entry for every job that was paid alone since this time, or ever if it is 0.
 	SettledSinceUs int64 `protobuf:"varint,3,opt,name=settled_since_us,json=settledSinceUs,proto3" json:"settled_since_us,omitempty"`
 	// The state after that block without the parameters and the validators, ordered by key. Heights in it count from
-	// that block.
+	// that block, except Escrow.opened of an escrow that is neither listed nor being refunded.
 	Entries       []*StateEntry `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
