@@ -110,6 +110,8 @@ func TestBackupOfAPrunedChainStartsFromASnapshot(t *testing.T) {
 	w, to := newLedgerWorld(t, chain.Config{SnapshotBlocks: 5, KeepSnapshots: 1, KeepBlocks: 1, SegmentBytes: 1}), t.TempDir()
 	w.grow(2)
 	w.backup(to)
+	history, err := filepath.Glob(filepath.Join(to, "chain", "*", "*.blocks"))
+	check(t, err)
 	w.maker.Swap(chaintest.Key(4))
 	w.grow(9)
 	for end := time.Now().Add(time.Minute); w.Chain.Status().Low < 10; time.Sleep(time.Millisecond) {
@@ -118,9 +120,39 @@ func TestBackupOfAPrunedChainStartsFromASnapshot(t *testing.T) {
 		}
 	}
 	w.backup(to)
+	if _, err := os.Stat(history[0]); err != nil {
+		t.Errorf("the run has removed blocks that the orchestrator no longer has: %v", err)
+	}
 	if changes, _, err := w.restoreChain(target(t, to)).Changes(1, 0); err != nil || len(changes) != 1 {
 		t.Errorf("the restored chain proves %d changes of the validators, want 1: %v", len(changes), err)
 	}
+}
+
+func TestAnotherLedgerDoesNotHideTheChain(t *testing.T) {
+	w, to := newLedgerWorld(t, chain.Config{}), t.TempDir()
+	w.grow(2)
+	first := w.backup(to)
+	w.grow(2)
+	w.backup(to)
+	original := w.Chain
+
+	other, err := chain.Open(chain.Config{Dir: t.TempDir(), Genesis: chaintest.New(t, 1, 1).Genesis})
+	check(t, err)
+	t.Cleanup(func() { check(t, other.Close()) })
+	w.Chain = other
+	w.backup(to)
+	w.restoreChain(target(t, to))
+	w.Chain = original
+	earlier := target(t, to)
+	earlier.Number = first.Number
+	w.restoreChain(earlier)
+
+	// The orchestrator returns to the first ledger without its blocks.
+	w.newChain(chain.Config{})
+	_, err = w.tryBackup(to, "")
+	check(t, err)
+	w.Chain = original
+	w.restoreChain(target(t, to))
 }
 
 func TestDamagedChainIsFoundAndCopiedAgain(t *testing.T) {

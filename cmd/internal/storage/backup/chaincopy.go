@@ -50,20 +50,45 @@ func (p chainPart) objectsOf(kind string) []object {
 	return slices.DeleteFunc(slices.Clone(p.Objects), func(o object) bool { return path.Ext(o.Name) != "."+kind })
 }
 
-// chain returns the newest chain of the manifests, with all its objects. Its ID is empty if there is none.
-func (c catalogue) chain() (whole chainPart) {
+// chains returns the copies of chains in the manifests, oldest first and with all their objects.
+func (c catalogue) chains() (all []chainPart) {
 	for _, m := range c.manifests {
 		if m.Chain == nil {
 			continue
 		}
-		earlier := whole.Objects
-		if m.Chain.Start {
-			earlier = nil
+		if m.Chain.Start || len(all) == 0 {
+			all = append(all, chainPart{})
 		}
-		whole = *m.Chain
+		whole := &all[len(all)-1]
+		earlier := whole.Objects
+		*whole = *m.Chain
 		whole.Objects = append(earlier, m.Chain.Objects...)
 	}
-	return whole
+	return all
+}
+
+// chain returns the newest copy of a chain, which the next run continues. Its ID is empty if there is none.
+func (c catalogue) chain() chainPart {
+	all := c.chains()
+	if len(all) == 0 {
+		return chainPart{}
+	}
+	return all[len(all)-1]
+}
+
+// chainFor returns the chain that is restored with a backup: the highest copy of the backup's ledger, or of the newest
+// ledger if the backup has none. The newest of equal copies wins, because it may replace a damaged one.
+func (c catalogue) chainFor(backup *manifest) (best chainPart) {
+	genesis := c.chain().Genesis
+	if backup.Chain != nil {
+		genesis = backup.Chain.Genesis
+	}
+	for _, p := range c.chains() {
+		if p.Genesis == genesis && p.Height >= best.Height {
+			best = p
+		}
+	}
+	return best
 }
 
 // A chainError reports that the orchestrator has not supplied its chain. The events are still worth a backup.
@@ -138,7 +163,8 @@ func (r *run) copyChain(ctx context.Context, damage error) error {
 			r.next.Chain = r.chain.continued()
 		}
 	}
-	if replacing {
+	// An intact copy stays. It has blocks that the orchestrator has pruned, and nothing shows that the snapshot follows them.
+	if same && damage != nil {
 		for _, o := range r.chain.Objects {
 			r.next.Replaces = append(r.next.Replaces, o.Name)
 		}

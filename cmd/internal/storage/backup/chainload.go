@@ -138,10 +138,10 @@ func (a *archive) verifyChain(ctx context.Context, p chainPart) (err error) {
 	return err
 }
 
-// restoreChain writes the chain and the peer store to the data directory. It takes the destination's newest chain even
+// restoreChain writes the chain and the peer store to the data directory. It takes the ledger's latest blocks even
 // for an earlier backup: blocks cannot be undone, and a node that lacks some could pay or vote a second time.
 func (r *restorer) restoreChain(ctx context.Context) error {
-	p := r.catalogue.chain()
+	p := r.catalogue.chainFor(r.backup)
 	if p.ID == "" {
 		return nil
 	}

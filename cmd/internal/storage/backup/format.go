@@ -46,7 +46,7 @@ type manifest struct {
 	// Journal has the changes to the run's state. That of a complete backup has only the missing content.
 	Journal object `json:"journal,omitzero"`
 	// Replaces names earlier packs with deleted content, whose other blobs are in Content, the packs of an
-	// interrupted run whose history was lost, and the objects of a chain that was copied again.
+	// interrupted run whose history was lost, and the objects of a damaged chain that was copied again.
 	Replaces []string    `json:"replaces,omitempty"`
 	Erased   bool        `json:"erased,omitempty"` // content was deleted, so no stray object may remain
 	Chain    *chainPart  `json:"chain,omitempty"`  // earlier releases ignore it

@@ -121,7 +121,7 @@ func Verify(ctx context.Context, at, passphrase string) (r Report, err error) {
 	if err := r.count(a.verifyEvents(ctx, c, latest, head, &r)); err != nil {
 		return r, err
 	}
-	newest := c.chain() // A restore takes it even if an earlier release has made the latest backup.
+	newest := c.chainFor(latest) // A restore takes it even if an earlier release has made the latest backup.
 	r.Chain = newest.ID
 	r.ChainHeight = newest.Height
 	if err := r.count(a.verifyChain(ctx, newest)); err != nil {
