@@ -46,35 +46,70 @@ func (c *Chain) Successor() (*ledgerv1.Genesis, error) {
 	return g, err
 }
 
-// CheckSuccessor returns an error that wraps ErrGenesis if moving from this chain to a successor would lose one of its
-// blocks, or if the successor's state is not the one that this chain has. A chain that ends before the predecessor's
-// last block has nothing to compare.
-func (c *Chain) CheckSuccessor(p *ledgerv1.Predecessor) error {
+// CheckSuccessor returns an error that wraps ErrGenesis if moving from this chain to the successor g would lose one of
+// its blocks, or if g differs from this chain's own successor in more than its name, its validators and their minimum
+// stake. If this chain ends before the predecessor's last block, it has no state to compare, and verified is false.
+func (c *Chain) CheckSuccessor(g *ledgerv1.Genesis) (verified bool, _ error) {
+	p := g.GetPredecessor()
 	h, err := light.ParseHeader(c.id, p.GetHeader())
 	state := c.State()
 	switch {
 	case err != nil || !bytes.Equal(p.GetGenesis(), c.genesis[:]):
-		return fmt.Errorf("%w: the new genesis does not continue the chain %s", ErrGenesis, c.id)
+		return false, fmt.Errorf("%w: the new genesis does not continue the chain %s", ErrGenesis, c.id)
 	case state.Height() > h.Height:
-		return fmt.Errorf("%w: the new genesis continues after block %d of %s, but this node has block %d. "+
+		return false, fmt.Errorf("%w: the new genesis continues after block %d of %s, but this node has block %d. "+
 			"Derive it again from this data directory with shardy genesis continue", ErrGenesis, h.Height, c.id, state.Height())
+	case g.TimeUs != h.TimeUs || p.SettledSinceUs > h.TimeUs:
+		return false, c.errAltered("times", h.Height)
 	case state.Height() < h.Height:
-		return nil
+		return false, nil
 	case state.Head() != seal.HeaderHash(p.Header):
-		return fmt.Errorf("%w: the new genesis continues another block %d than this node's", ErrGenesis, h.Height)
+		return false, fmt.Errorf("%w: the new genesis continues another block %d than this node's", ErrGenesis, h.Height)
 	}
-	own, err := state.Successor(p.Header)
+	own, err := c.Successor()
 	if err != nil {
-		return err
+		return false, err
 	}
-	if !slices.EqualFunc(own.Predecessor.Entries, p.Entries, func(a, b *ledgerv1.StateEntry) bool { return proto.Equal(a, b) }) {
-		return fmt.Errorf("%w: the state in the new genesis is not the state after block %d of %s", ErrGenesis, h.Height, c.id)
+	own.Params.MinValidatorStake = g.Params.GetMinValidatorStake()
+	switch {
+	case !proto.Equal(own.Params, g.Params):
+		return false, c.errAltered("parameters", h.Height)
+	case !c.allowsSettledSince(p.SettledSinceUs, own.Predecessor.SettledSinceUs):
+		return false, c.errAltered("times", h.Height)
+	case !slices.EqualFunc(own.Predecessor.Entries, p.Entries, func(a, b *ledgerv1.StateEntry) bool { return proto.Equal(a, b) }):
+		return false, c.errAltered("state entries", h.Height)
 	}
-	return nil
+	return true, nil
 }
 
-// PredecessorIn returns the predecessor that an encoded genesis names, if dir has that chain. Otherwise it returns nil.
-func PredecessorIn(dir string, genesis []byte) (*ledgerv1.Predecessor, error) {
+func (c *Chain) errAltered(what string, height uint64) error {
+	return fmt.Errorf("%w: the %s in the new genesis do not match block %d of %s. Derive it again with shardy genesis continue",
+		ErrGenesis, what, height, c.id)
+}
+
+// allowsSettledSince reports whether an honest node may have derived that value of Predecessor.settled_since_us, given
+// this node's own. Pruning makes the value later, and a value that is too early lets jobs be paid twice.
+func (c *Chain) allowsSettledSince(us, own int64) bool {
+	state := c.State()
+	switch {
+	case state.Height() <= state.Params().GetEvidenceBlocks():
+		return us == own
+	case c.HasPrunedPayments():
+		return us > 0
+	}
+	return us >= own
+}
+
+// HasPrunedPayments reports whether the chain lacks the oldest block whose payments the state remembers. Successor then
+// states a later Predecessor.settled_since_us than a node with that block.
+func (c *Chain) HasPrunedPayments() bool {
+	state := c.State()
+	height, memory := state.Height(), state.Params().GetEvidenceBlocks()
+	return height > memory && c.segments.low() > height-memory
+}
+
+// SuccessorOf decodes a genesis if it continues the chain in dir. Otherwise it returns nil.
+func SuccessorOf(dir string, genesis []byte) (*ledgerv1.Genesis, error) {
 	stored, err := os.ReadFile(filepath.Join(dir, "genesis"))
 	if errors.Is(err, os.ErrNotExist) || len(genesis) == 0 || bytes.Equal(stored, genesis) {
 		return nil, nil
@@ -86,5 +121,5 @@ func PredecessorIn(dir string, genesis []byte) (*ledgerv1.Predecessor, error) {
 	if hash := sha256.Sum256(stored); err != nil || !bytes.Equal(g.GetPredecessor().GetGenesis(), hash[:]) {
 		return nil, err
 	}
-	return g.Predecessor, nil
+	return g, nil
 }

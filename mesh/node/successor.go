@@ -15,16 +15,21 @@ import (
 // old files are kept, because they prove the inherited state.
 func (n *Node) leavePredecessor() error {
 	dir := filepath.Clean(n.cfg.Dir)
-	p, err := chain.PredecessorIn(filepath.Join(dir, "chain"), n.cfg.Genesis)
-	if err != nil || p == nil {
+	g, err := chain.SuccessorOf(filepath.Join(dir, "chain"), n.cfg.Genesis)
+	if err != nil || g == nil {
 		return err
 	}
 	old, err := chain.Open(chain.Config{Dir: filepath.Join(dir, "chain"), Log: n.log})
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(old.CheckSuccessor(p), old.Close()); err != nil {
+	verified, err := old.CheckSuccessor(g)
+	if err := errors.Join(err, old.Close()); err != nil {
 		return err
+	}
+	if !verified {
+		n.log.Warn("cannot verify the balances and parameters in the new genesis, because this node lacks the old chain's last block; "+
+			"compare the file's hash with that of an operator who has derived it", "old_chain", old.ID(), "old_height", old.Height())
 	}
 	aside := dir + "-" + old.ID()
 	if err := os.Rename(dir, aside); err != nil {

@@ -39,7 +39,7 @@ func genesisContinue(a *core.App) *cobra.Command {
 			"moves to the new chain when it is started with the file as --mesh-genesis.",
 		Example: "  shardy genesis continue --data-dir ./anna --chain lab-2 --validator ./anna@anna -o lab-2.genesis",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
-			root, err := f.genesis()
+			root, err := f.genesis(a)
 			if err != nil {
 				return err
 			}
@@ -68,7 +68,7 @@ func genesisContinue(a *core.App) *cobra.Command {
 	return c
 }
 
-func (f continueFlags) genesis() (*verify.Genesis, error) {
+func (f continueFlags) genesis(a *core.App) (*verify.Genesis, error) {
 	var validators []*ledgerv1.Validator
 	for _, text := range f.validators {
 		v, err := parseValidator("--validator", text)
@@ -78,7 +78,7 @@ func (f continueFlags) genesis() (*verify.Genesis, error) {
 		validators = append(validators, v)
 	}
 	slices.SortFunc(validators, func(a, b *ledgerv1.Validator) int { return bytes.Compare(a.Key, b.Key) })
-	g, err := successorOf(f.dir)
+	g, err := successorOf(a, f.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (f continueFlags) genesis() (*verify.Genesis, error) {
 }
 
 // successorOf returns the incomplete successor of the chain in a data directory.
-func successorOf(dataDir string) (_ *ledgerv1.Genesis, err error) {
+func successorOf(a *core.App, dataDir string) (_ *ledgerv1.Genesis, err error) {
 	dir := filepath.Join(storage.MeshDir(dataDir), "chain")
 	if _, err := os.Stat(filepath.Join(dir, "genesis")); err != nil {
 		return nil, core.Exitf(core.ExitNotFound, "%s has no ledger; name the data directory of an orchestrator that ran with --mesh: %w", dataDir, err)
@@ -115,6 +115,10 @@ func successorOf(dataDir string) (_ *ledgerv1.Genesis, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close(), storage.HandOver(dir, dataDir)) }()
+	if c.HasPrunedPayments() {
+		a.Logf("warning: %s lacks the blocks before %d, so unpaid jobs from before that block may stay unpaid. "+
+			"If another operator has more blocks, derive the genesis there", dataDir, c.Status().Low)
+	}
 	return c.Successor()
 }
 
