@@ -155,17 +155,19 @@ func (s *supervisor) isNew(h *ledgerv1.Header) bool {
 // loggedHeight returns the highest height at which the vote log's owner can have signed.
 func (s *supervisor) loggedHeight() uint64 {
 	dir := s.e.cfg.Dir
+	var logged uint64
 	if raw, err := os.ReadFile(signedFile(dir)); err == nil {
 		last, _, err := decodeSigned(raw)
 		if err != nil {
 			return s.e.height.Load() // Opening the log reports the damage.
 		}
-		if last.Step.Height > 0 {
-			return last.Step.Height
-		}
+		logged = last.Step.Height
 	}
-	if hasOldVoteLog(dir) {
-		return s.own + 1
+	switch {
+	case hasOldVoteLog(dir): // After a rollback, the earlier release has voted on without updating the file signed.
+		return max(logged, s.own+1)
+	case logged > 0:
+		return logged
 	}
 	return s.own
 }

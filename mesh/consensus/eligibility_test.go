@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -52,5 +54,26 @@ func TestOldBlockDoesNotEndTheWait(t *testing.T) {
 		if got := s.isNew(&ledgerv1.Header{Height: c.height, TimeUs: c.timeUs}); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
+	}
+}
+
+func TestVotesOfAnEarlierReleaseAfterARollbackAreNoSignOfACopy(t *testing.T) {
+	dir := t.TempDir()
+	log, err := openVoteLog(dir, 99)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := log.record(finalStep(100), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	s := supervisor{e: &Engine{cfg: Config{Dir: dir}}, eligibility: eligibility{own: 200}}
+	if got := s.loggedHeight(); got != 100 {
+		t.Errorf("the log covers block %d, want 100", got)
+	}
+	if err := os.WriteFile(filepath.Join(voteLogDir(dir), "1.wal"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.loggedHeight(); got != 201 {
+		t.Errorf("with the earlier release's file, the log covers block %d, want 201", got)
 	}
 }
