@@ -15,9 +15,23 @@ import (
 // CatchUp brings the chain up to the height of its peers and returns the new height. It installs a
 // snapshot if the missing blocks are no longer available or the chain is very far behind, and
 // otherwise fetches blocks. It returns ErrNoTarget if no peer reports a height.
-func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
+func (c *Client) CatchUp(ctx context.Context) (uint64, error) { return c.catchUp(ctx, c.targets) }
+
+// CatchUpWithHighest is like CatchUp, but aims at the greatest height that any peer claims. It serves a node whose
+// validators may have lost blocks that a follower still has.
+func (c *Client) CatchUpWithHighest(ctx context.Context) (uint64, error) {
+	return c.catchUp(ctx, func(ctx context.Context) ([]statusReport, uint64) {
+		reports := c.statuses(ctx, c.ranks.sort(c.allPeers(), time.Now()))
+		if len(reports) == 0 {
+			return nil, 0
+		}
+		return reports, reports[0].status.Height
+	})
+}
+
+func (c *Client) catchUp(ctx context.Context, targets func(context.Context) ([]statusReport, uint64)) (uint64, error) {
 	for {
-		reports, target := c.targets(ctx)
+		reports, target := targets(ctx)
 		if ctx.Err() != nil {
 			return c.chain.Height(), context.Cause(ctx)
 		}

@@ -56,7 +56,8 @@ func (s standing) objection() string {
 		return "another process signs new blocks with this key; stop one of the two, and restart the other"
 	case s.height < s.recorded:
 		return fmt.Sprintf("this key has voted up to block %d, but the chain here ends at block %d; name a peer that has "+
-			"the blocks with --mesh-bootstrap, or see shardy genesis continue", s.recorded, s.height)
+			"the blocks with --mesh-bootstrap, or see shardy genesis continue. A new ledger needs a new name, because "+
+			"voted.json records votes by the chain's name", s.recorded, s.height)
 	case s.hasLog:
 		return ""
 	case s.height < s.target:
@@ -67,7 +68,9 @@ func (s standing) objection() string {
 		return fmt.Sprintf("its vote log is missing or outdated, and it is the only validator at block %d. Name the "+
 			"ledger's other orchestrators with --mesh-bootstrap, and add --mesh-fresh-log once if no later block can exist", s.height)
 	case !s.sole && (s.voted || s.signed > 0 || s.inOffice):
-		return "its vote log is missing or outdated; it votes again after the others have made a block, which any transaction causes"
+		return "its vote log is missing or outdated; it votes again after the others have made a block, which any transaction " +
+			"causes. If they are too few for that, name the ledger's other orchestrators with --mesh-bootstrap, and add " +
+			"--mesh-fresh-log once if no later block can exist"
 	}
 	return ""
 }

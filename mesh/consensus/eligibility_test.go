@@ -24,6 +24,8 @@ func TestWhichValidatorsMayVote(t *testing.T) {
 		{"in a set that made blocks without it", standing{height: 9, inOffice: true}, waits},
 		{"signed the block that changed the set", standing{height: 9, signed: 9}, waits},
 		{"wiped", standing{voted: true, height: 9, recorded: 9}, waits},
+		{"restored with too many others", standing{voted: true, height: 9}, needsFlag},
+		{"new ledger with a used name", standing{voted: true, recorded: 9}, "needs a new name"},
 		{"wiped, after a new block", standing{voted: true, height: 10, recorded: 9, newHead: true}, ""},
 		{"wiped with its record, still catching up", standing{height: 14, target: 136}, "block 136"},
 		{"wiped founder", standing{sole: true, voted: true, recorded: 3}, "up to block 3"},

@@ -77,9 +77,9 @@ func (n *Node) openEngine() (*consensus.Engine, error) {
 	})
 }
 
-// catchUp syncs the chain to the height of its peers. It waits up to Config.Meet for a peer to
-// connect, unless no peers are expected.
-func (n *Node) catchUp(ctx context.Context) {
+// catchUp syncs the chain to the height of its peers by calling fetch. It waits up to Config.Meet
+// for a peer to connect, unless no peers are expected.
+func (n *Node) catchUp(ctx context.Context, fetch func(context.Context) (uint64, error)) {
 	peerEvents, err := n.mesh.Host().EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted), eventbus.Name("shardy/node"))
 	if err != nil {
 		n.fail(err)
@@ -90,7 +90,7 @@ func (n *Node) catchUp(ctx context.Context) {
 	defer timeout.Stop()
 	for {
 		n.sync.Store(&Sync{Phase: Asking})
-		h, err := n.client.CatchUp(ctx)
+		h, err := fetch(ctx)
 		n.noteHeight(h)
 		if !errors.Is(err, blocksync.ErrNoTarget) {
 			n.recordSyncResult(err)

@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 )
 
-// graceHeartbeats limits, in heartbeats, how long a sole validator waits for peers that its operator has not named.
+// graceHeartbeats limits, in heartbeats, how long a validator waits for peers that its operator has not named.
 // They may have left for good, or lie. By default it outlasts the minute for which a peer that cannot be dialled may
 // itself wait before it dials again.
 const graceHeartbeats = 25
@@ -27,7 +27,8 @@ const graceHeartbeats = 25
 type survey struct {
 	validators int      // the size of the validator set
 	heights    []uint64 // of the other validators that have answered
-	peers      []report // is used only by a sole validator
+	peers      []report // all known peers; empty if it has a vote log and is not the only validator
+	fresh      bool     // Config.FreshLog
 	hasLog     bool     // the validator has a vote log
 	late       bool     // the grace period has ended
 }
@@ -51,12 +52,13 @@ func (s survey) objection(height uint64) string {
 		if sorted[len(sorted)-1-light.Faults(s.validators)] > height {
 			return "it is catching up with the other validators"
 		}
-		return ""
 	}
-	// A sole validator with a vote log starts while its followers are down, as it must after every power failure.
+	// A validator with a vote log starts while its followers are down, as it must after every power failure. Without
+	// one, it needs every answer unless the engine is going to wait for a new block of the other validators.
+	needsAll := !s.hasLog && (s.validators == 1 || s.fresh)
 	var awaited []string
 	for _, p := range s.peers {
-		open := p.height > height || !p.answered && !s.hasLog
+		open := p.height > height || !p.answered && needsAll
 		if open && (p.configured || !s.late) {
 			awaited = append(awaited, p.name)
 		}
@@ -69,26 +71,35 @@ func (s survey) objection(height uint64) string {
 		". Remove one from --mesh-bootstrap if it is gone for good"
 }
 
-// surveyPeers asks the other validators for their heights. A sole validator asks all peers that it knows.
+// surveyPeers asks the other validators for their heights. A sole validator asks all peers that it knows. So
+// does one without a vote log, because the other validators may have been restored from backups too.
 func (n *Node) surveyPeers(ctx context.Context, began time.Time) survey {
 	set := n.chain.Validators().GetValidators()
 	s := survey{
-		validators: len(set), hasLog: consensus.HasVoteLog(n.votesDir()),
+		validators: len(set), hasLog: consensus.HasVoteLog(n.votesDir()), fresh: n.cfg.FreshLog,
 		late: time.Since(began) > graceHeartbeats*n.cfg.Heartbeat,
 	}
-	var ids []peer.ID
 	if len(set) > 1 {
+		var ids []peer.ID
 		for _, v := range set {
 			if id, err := blocksync.PeerOf(v); err == nil && id != n.mesh.Host().ID() {
 				ids = append(ids, id)
 			}
 		}
 		s.heights = slices.Collect(maps.Values(n.client.Heights(ctx, ids)))
-		return s
 	}
+	if len(set) == 1 || !s.hasLog {
+		s.peers = n.askContacts(ctx)
+	}
+	return s
+}
+
+// askContacts dials all known peers, and asks them for their heights.
+func (n *Node) askContacts(ctx context.Context) (reports []report) {
 	dial, cancel := context.WithTimeout(ctx, 2*n.cfg.Heartbeat)
 	defer cancel()
 	contacts := n.mesh.Contact(dial)
+	var ids []peer.ID
 	for _, c := range contacts {
 		if n.mesh.Host().Network().Connectedness(c.ID) == network.Connected {
 			ids = append(ids, c.ID)
@@ -97,9 +108,9 @@ func (n *Node) surveyPeers(ctx context.Context, began time.Time) survey {
 	heights := n.client.Heights(ctx, ids)
 	for _, c := range contacts {
 		height, answered := heights[c.ID]
-		s.peers = append(s.peers, report{name: c.Name, configured: c.Configured, answered: answered, height: height})
+		reports = append(reports, report{name: c.Name, configured: c.Configured, answered: answered, height: height})
 	}
-	return s
+	return reports
 }
 
 // joinPeers catches up. On a validator it then repeats that until a survey of its peers raises no objection.
@@ -107,13 +118,17 @@ func (n *Node) joinPeers(ctx context.Context) {
 	defer n.awaiting.Store("")
 	began := time.Now()
 	var logged string
-	n.catchUp(ctx)
+	n.catchUp(ctx, n.client.CatchUp)
 	for n.isValidator() && n.failure.Load() == nil {
 		version := n.chain.Validators().GetVersion()
 		s := n.surveyPeers(ctx, began)
 		objection := s.objection(n.chain.Height())
 		if objection != "" && s.highest() > n.chain.Height() {
-			n.catchUp(ctx)
+			fetch := n.client.CatchUp
+			if len(s.peers) > 0 {
+				fetch = n.client.CatchUpWithHighest
+			}
+			n.catchUp(ctx, fetch)
 			objection = s.objection(n.chain.Height())
 		}
 		if version != n.chain.Validators().GetVersion() {

@@ -31,6 +31,9 @@ func TestSurveyObjections(t *testing.T) {
 		"too few validators":              {survey{validators: 4, heights: []uint64{5}}, true},
 		"one liar is ahead":               {survey{validators: 4, heights: []uint64{900, 5}}, false},
 		"an honest validator is ahead":    {survey{validators: 4, heights: []uint64{6, 5, 6}}, true},
+		"a follower is ahead of all":      {survey{validators: 4, heights: []uint64{5, 5}, peers: named(ahead)}, true},
+		"a new set's peer is down":        {survey{validators: 4, heights: []uint64{5, 5}, peers: named(silent)}, false},
+		"the flag and a silent peer":      {survey{validators: 4, heights: []uint64{5, 5}, fresh: true, peers: named(silent)}, true},
 		"alone":                           {survey{validators: 1}, false},
 		"restart while a peer is down":    {survey{validators: 1, hasLog: true, peers: named(silent)}, false},
 		"a named peer is ahead":           {survey{validators: 1, hasLog: true, late: true, peers: named(ahead)}, true},
@@ -173,4 +176,36 @@ func TestKeyThatRunsElsewhereDoesNotSign(t *testing.T) {
 	_, err = follower.Chain().Accept(w.ctx(), []*ledgerv1.CertifiedBlock{block})
 	w.must(err)
 	w.awaitObjection(n, "another process signs")
+}
+
+func TestRestoredValidatorsFetchAFollowersLaterBlocksBeforeTheySign(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := newWorld(t, 4)
+	w.maker.Grow(3, 1)
+	follower := w.open(4)
+	_, err := follower.Chain().Accept(w.ctx(), w.maker.Blocks)
+	w.must(err)
+	w.close(4)
+	// The validators find each other before they find the follower.
+	bootstrap := httptest.NewUnstartedServer(nil)
+	defer bootstrap.Close()
+	w.tune = func(i int, c *Config) {
+		c.FreshLog = true
+		if i < 4 {
+			c.Mesh.BootstrapURLs = []string{"http://" + bootstrap.Listener.Addr().String()}
+		}
+	}
+	nodes := []*Node{w.open(0), w.open(1), w.open(2), w.open(3)}
+	for _, n := range nodes {
+		w.awaitObjection(n, "awaits peers")
+	}
+	bootstrap.Config.Handler = w.open(4).Mesh().BootstrapHandler()
+	bootstrap.Start()
+	w.ready(nodes...)
+	for i, n := range nodes {
+		if height := n.Chain().Height(); height != 3 {
+			t.Errorf("validator %d votes at height %d, want 3", i, height)
+		}
+	}
 }
