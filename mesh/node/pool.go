@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -32,9 +33,17 @@ type poolEntry struct {
 	serial   uint64            // order of submission
 	engine   *consensus.Engine // the engine that has received tx
 	gossiped time.Time         // when tx was last gossiped
+	repeat   time.Time         // when the first gossip of tx can be repeated; zero if there has been none
 	// ready is the time since which the next block would execute tx. It is zero while that block would reject
 	// tx, as when its sender has spent the money for the fee. Such a transaction waits even on a healthy ledger.
 	ready time.Time
+}
+
+func (h *poolEntry) noteGossip(at time.Time) {
+	h.gossiped = at
+	if h.repeat.IsZero() {
+		h.repeat = at.Add(mesh.RepeatAfter)
+	}
 }
 
 func newLocalPool(limit int, self string) *localPool {
@@ -110,6 +119,19 @@ func (p *localPool) sweep(s ledger.State, sender []byte) {
 	}
 }
 
+// oldestRepeated is like oldest, but a gossiped transaction begins to wait only when its gossip can be repeated. The
+// result may lie in the future.
+func (p *localPool) oldestRepeated() (since time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, h := range p.byID {
+		if !h.ready.IsZero() {
+			since = earliest(since, latest(h.ready, h.repeat))
+		}
+	}
+	return since
+}
+
 // oldest returns the time since which the longest-waiting executable transaction has waited, or the zero time.
 func (p *localPool) oldest() (since time.Time) {
 	p.mu.Lock()
@@ -133,7 +155,7 @@ func (p *localPool) markGossiped(id ledger.Hash, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if h := p.byID[id]; h != nil {
-		h.gossiped = at
+		h.noteGossip(at)
 	}
 }
 
@@ -151,7 +173,7 @@ func (p *localPool) takeForGossip(since time.Time, limit int) []ledger.Checked {
 	defer p.mu.Unlock()
 	out := p.pick(func(h *poolEntry) bool { return h.gossiped.Before(since) }, limit)
 	for _, c := range out {
-		p.byID[c.ID()].gossiped = time.Now()
+		p.byID[c.ID()].noteGossip(time.Now())
 	}
 	return out
 }

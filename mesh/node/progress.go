@@ -5,21 +5,60 @@ import (
 	"time"
 )
 
-// stallHeartbeats is the age of a pending transaction, in heartbeats, from which the ledger counts as stalled. It
-// outlasts the replacement of several leaders in a row, and is a minute by default.
+// stallHeartbeats is how long a transaction must wait without any block, in heartbeats, until the ledger counts as
+// stalled. It outlasts the replacement of several leaders in a row, and is a minute by default.
 const stallHeartbeats = 20
 
 // progress tracks how long transactions have waited for a block. A ledger makes no empty blocks, so the age of the
 // last block cannot tell a halted ledger from an idle one.
 type progress struct {
 	// These fields are owned by resubmitLoop. The engine also has the transactions of other nodes, whose ages are
-	// unknown. They have waited at least since busySince, when the chain was already at busyHeight.
-	busySince  time.Time
-	busyHeight uint64
-	warned     time.Time // time of the last warning; zero unless the ledger is stalled
+	// unknown. They have waited at least since busySince, when the chain already had its present height.
+	busySince time.Time
+	height    uint64
+	grown     time.Time // when the chain was first seen at height
+	warned    time.Time // time of the last warning; zero unless the ledger is stalled
 
 	mu    sync.Mutex
 	since time.Time // when the oldest pending transaction began to wait, or zero; guarded by mu
+	due   time.Time // since when a block has been due, or zero; guarded by mu
+}
+
+// update records the chain's height and the waiting transactions at the time now.
+//
+// A follower cannot tell a halted ledger from the loss of its gossip, so it expects a block only after a repeat. Its
+// engine may hold transactions from its time as a validator, which no longer mean anything.
+func (p *progress) update(now time.Time, height uint64, pool *localPool, isValidator, engineBusy bool) {
+	if height != p.height {
+		p.height = height
+		p.grown = now
+		p.busySince = time.Time{}
+	}
+	switch {
+	case !isValidator || !engineBusy:
+		p.busySince = time.Time{}
+	case p.busySince.IsZero():
+		p.busySince = now
+	}
+	since := earliest(pool.oldest(), p.busySince)
+	due := since
+	if !isValidator {
+		due = pool.oldestRepeated()
+	}
+	if !due.IsZero() {
+		due = latest(due, p.grown)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.since = since
+	p.due = due
+}
+
+// overdue reports whether a block has been due for the given duration at the time now.
+func (p *progress) overdue(now time.Time, limit time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.due.IsZero() && now.Sub(p.due) >= limit
 }
 
 // age returns the age of the oldest pending transaction, or 0 if there is none.
@@ -40,23 +79,20 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
+// latest returns the later of two times.
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
 // watchProgress updates the age of the oldest pending transaction, and logs the beginning and the end of a stall. It
 // repeats the warning whenever the stall has lasted five times the threshold longer.
 func (n *Node) watchProgress() {
 	p := &n.progress
-	height := n.chain.Height()
 	e := n.engine.Load()
-	switch {
-	case e == nil || e.Status().Pending == 0:
-		p.busySince = time.Time{}
-	case p.busySince.IsZero() || height != p.busyHeight:
-		p.busySince = time.Now()
-		p.busyHeight = height
-	}
-	since := earliest(n.pool.oldest(), p.busySince)
-	p.mu.Lock()
-	p.since = since
-	p.mu.Unlock()
+	p.update(time.Now(), n.chain.Height(), n.pool, n.isValidator(), e != nil && e.Status().Pending > 0)
 
 	s := n.Status()
 	switch {

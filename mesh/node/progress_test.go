@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -53,5 +55,39 @@ func TestTransactionThatCannotPayItsFeeIsNoStall(t *testing.T) {
 	pool.sweep(n.Chain().State(), nil)
 	if pool.size() != 1 || !pool.oldest().IsZero() {
 		t.Fatalf("the pool has %d transactions, the oldest since %v; want one that does not count", pool.size(), pool.oldest())
+	}
+}
+
+func TestWhichWaitsAreStalls(t *testing.T) {
+	start := time.Now()
+	for name, c := range map[string]struct {
+		validator, engineBusy, local, gossiped, grows bool
+		after                                         time.Duration
+		stalled                                       bool
+	}{
+		"a validator's transaction":       {validator: true, local: true, gossiped: true, after: time.Minute, stalled: true},
+		"blocks are made without it":      {validator: true, local: true, grows: true, after: time.Minute},
+		"another node's transaction":      {validator: true, engineBusy: true, after: time.Minute, stalled: true},
+		"a removed validator's leftovers": {engineBusy: true, after: time.Hour},
+		"a follower without peers":        {local: true, after: time.Minute, stalled: true},
+		"a follower's gossip may be lost": {local: true, gossiped: true, after: mesh.RepeatAfter},
+		"a follower's repeat is in vain":  {local: true, gossiped: true, after: mesh.RepeatAfter + time.Minute, stalled: true},
+	} {
+		pool := newLocalPool(100, "")
+		if c.local {
+			pool.byID[ledger.Hash{}] = &poolEntry{ready: start}
+		}
+		if c.gossiped {
+			pool.markGossiped(ledger.Hash{}, start)
+			pool.markGossiped(ledger.Hash{}, start.Add(mesh.RepeatAfter))
+		}
+		var p progress
+		p.update(start, 1, pool, c.validator, c.engineBusy)
+		if c.grows {
+			p.update(start.Add(c.after/2), 2, pool, c.validator, c.engineBusy)
+		}
+		if got := p.overdue(start.Add(c.after), time.Minute); got != c.stalled {
+			t.Errorf("%s: stalled is %t", name, got)
+		}
 	}
 }

@@ -45,7 +45,8 @@ type Status struct {
 	Failure    error  // the fatal error, if the node has failed
 
 	// PendingAge is the age of the oldest pending transaction that a block could execute, or 0. It is updated once
-	// per heartbeat. Stalled reports that it has reached 20 heartbeats.
+	// per heartbeat. Stalled reports that it has waited for 20 heartbeats without any block. On a follower, those
+	// begin when the transaction can be gossiped again.
 	PendingAge time.Duration
 	Stalled    bool
 	// NotVoting is the reason why a validator does not vote, with its remedy. Awaited lists the validators whose
@@ -63,7 +64,7 @@ func (n *Node) Status() Status {
 		Validators: len(set.GetValidators()), Version: set.GetVersion(),
 	}
 	s.PendingAge = n.progress.age()
-	s.Stalled = s.PendingAge >= stallHeartbeats*n.cfg.Heartbeat
+	s.Stalled = n.progress.overdue(time.Now(), stallHeartbeats*n.cfg.Heartbeat)
 	s.NotVoting, _ = n.awaiting.Load().(string)
 	if e := n.engine.Load(); e != nil {
 		es := e.Status()
