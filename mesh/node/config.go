@@ -29,6 +29,9 @@ type Config struct {
 	// VotedFile records that Key has voted. It belongs beside the key and outside Dir, whose loss it reveals. If it
 	// is empty, no record is kept.
 	VotedFile string
+	// VotedMarkers, if not nil, also records that Key has voted. A cluster needs it, because its key outlives the disk
+	// that holds VotedFile.
+	VotedMarkers Markers
 
 	// Mesh configures the peer-to-peer network. Open overwrites Key, Chain and all Ports except
 	// Capacity, and sets Book and Logger if they are empty.

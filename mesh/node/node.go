@@ -93,6 +93,9 @@ func (n *Node) start() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := n.voted.share(n.ctx, n.cfg.VotedMarkers); err != nil {
+		return err
+	}
 	n.startHeight = n.chain.Height()
 	n.highestKnown.Store(n.startHeight)
 	n.pool = newLocalPool(n.cfg.Waiting, string(n.key))

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"crypto/ed25519"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -208,4 +210,29 @@ func TestRestoredValidatorsFetchAFollowersLaterBlocksBeforeTheySign(t *testing.T
 			t.Errorf("validator %d votes at height %d, want 3", i, height)
 		}
 	}
+}
+
+type memoryMarkers struct{ names sync.Map }
+
+func (m *memoryMarkers) Has(_ context.Context, name string) (bool, error) {
+	_, found := m.names.Load(name)
+	return found, nil
+}
+
+func (m *memoryMarkers) Add(_ context.Context, name string) error {
+	m.names.Store(name, true)
+	return nil
+}
+
+func TestClustersFounderThatLosesItsDiskStartsNoSecondChain(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := newWorld(t, 1)
+	shared := &memoryMarkers{}
+	w.tune = func(_ int, c *Config) { c.VotedMarkers = shared }
+	founder := w.open(0)
+	w.submit(founder, transfer(founder, 2000, 1), ok)
+	w.close(0)
+	w.must(os.RemoveAll(w.dirs[0]))
+	w.awaitObjection(w.open(0), "only validator at block 0")
 }

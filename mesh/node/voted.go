@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -9,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
@@ -17,14 +20,27 @@ import (
 // maxVotedBytes limits the size of Config.VotedFile, which has one short entry for each chain.
 const maxVotedBytes = 1 << 20
 
+// markerTimeout limits one call of Markers.
+const markerTimeout = time.Minute
+
+// Markers is a set of names that all holders of a key share. It must be safe for concurrent use.
+type Markers interface {
+	// Has reports whether the set contains a name.
+	Has(ctx context.Context, name string) (bool, error)
+	// Add MUST make the name durable before it returns.
+	Add(ctx context.Context, name string) error
+}
+
 // votedRecord remembers, outside Config.Dir, on which chains a key has voted. Without it, a founder that has lost that
 // directory could not be told from one that starts its ledger. Chains are told apart by their IDs, because two votes
 // for one ID conflict even if their chains have different genesis files.
 type votedRecord struct {
-	file  string // empty if nothing is recorded
-	entry string // the key in hex, a space and the chain ID
+	file    string  // empty if nothing is recorded
+	entry   string  // the key in hex, a space and the chain ID
+	markers Markers // nil unless the key is shared
 
 	mu      sync.Mutex
+	marked  bool              // markers has the entry
 	heights map[string]uint64 // the file's content: for each entry, a height that its chain has reached
 }
 
@@ -54,6 +70,42 @@ func openVotedRecord(file string, key []byte, chain string) (*votedRecord, error
 	return r, nil
 }
 
+// share makes the record use markers too, unless that is nil.
+func (r *votedRecord) share(ctx context.Context, markers Markers) (err error) {
+	if markers == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
+	defer cancel()
+	r.markers = markers
+	r.marked, err = markers.Has(ctx, r.markerName())
+	if err != nil {
+		return fmt.Errorf("read the cluster's record of this key's votes: %w", err)
+	}
+	return nil
+}
+
+func (r *votedRecord) markerName() string {
+	return fmt.Sprintf("voted-%x", sha256.Sum256([]byte(r.entry)))
+}
+
+// mark tells the key's other holders that it votes on the chain. It writes only once. It is not cancelled when the
+// node closes, because the engine would take that for a fatal error.
+func (r *votedRecord) mark() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.markers == nil || r.marked {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), markerTimeout)
+	defer cancel()
+	if err := r.markers.Add(ctx, r.markerName()); err != nil {
+		return err
+	}
+	r.marked = true
+	return nil
+}
+
 func parseVoted(raw []byte) (heights map[string]uint64, _ error) {
 	if err := json.Unmarshal(raw, &heights); err != nil {
 		return nil, err
@@ -69,7 +121,7 @@ func (r *votedRecord) read() (height uint64, voted bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	height, voted = r.heights[r.entry]
-	return height, voted
+	return height, voted || r.marked
 }
 
 // write durably records that the key votes on a chain that has reached the given height.
@@ -97,7 +149,12 @@ func (n *Node) history() consensus.History {
 	height, voted := n.voted.read()
 	return consensus.History{
 		Voted: voted, Height: height, Fetched: n.chain.Height() - n.startHeight,
-		Record: func() error { return n.voted.write(n.chain.Height()) },
+		Record: func() error {
+			if err := n.voted.mark(); err != nil {
+				return err
+			}
+			return n.voted.write(n.chain.Height())
+		},
 	}
 }
 

@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/cmd/internal/hangup"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
+	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/referee"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
@@ -84,6 +86,29 @@ type sharedLedger struct {
 // votedFile records that the orchestrator's key has voted. It lies beside that key, and so survives the loss of meshDir.
 const votedFile = "voted.json"
 
+// votedMarkers returns the place where a cluster records that its key has voted, or nil outside a cluster.
+func (l *sharedLedger) votedMarkers() node.Markers {
+	if l.cfg.Cluster == nil {
+		return nil
+	}
+	return bucketMarkers{store: l.storage.blobs}
+}
+
+// bucketMarkers keeps node.Markers in the blob store.
+type bucketMarkers struct{ store *blobs.Store }
+
+func (m bucketMarkers) Has(ctx context.Context, name string) (bool, error) {
+	_, err := m.store.ReadMarker(ctx, name)
+	if errors.Is(err, blobs.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (m bucketMarkers) Add(ctx context.Context, name string) error {
+	return m.store.WriteMarker(ctx, name, []byte("This cluster's key has voted on a ledger. Do not remove this file.\n"))
+}
+
 // meshDir returns a path within the mesh's part of the data directory.
 func (l *sharedLedger) meshDir(parts ...string) string {
 	return filepath.Join(append([]string{storage.MeshDir(l.cfg.DataDir)}, parts...)...)
@@ -98,10 +123,11 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	l.node, err = node.Open(ctx, node.Config{
-		Key:       l.storage.key,
-		Genesis:   c.Genesis,
-		Dir:       l.meshDir(),
-		VotedFile: filepath.Join(l.cfg.DataDir, votedFile),
+		Key:          l.storage.key,
+		Genesis:      c.Genesis,
+		Dir:          l.meshDir(),
+		VotedFile:    filepath.Join(l.cfg.DataDir, votedFile),
+		VotedMarkers: l.votedMarkers(),
 		Mesh: mesh.Config{
 			Node: l.cfg.Node, Version: l.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
 			BootstrapURLs: urls, MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger,
