@@ -28,6 +28,14 @@ type History struct {
 // certificate may omit the slowest validators, so the last one is not enough.
 const signatureSearch = 256
 
+// A restored key may still run elsewhere, as in a drill, and one certificate may omit that process. It therefore
+// watches watchedBlocks new blocks for its own signature. If transactions wait for neededHeartbeats without a block
+// after the first of them, the ledger needs its vote, and it stops watching.
+const (
+	watchedBlocks    = 8
+	neededHeartbeats = 10
+)
+
 // standing holds the facts that decide whether a validator may vote.
 type standing struct {
 	sole     bool   // it is the only validator
@@ -43,6 +51,8 @@ type standing struct {
 
 	inOffice bool // the current validator set has certified a block
 	newHead  bool // the last block was proposed after the votes were lost
+	watching bool // the key was restored, and has not seen watchedBlocks new blocks yet
+	needed   bool // transactions have waited for neededHeartbeats at this height
 }
 
 // objection returns the reason why the validator must not vote, with its remedy, or "".
@@ -62,6 +72,9 @@ func (s standing) objection() string {
 		return ""
 	case s.height < s.target:
 		return fmt.Sprintf("it has no vote log, and has not reached its peers' block %d yet", s.target)
+	case s.newHead && s.watching && !s.needed && !s.fresh:
+		return fmt.Sprintf("it was restored, and its key may still run elsewhere; it votes after %d new blocks "+
+			"without its signature, or when the others cannot make a block without it", watchedBlocks)
 	case s.fresh || s.newHead:
 		return ""
 	case s.sole && (s.voted || s.signed > s.own):
@@ -82,6 +95,10 @@ type eligibility struct {
 	// proposed after that time. Either test alone could fail: peers may lag behind, and clocks may differ.
 	since time.Time
 	known uint64
+
+	// Transactions have been pending since busySince, when the chain was already at busyHeight.
+	busySince  time.Time
+	busyHeight uint64
 
 	lost    bool // a vote log was discarded, and the key has not voted since
 	damaged bool // that log was unreadable, not outdated
@@ -148,7 +165,25 @@ func (s *supervisor) standing(target uint64) standing {
 	head, _ := e.certified(now.height)
 	now.inOffice = head.GetValidatorsVersion() == m.set.Version
 	now.newHead = s.isNew(head)
+	if e.cfg.Restored && !now.hasLog {
+		first, _ := e.certified(now.height - min(now.height, watchedBlocks-1))
+		now.watching = !s.isNew(first)
+		now.needed = s.busyFor(time.Now(), now.height, e.pending.size()) >= neededHeartbeats*e.cfg.Heartbeat
+	}
 	return now
+}
+
+// busyFor returns for how long its calls have found pending transactions at the same height.
+func (s *eligibility) busyFor(now time.Time, height uint64, pending int) time.Duration {
+	if pending == 0 {
+		s.busySince = time.Time{}
+		return 0
+	}
+	if s.busySince.IsZero() || height != s.busyHeight {
+		s.busySince = now
+		s.busyHeight = height
+	}
+	return now.Sub(s.busySince)
 }
 
 func (s *supervisor) isNew(h *ledgerv1.Header) bool {

@@ -236,3 +236,24 @@ func TestClustersFounderThatLosesItsDiskStartsNoSecondChain(t *testing.T) {
 	w.must(os.RemoveAll(w.dirs[0]))
 	w.awaitObjection(w.open(0), "only validator at block 0")
 }
+
+func TestRestoredValidatorWatchesForItsTwinUntilItIsNeeded(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := newWorld(t, 4)
+	w.tune = func(_ int, c *Config) { c.Heartbeat = 300 * time.Millisecond }
+	a := w.begin(4)[0]
+	w.close(3)
+	w.must(os.RemoveAll(w.dirs[3]))
+	w.tune = func(_ int, c *Config) {
+		c.Heartbeat = 300 * time.Millisecond
+		c.Restored = true
+	}
+	restored := w.open(3)
+	w.awaitObjection(restored, "after the others have made a block")
+	w.submit(a, transfer(a, 2000, 1), ok, restored)
+	w.awaitObjection(restored, "may still run elsewhere")
+	w.close(2)
+	w.await("gossip", restored.Mesh().HasTransactionPeers)
+	w.submit(restored, transfer(restored, 2000, 2), ok, a)
+}
