@@ -44,6 +44,9 @@ type Config struct {
 	FreshLog bool
 	// Restored reports that the key comes from a backup, so that it may have voted although Dir is empty.
 	Restored bool
+	// RestoredAt is the time of that restore, or zero if it is unknown. A restore cannot have lost votes on a chain
+	// that was created later.
+	RestoredAt time.Time
 	// SkipUpgradeWait lets a validator vote after an upgrade although others are absent; see consensus.Config.
 	SkipUpgradeWait bool
 

@@ -72,7 +72,7 @@ func (n *Node) openEngine() (*consensus.Engine, error) {
 	return consensus.Open(consensus.Config{
 		Chain: n.chain.ID(), Key: n.cfg.Key, Dir: n.votesDir(), History: n.history(),
 		Application: ordered.Application{Chain: n.chain}, Transport: consensus.NewStreams(n.mesh.Host(), n.log), Puller: n.client,
-		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, Restored: n.cfg.Restored, OnEquivocation: n.accuser.reportDoubleVote, OnFailure: n.fail, Log: n.log,
+		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, Restored: n.restored(), OnEquivocation: n.accuser.reportDoubleVote, OnFailure: n.fail, Log: n.log,
 		OnRoundEquivocation: n.accuser.reportRoundVotes, OnHangupReset: n.cfg.OnHangupReset, SkipUpgradeWait: n.cfg.SkipUpgradeWait,
 	})
 }

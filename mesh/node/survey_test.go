@@ -257,3 +257,19 @@ func TestRestoredValidatorWatchesForItsTwinUntilItIsNeeded(t *testing.T) {
 	w.await("gossip", restored.Mesh().HasTransactionPeers)
 	w.submit(restored, transfer(restored, 2000, 2), ok, a)
 }
+
+func TestRestoreDoesNotHoldBackAChainThatWasCreatedLater(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := newWorld(t, 1)
+	created := time.UnixMicro(w.maker.State.TimeUs())
+	restoredAt := created.Add(time.Second)
+	w.tune = func(_ int, c *Config) {
+		c.Restored = true
+		c.RestoredAt = restoredAt
+	}
+	w.awaitObjection(w.open(0), "--mesh-fresh-log")
+	w.close(0)
+	restoredAt = created.Add(-time.Second)
+	w.ready(w.open(0))
+}

@@ -13,8 +13,11 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 // maxVotedBytes limits the size of Config.VotedFile, which has one short entry for each chain.
@@ -156,6 +159,24 @@ func (n *Node) history() consensus.History {
 			return n.voted.write(n.chain.Height())
 		},
 	}
+}
+
+// restored reports whether a restore may have lost votes of the key on this chain. The time in a genesis is its
+// creator's choice, so it is believed only if it has passed, and if the restore has left no block.
+func (n *Node) restored() bool {
+	if !n.cfg.Restored || n.cfg.RestoredAt.IsZero() || n.startHeight > 0 {
+		return n.cfg.Restored
+	}
+	genesis, err := n.chain.Block(0)
+	if err != nil {
+		return true
+	}
+	var h ledgerv1.Header
+	if proto.Unmarshal(genesis.GetBlock().GetHeader(), &h) != nil {
+		return true
+	}
+	created := time.UnixMicro(h.TimeUs)
+	return !created.After(n.cfg.RestoredAt) || created.After(time.Now())
 }
 
 // updateVoted raises the recorded height. It runs once per heartbeat and at the end, not for every block: the vote

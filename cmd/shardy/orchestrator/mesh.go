@@ -122,6 +122,10 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 	}
 	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
+	var restoredAt time.Time
+	if r := l.storage.restored; r != nil {
+		restoredAt = r.At
+	}
 	l.node, err = node.Open(ctx, node.Config{
 		Key:          l.storage.key,
 		Genesis:      c.Genesis,
@@ -140,6 +144,7 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 		SkipUpgradeWait: c.SkipUpgradeWait,
 		OnHangupReset:   hangup.Subscribe,
 		Restored:        l.storage.restored != nil,
+		RestoredAt:      restoredAt,
 		Trusted:         c.Trusted,
 		SnapshotBlocks:  c.SnapshotBlocks,
 		KeepBlocks:      c.KeepBlocks,
