@@ -3,6 +3,8 @@ package node
 import (
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
 )
 
 // stallHeartbeats is how long a transaction must wait without any block, in heartbeats, until the ledger counts as
@@ -26,23 +28,23 @@ type progress struct {
 
 // update records the chain's height and the waiting transactions at the time now.
 //
-// A follower cannot tell a halted ledger from the loss of its gossip, so it expects a block only after a repeat. Its
-// engine may hold transactions from its time as a validator, which no longer mean anything.
-func (p *progress) update(now time.Time, height uint64, pool *localPool, isValidator, engineBusy bool) {
+// engineBusy reports that a validator's engine has pending transactions. awaitRepeat reports that the node cannot tell
+// a halted ledger from the loss of its gossip, so that it expects a block only after a repeat.
+func (p *progress) update(now time.Time, height uint64, pool *localPool, engineBusy, awaitRepeat bool) {
 	if height != p.height {
 		p.height = height
 		p.grown = now
 		p.busySince = time.Time{}
 	}
 	switch {
-	case !isValidator || !engineBusy:
+	case !engineBusy:
 		p.busySince = time.Time{}
 	case p.busySince.IsZero():
 		p.busySince = now
 	}
 	since := earliest(pool.oldest(), p.busySince)
 	due := since
-	if !isValidator {
+	if awaitRepeat {
 		due = pool.oldestRepeated()
 	}
 	if !due.IsZero() {
@@ -87,12 +89,20 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
+// reachesQuorum reports whether a follower is connected to enough validators for a block.
+func (n *Node) reachesQuorum() bool {
+	return n.mesh.Status().Reached >= light.Quorum(len(n.chain.Validators().GetValidators()))
+}
+
 // watchProgress updates the age of the oldest pending transaction, and logs the beginning and the end of a stall. It
 // repeats the warning whenever the stall has lasted five times the threshold longer.
 func (n *Node) watchProgress() {
 	p := &n.progress
 	e := n.engine.Load()
-	p.update(time.Now(), n.chain.Height(), n.pool, n.isValidator(), e != nil && e.Status().Pending > 0)
+	isValidator := n.isValidator()
+	engineBusy := isValidator && e != nil && e.Status().Pending > 0 // A removed validator's engine keeps its transactions.
+	awaitRepeat := !isValidator && n.pool.size() > 0 && n.reachesQuorum()
+	p.update(time.Now(), n.chain.Height(), n.pool, engineBusy, awaitRepeat)
 
 	s := n.Status()
 	switch {

@@ -68,7 +68,6 @@ func TestWhichWaitsAreStalls(t *testing.T) {
 		"a validator's transaction":       {validator: true, local: true, gossiped: true, after: time.Minute, stalled: true},
 		"blocks are made without it":      {validator: true, local: true, grows: true, after: time.Minute},
 		"another node's transaction":      {validator: true, engineBusy: true, after: time.Minute, stalled: true},
-		"a removed validator's leftovers": {engineBusy: true, after: time.Hour},
 		"a follower without peers":        {local: true, after: time.Minute, stalled: true},
 		"a follower's gossip may be lost": {local: true, gossiped: true, after: mesh.RepeatAfter},
 		"a follower's repeat is in vain":  {local: true, gossiped: true, after: mesh.RepeatAfter + time.Minute, stalled: true},
@@ -82,12 +81,28 @@ func TestWhichWaitsAreStalls(t *testing.T) {
 			pool.markGossiped(ledger.Hash{}, start.Add(mesh.RepeatAfter))
 		}
 		var p progress
-		p.update(start, 1, pool, c.validator, c.engineBusy)
+		p.update(start, 1, pool, c.engineBusy, !c.validator)
 		if c.grows {
-			p.update(start.Add(c.after/2), 2, pool, c.validator, c.engineBusy)
+			p.update(start.Add(c.after/2), 2, pool, c.engineBusy, !c.validator)
 		}
 		if got := p.overdue(start.Add(c.after), time.Minute); got != c.stalled {
 			t.Errorf("%s: stalled is %t", name, got)
 		}
 	}
+}
+
+func TestFollowerThatHasLostItsValidatorsReportsTheStallWithoutARepeat(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.tune = func(_ int, c *Config) { c.Heartbeat = 100 * time.Millisecond }
+	validator, follower := w.open(0), w.open(1)
+	w.open(2) // It receives the gossip.
+	w.await("the follower to reach the validator", follower.reachesQuorum)
+	tx := transfer(validator, 1001, 1)
+	w.close(0)
+	w.await("gossip", func() bool { return !follower.reachesQuorum() && follower.Mesh().HasTransactionPeers() })
+	_, err := follower.Submit(w.ctx(), tx)
+	w.must(err)
+	w.await("the stall", func() bool { return follower.Status().Stalled })
 }

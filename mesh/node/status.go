@@ -45,8 +45,8 @@ type Status struct {
 	Failure    error  // the fatal error, if the node has failed
 
 	// PendingAge is the age of the oldest pending transaction that a block could execute, or 0. It is updated once
-	// per heartbeat. Stalled reports that it has waited for 20 heartbeats without any block. On a follower, those
-	// begin when the transaction can be gossiped again.
+	// per heartbeat. Stalled reports that it has waited for 20 heartbeats without any block. On a follower that
+	// reaches a quorum, those begin when the transaction can be gossiped again.
 	PendingAge time.Duration
 	Stalled    bool
 	// NotVoting is the reason why a validator does not vote, with its remedy. Awaited lists the validators whose
