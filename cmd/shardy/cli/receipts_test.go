@@ -45,15 +45,15 @@ type receiptsFixture struct {
 	genesis string // path of the genesis file
 	at      int64
 
-	restoredUs int64    // stated in new receipts
-	verdicts   sync.Map // the content that the API serves, by its hash
+	restoredUs int64     // stated in new receipts
+	verdicts   *sync.Map // the content that the API serves, by its hash
 }
 
 const agreed, other = 100, 200 // fuel values, which also determine the checksums
 
 func newReceiptsFixture(t *testing.T) *receiptsFixture {
 	t.Helper()
-	c := &receiptsFixture{t: t, dir: t.TempDir(), ledger: operatortest.NewLedger(t, 8), worker: chaintest.Key(1000), at: 1_000_000}
+	c := &receiptsFixture{t: t, dir: t.TempDir(), ledger: operatortest.NewLedger(t, 8), worker: chaintest.Key(1000), at: 1_000_000, verdicts: new(sync.Map)}
 	world := operatortest.StartWith(t, operator.Config{}, func(d *operator.Deps) {
 		d.Ledger = c.ledger
 		d.Verdicts = func(hash [32]byte) ([]byte, error) {
