@@ -47,7 +47,7 @@ var (
 	errChunk        = errors.New("the pipeline no longer needs this job for its chunk")
 	errRinger       = errors.New("a ringer cannot be edited, because its known answer is valid only for the original job")
 	errNoOutput     = errors.New("the slot returned no output")
-	errNoMesh       = errors.New("this orchestrator runs without --mesh")
+	errNoMesh       = errors.New("this orchestrator runs without --mesh; if its cluster has a member with --mesh, that member is down")
 	errNoCluster    = errors.New("this orchestrator runs without --cluster")
 	errAddressRate  = errors.New("too many requests from this address")
 	errIndexing     = errors.New("block hashes are still being indexed: try again")

@@ -114,7 +114,11 @@ func (b backupAPI) BeginBackup(
 	if o.cfg.DataDir == "" {
 		return nil, operator.ErrNoDataDir
 	}
-	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil, Ledger: o.hasLedger()}
+	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil}
+	res.Ledger, err = o.hasLedger(ctx)
+	if err != nil {
+		return nil, err
+	}
 	res.Deployment, err = storage.Identity(ctx, o.storage.log)
 	if err != nil {
 		return nil, err

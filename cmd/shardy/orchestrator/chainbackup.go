@@ -3,6 +3,7 @@ package orchestrator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -14,18 +15,34 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// hasLedger reports whether this orchestrator, or another member of its cluster, has a ledger node.
-func (o *Orchestrator) hasLedger() bool {
+// ledgerMarker is the file in a cluster's blob store that records that a member has a ledger node. The list of members
+// cannot tell, because it lacks those that are down.
+const ledgerMarker = "ledger-member"
+
+// markLedger writes ledgerMarker if this process is a member of a cluster.
+func (l *sharedLedger) markLedger(ctx context.Context) error {
+	if l.cfg.Cluster == nil {
+		return nil
+	}
+	text := "A member of this cluster runs with --mesh. Remove this file only if the cluster has left its ledger for good.\n"
+	if err := l.storage.blobs.WriteMarker(ctx, ledgerMarker, []byte(text)); err != nil {
+		return fmt.Errorf("record the cluster's ledger in the blob store: %w", err)
+	}
+	return nil
+}
+
+// hasLedger reports whether this orchestrator, or another member of its cluster, has a ledger node. That member may be down.
+func (o *Orchestrator) hasLedger(ctx context.Context) (bool, error) {
 	if o.ledger.node != nil || o.cluster == nil {
-		return o.ledger.node != nil
+		return o.ledger.node != nil, nil
 	}
 	s, _ := o.cluster.member.List()
 	for _, m := range s.Members {
 		if m.Seat.GetLedger() {
-			return true
+			return true, nil
 		}
 	}
-	return false
+	return bucketMarkers{store: o.storage.blobs}.Has(ctx, ledgerMarker)
 }
 
 // chainBackupAPI implements ChainBackupService with the ledger node of this orchestrator or of its cluster.

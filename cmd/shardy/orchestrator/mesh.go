@@ -155,7 +155,7 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 		return fmt.Errorf("mesh: %w", err)
 	}
 	l.closers.add(l.node.Close)
-	return nil
+	return l.markLedger(ctx)
 }
 
 // splitBootstrap separates multiaddrs from API URLs.
