@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -379,7 +380,12 @@ func TestPendingTransactionTimesOut(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.w.withLock(func() { d.w.dropTransactions = true })
 	_, errOut := d.want(core.ExitTimeout, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "30ms")
-	if !strings.Contains(errOut, "may still be included") {
+	pending := regexp.MustCompile(`transaction [0-9a-f]{64} may still be included and executed, up to block \d+; .*shardy ledger tx [0-9a-f]{64}`)
+	if !pending.MatchString(errOut) {
+		t.Error(errOut)
+	}
+	_, errOut = d.want(core.ExitTimeout, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--timeout", "2s")
+	if !strings.Contains(errOut, "timed out after 2s") || !pending.MatchString(errOut) {
 		t.Error(errOut)
 	}
 	out, _ := d.want(core.ExitOK, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "0", "--json")

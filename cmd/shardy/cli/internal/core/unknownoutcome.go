@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -27,6 +28,12 @@ func ExplainRepeat(err error, remedy func(requestID string) string) error {
 		return err
 	}
 	return repeatError{err, e.Outcome(), remedy(e.RequestIDs[0])}
+}
+
+// ExplainOutcome adds the possible outcome of a failed submission, and a remedy, to err. Both are also shown after a
+// timeout or an interruption.
+func ExplainOutcome(err error, outcome, remedy string) error {
+	return repeatError{error: fmt.Errorf("%w; %s", err, outcome), outcome: outcome, remedy: remedy}
 }
 
 // repeatWithFlag returns the remedy for a command whose submission may have been accepted.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -86,8 +88,26 @@ func sendTransaction(ctx context.Context, a *core.App, s *txFlags, actions ...*l
 	if err != nil {
 		return err
 	}
-	return showSent(a, res, s.wait)
+	if err := showSent(a, res); err != nil || res.Height != 0 || s.wait <= 0 {
+		return err
+	}
+	return explainPending(core.Exitf(core.ExitTimeout, "the transaction is not in a block after %s", s.wait), tx)
 }
+
+// explainPending adds to err that tx may yet be executed. A repeated command would sign another transaction, and the
+// ledger would execute both.
+func explainPending(err error, tx []byte) error {
+	t, decodeErr := verify.DecodeTransaction(tx)
+	if decodeErr != nil {
+		return errors.Join(err, decodeErr)
+	}
+	return core.ExplainOutcome(err,
+		fmt.Sprintf("transaction %x may still be included and executed, up to block %d", t.ID, t.Body.ValidUntil),
+		fmt.Sprintf("before you repeat the command, look it up with: shardy ledger tx %x", t.ID))
+}
+
+// isRefusal reports whether err means that the orchestrator has not accepted a transaction.
+func isRefusal(err error) bool { return core.ExitCode(err) == core.ExitRefused }
 
 // fetchStatus returns the status of the orchestrator's ledger. If there is a trusted genesis, the
 // ledger must match it.
@@ -125,11 +145,14 @@ func signTransaction(status *operatorv1.GetLedgerResponse, key ed25519.PrivateKe
 // idempotent.
 func submitTx(ctx context.Context, c *core.Client, tx []byte, wait time.Duration) (*operatorv1.SubmitTransactionResponse, error) {
 	end := time.Now().Add(wait)
-	for {
+	for accepted := false; ; accepted = true {
 		left := max(time.Until(end), 0)
 		res, err := c.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{
 			Transaction: tx, WaitMs: uint32(min(left, maxWaitPerRequest).Milliseconds()),
 		})
+		if err != nil && (accepted || !isRefusal(err)) {
+			return nil, explainPending(err, tx)
+		}
 		if err != nil || res.Height != 0 || left <= maxWaitPerRequest {
 			return res, err
 		}
@@ -163,7 +186,7 @@ func receiptFailure(r *ledgerv1.Receipt) error {
 	return core.Exitf(core.ExitRefused, "%w", &receiptError{r})
 }
 
-func showSent(a *core.App, res *operatorv1.SubmitTransactionResponse, wait time.Duration) (err error) {
+func showSent(a *core.App, res *operatorv1.SubmitTransactionResponse) (err error) {
 	block := "none yet"
 	if res.Height != 0 {
 		block = fmt.Sprint(res.Height)
@@ -177,15 +200,10 @@ func showSent(a *core.App, res *operatorv1.SubmitTransactionResponse, wait time.
 	} else {
 		err = a.PrintFields("transaction", core.Hex(res.Id), "block", block, "result", result)
 	}
-	switch {
-	case err != nil:
+	if err != nil || res.Height == 0 {
 		return err
-	case res.Height != 0:
-		return receiptFailure(res.Receipt)
-	case wait > 0:
-		return core.Exitf(core.ExitTimeout, "the transaction is not in a block after %s, but may still be included: check with shardy ledger tx %s", wait, core.ShortID(res.Id))
 	}
-	return nil
+	return receiptFailure(res.Receipt)
 }
 
 func ledgerStake(a *core.App) *cobra.Command {
