@@ -69,13 +69,15 @@ type receiptChecker struct {
 	genesis *Genesis
 	blocks  map[uint64]*verifiedBlock // cache by height; nil for a pruned block
 	claims  []*ledgerv1.Claim         // one per row that was left out, and one per range that pays too little
+
+	withheld map[*ReceiptRow][]settledPart // the parts that were searched for a row, but whose verdicts are not served
 }
 
 // CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in
 // the row's Check field. For each result whose job was settled with that result but without paying
 // the worker, it returns a claim: a proof of the omission that anyone with the genesis can verify.
 func CheckReceipts(ctx context.Context, api Source, genesis *Genesis, rows []*ReceiptRow) ([]*ledgerv1.Claim, error) {
-	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}}
+	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}, withheld: map[*ReceiptRow][]settledPart{}}
 	if err := x.checkRows(ctx, rows); err != nil {
 		return nil, ClassifyError(err)
 	}
@@ -105,7 +107,14 @@ func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) erro
 	if err := x.searchRanges(ctx, unpaid); err != nil {
 		return err
 	}
-	return x.searchTransactions(ctx, slices.DeleteFunc(unpaid, func(r *ReceiptRow) bool { return r.Check.Height != 0 }))
+	unsettled := slices.DeleteFunc(slices.Clone(unpaid), func(r *ReceiptRow) bool { return r.Check.Height != 0 })
+	if err := x.searchTransactions(ctx, unsettled); err != nil {
+		return err
+	}
+	for _, r := range unpaid {
+		markUndisclosed(r, x.withheld[r])
+	}
+	return nil
 }
 
 // findSettlement looks up the row's job in the ledger's state, initialises r.Check from that entry

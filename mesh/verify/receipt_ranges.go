@@ -22,6 +22,8 @@ import (
 const (
 	// usualClockSkew is the time by which a range's block usually precedes none of its receipts.
 	usualClockSkew = time.Minute
+	// usualReceiptDelay limits the time by which a receipt follows its result. A gateway collects results for 5 seconds.
+	usualReceiptDelay = 10 * time.Second
 	// maxEvidenceBytes limits the pages of one claim. The rest of claim.MaxBytes is for the proofs.
 	maxEvidenceBytes = claim.MaxBytes - 8<<20
 )
@@ -43,6 +45,21 @@ type settledPart struct {
 	*ledgerv1.RangeSettlement
 	block *verifiedBlock
 	at    actionPlace
+	// lastVerdictUs is the time of the range's latest verdict, or 0 if that is unknown. It is set by listParts.
+	lastVerdictUs int64
+}
+
+// mayHavePaid reports whether the part can account for a result that is open or restored as far as the served verdicts tell.
+func (p settledPart) mayHavePaid(r *ReceiptRow) bool {
+	late := p.block.header.TimeUs >= r.AtUs-usualClockSkew.Microseconds()
+	switch r.Check.Verdict {
+	case verdictOpen:
+		return late && (p.lastVerdictUs == 0 || p.lastVerdictUs >= r.AtUs-usualReceiptDelay.Microseconds())
+	case VerdictRestored:
+		payee, _ := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker)
+		return late && payee != nil
+	}
+	return false
 }
 
 // searchRanges classifies rows by the verdicts of their orchestrators' ranges.
@@ -77,7 +94,7 @@ func (x *receiptChecker) searchRangesOf(ctx context.Context, rows []*ReceiptRow)
 	for early < len(parts) && parts[early].block.header.TimeUs < oldest-usualClockSkew.Microseconds() {
 		early++
 	}
-	var withheld *settledPart // the latest part whose verdicts are not served
+	var withheld []settledPart
 	for _, p := range slices.Concat(parts[early:], parts[:early]) {
 		if len(wanted) == 0 {
 			break
@@ -86,28 +103,29 @@ func (x *receiptChecker) searchRangesOf(ctx context.Context, rows []*ReceiptRow)
 		if err != nil {
 			return err
 		}
-		if !served && (withheld == nil || p.Sequence > withheld.Sequence) {
-			withheld = &p
+		if !served {
+			withheld = append(withheld, p)
 		}
 	}
 	for _, r := range rows {
 		if r.Check.Verdict == verdictOpen {
-			r.Check.Proven = r.Check.Proven && complete && withheld == nil
-			markUndisclosed(r, withheld)
+			r.Check.Proven = r.Check.Proven && complete && len(withheld) == 0
 		}
+		x.withheld[r] = withheld
 	}
 	return nil
 }
 
-// markUndisclosed notes that an open result may be in a range whose verdicts are not served.
-func markUndisclosed(r *ReceiptRow, withheld *settledPart) {
-	if withheld == nil || withheld.block.header.TimeUs < r.AtUs-usualClockSkew.Microseconds() {
+// markUndisclosed notes if a result may have been paid in one of the parts, whose verdicts are not served.
+func markUndisclosed(r *ReceiptRow, withheld []settledPart) {
+	i := slices.IndexFunc(withheld, func(p settledPart) bool { return p.mayHavePaid(r) })
+	if i < 0 {
 		return
 	}
-	payee, _ := claim.PayeeOf(withheld.RangeSettlement, r.receipt.Worker)
-	r.Check.Verdict = VerdictUndisclosed
+	payee, _ := claim.PayeeOf(withheld[i].RangeSettlement, r.receipt.Worker)
+	*r.Check = ReceiptResult{Verdict: VerdictUndisclosed, AsOf: r.Check.AsOf}
 	r.Check.Detail = fmt.Sprintf("the verdicts of the range in block %d, which pays this worker for %d results, are not served: only orchestrator %.16s has them",
-		withheld.block.header.Height, payee.GetResults(), r.Orchestrator)
+		withheld[i].block.header.Height, payee.GetResults(), r.Orchestrator)
 }
 
 // listParts returns the parts of ranges by the row's orchestrator that cover the row's worker, from the
@@ -124,6 +142,7 @@ func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs i
 	}
 	cursor, _ := entry.Value.(*ledgerv1.Cursor)
 	height, sequence := cursor.GetHeight(), cursor.GetSequence()
+	dated := 0 // the number of parts whose range's first part has been read
 	for height > 0 {
 		b, err := x.fetchBlock(ctx, height)
 		if err != nil || b == nil {
@@ -138,6 +157,9 @@ func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs i
 		}
 		if _, covered := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker); covered {
 			parts = append(parts, p)
+		}
+		for ; p.End != nil && dated < len(parts); dated++ { // Only the first part of a range has its end.
+			parts[dated].lastVerdictUs = p.End.GetMark().GetTimeUs()
 		}
 		height, sequence = p.PreviousHeight, sequence-1
 	}

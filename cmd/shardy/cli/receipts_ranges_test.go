@@ -70,7 +70,7 @@ func (c *receiptsFixture) settleRange(amount uint64, verdicts ...*ledgerv1.Verdi
 		cursor := m.State.Cursor(chaintest.Public(chaintest.Key(0)))
 		part := &ledgerv1.RangeSettlement{
 			Sequence: cursor.GetSequence() + 1, PreviousHeight: cursor.GetHeight(), Start: cursor.GetPaid().GetMark(),
-			End:  &ledgerv1.RangeEnd{Mark: &ledgerv1.LogMark{Verdict: root[:ledger.MarkBytes]}},
+			End:  &ledgerv1.RangeEnd{Mark: &ledgerv1.LogMark{Verdict: root[:ledger.MarkBytes], TimeUs: c.at}},
 			Root: root[:], Pages: uint32(len(hashes)), Last: true,
 		}
 		if amount > 0 {
@@ -216,4 +216,22 @@ func TestRestoreIsNoAccusationButIsReported(t *testing.T) {
 	c.keepRecorded(0, agreed, true, "cheated")
 	c.settleRange(0, after(verdictOf("cheated", a)))
 	c.exportClaim("cheated")
+}
+
+func TestLostVerdictsMayHavePaidARecomputedJob(t *testing.T) {
+	c := newRangesFixture(t)
+	c.keepRecorded(0, agreed, true, "paid before")
+	root := seal.Root(c.settleRange(7, verdictOf("paid before", c.worker)))
+	list, _ := c.verdicts.LoadAndDelete(root)
+	recomputed := verdictOf("paid before", chaintest.Key(1003))
+	recomputed.RestoredUs = 1_000_500
+	c.settleRange(0, recomputed)
+	c.at += 30_000_000
+	c.keepRecorded(0, agreed, true, "later")
+	got := c.checkReceipts(core.ExitUnavailable)
+	if got["paid before"].Verdict != "undisclosed" || got["later"].Verdict != "open" {
+		t.Errorf("without the verdicts: %+v", got)
+	}
+	c.verdicts.Store(root, list)
+	c.expectVerdicts(core.ExitOK, map[string]string{"paid before": "paid", "later": "open"})
 }
