@@ -114,6 +114,30 @@ func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) erro
 	for _, r := range unpaid {
 		markUndisclosed(r, x.withheld[r])
 	}
+	return markInherited(unpaid, x.genesis.Document.GetPredecessor())
+}
+
+// markInherited marks the results that may have been paid on the chain that this one continues, if there is one. Their
+// verdict is unknown, and they have no height.
+func markInherited(rows []*ReceiptRow, p *ledgerv1.Predecessor) error {
+	if p == nil {
+		return nil
+	}
+	last, err := light.ParseHeader("", p.Header)
+	if err != nil {
+		return err
+	}
+	for _, r := range rows {
+		c := r.Check
+		early := r.AtUs <= last.TimeUs+usualClockSkew.Microseconds()
+		switch {
+		case c.Verdict == verdictUnknown && c.Height == 0:
+			c.Detail = fmt.Sprintf("the job was settled before this chain continued %q", last.ChainId)
+		case early && (c.Verdict == verdictOpen || c.Verdict == VerdictRestored):
+			*c = ReceiptResult{Verdict: verdictUnknown, AsOf: c.AsOf}
+			c.Detail = fmt.Sprintf("the result may have been paid before this chain continued %q", last.ChainId)
+		}
+	}
 	return nil
 }
 

@@ -62,7 +62,8 @@ func ParseHeader(chain string, b []byte) (*ledgerv1.Header, error) {
 		return nil, fmt.Errorf("%w: header: every hash must have 32 bytes", ErrMalformed)
 	}
 	if chain != "" && h.ChainId != chain {
-		return nil, fmt.Errorf("%w: %q, want %q", ErrChain, h.ChainId, chain)
+		return nil, fmt.Errorf("%w: %q, want %q; if the ledger was continued on a new chain, get the new genesis file from an operator whom you trust",
+			ErrChain, h.ChainId, chain)
 	}
 	return h, nil
 }

@@ -189,7 +189,16 @@ func verdictText(c *verify.ReceiptResult) string {
 	if c.Verdict == verify.VerdictCheated && c.Proven {
 		text += ": proven"
 	}
+	if onEarlierChain(c) {
+		text += ": earlier chain"
+	}
 	return text
+}
+
+// onEarlierChain reports whether a result may have been paid on a chain that the ledger continues. The other
+// results whose pay is unknown are in a pruned block, and have its height.
+func onEarlierChain(c *verify.ReceiptResult) bool {
+	return c != nil && c.Verdict == "unknown" && c.Height == 0
 }
 
 // shortHash returns the first 16 digits of a hex-encoded hash or key.
@@ -242,6 +251,10 @@ func countVerdicts(rows []*verify.ReceiptRow, verdict string) (n int) {
 // warnOfUnchecked reports the outcomes that rest on the orchestrator's word, because a dishonest one could
 // hide behind them.
 func warnOfUnchecked(a *core.App, rows []*verify.ReceiptRow) {
+	if slices.ContainsFunc(rows, func(r *verify.ReceiptRow) bool { return onEarlierChain(r.Check) }) {
+		a.Logf("the ledger continues an earlier chain, whose payments cannot be checked. The results marked \"earlier chain\" " +
+			"may have been paid there, and the balance includes that pay")
+	}
 	if n := countVerdicts(rows, verify.VerdictRestored); n > 0 {
 		a.Logf("warning: the payments for the jobs of %d results omit this worker. The orchestrator states that it was restored "+
 			"from a backup in between, so this proves nothing. Distrust it if that happens often", n)
