@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/host"
@@ -69,6 +70,8 @@ type Client struct {
 	chain *chain.Chain
 	cfg   Config
 	ranks *ranking
+
+	warnedOfGenesis sync.Once
 }
 
 // NewClient returns a Client that syncs c from the peers of h.
@@ -223,10 +226,26 @@ func (c *Client) status(ctx context.Context, id peer.ID) (*ledgerv1.ChainStatus,
 		return nil, fmt.Errorf("%w: peer has not moved to this chain yet", ErrNotThere)
 	}
 	if !bytes.Equal(s.Genesis, genesis[:]) {
-		return nil, fmt.Errorf("%w: peer is on a different chain, with genesis %x", ErrLiar, s.Genesis)
+		c.noteOtherGenesis(id)
+		return nil, fmt.Errorf("%w: peer has another genesis", ErrNotThere)
 	}
+	c.ranks.setForeign(id, time.Time{})
 	return s, nil
 }
+
+// noteOtherGenesis avoids a peer without blaming it, because this node may be the one with the outdated genesis.
+func (c *Client) noteOtherGenesis(id peer.ID) {
+	c.ranks.setForeign(id, time.Now().Add(c.cfg.Ban))
+	c.warnedOfGenesis.Do(func() {
+		// Commands identify a genesis by the hash of block 0, whereas a peer reports only the hash of its file.
+		first, _ := c.chain.At(0) // Block 0 is always in memory.
+		c.cfg.Log.Warn("a peer has another genesis; if the ledger was continued on a new chain, restart with the new file as --mesh-genesis",
+			"peer", id, "own_chain", c.chain.ID(), "own_genesis", fmt.Sprintf("%x", first.Hash))
+	})
+}
+
+// HasOtherGenesis reports whether a peer has recently reported a genesis that is neither the chain's nor its predecessor's.
+func (c *Client) HasOtherGenesis(id peer.ID) bool { return c.ranks.isForeign(id, time.Now()) }
 
 // responseError returns the error for a response that is not of the requested kind.
 func responseError(kind any, code ledgerv1.SyncCode) error {

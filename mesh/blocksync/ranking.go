@@ -20,6 +20,8 @@ type peerRecord struct {
 	speed       float64 // bytes per second, moving average
 	lastRequest time.Time
 	bannedUntil time.Time // zero if never banned
+	// foreignUntil is like bannedUntil for a peer with another genesis, but ends when the peer reports this one.
+	foreignUntil time.Time
 }
 
 func newRanking() *ranking { return &ranking{peers: map[peer.ID]*peerRecord{}} }
@@ -83,14 +85,30 @@ func (r *ranking) ban(id peer.ID, until time.Time) {
 	r.recordFor(id).bannedUntil = until
 }
 
-// sort returns the peers that are not banned, ordered by fewest failures and then by speed. A peer
+// setForeign records until when a peer is taken to have another genesis. The zero time ends that.
+func (r *ranking) setForeign(id peer.ID, until time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.peers[id] != nil || !until.IsZero() {
+		r.recordFor(id).foreignUntil = until
+	}
+}
+
+func (r *ranking) isForeign(id peer.ID, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.peers[id]
+	return p != nil && now.Before(p.foreignUntil)
+}
+
+// sort returns the peers that are neither banned nor foreign, ordered by fewest failures and then by speed. A peer
 // whose speed is unknown counts as the fastest, so that every peer gets tried.
 func (r *ranking) sort(ids []peer.ID, now time.Time) []peer.ID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var good []peer.ID
 	for _, id := range ids {
-		if p := r.peers[id]; p == nil || !now.Before(p.bannedUntil) {
+		if p := r.peers[id]; p == nil || !now.Before(p.bannedUntil) && !now.Before(p.foreignUntil) {
 			good = append(good, id)
 		}
 	}

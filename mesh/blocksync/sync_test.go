@@ -2,13 +2,17 @@ package blocksync
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/host"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -272,5 +276,21 @@ func TestInvalidRequests(t *testing.T) {
 			t.Errorf("%v: %v %v", q.r, r.Kind, err)
 		}
 		done()
+	}
+}
+
+func TestAnotherGenesisIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	other := newServingNode(t, chaintest.New(t, 4, 1), 0, chain.Config{}, Allowance{}).host
+	m := chaintest.New(t, 4, 2)
+	var log strings.Builder
+	c, _ := newJoiner(t, m, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, other)
+	for range 3 {
+		if heights := c.Heights(t.Context(), []peer.ID{other.ID()}); len(heights) > 0 || !c.HasOtherGenesis(other.ID()) {
+			t.Fatalf("the peer counts as one of this chain: %v", heights)
+		}
+	}
+	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, fmt.Sprintf("%x", m.State.Head())) {
+		t.Errorf("want one line with the hash of block 0:\n%s", text)
 	}
 }

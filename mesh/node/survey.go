@@ -27,6 +27,7 @@ const graceHeartbeats = 25
 type survey struct {
 	validators int      // the size of the validator set
 	heights    []uint64 // of the other validators that have answered
+	foreign    int      // the number of other validators that have another genesis
 	peers      []report // all known peers; empty if it has a vote log and is not the only validator
 	fresh      bool     // Config.FreshLog
 	hasLog     bool     // the validator has a vote log
@@ -45,6 +46,10 @@ func (s survey) objection(height uint64) string {
 	if s.validators > 1 {
 		// It needs these validators for any block, so the wait costs nothing.
 		need := light.Quorum(s.validators) - 1
+		if len(s.heights) < need && s.foreign > 0 {
+			return fmt.Sprintf("it has another genesis than %d of the other validators. If the ledger was continued on a new chain, "+
+				"restart it with the new file as --mesh-genesis", s.foreign)
+		}
 		if len(s.heights) < need {
 			return fmt.Sprintf("%d of the other validators have answered, and it needs %d; see shardy mesh status", len(s.heights), need)
 		}
@@ -87,6 +92,11 @@ func (n *Node) surveyPeers(ctx context.Context, began time.Time) survey {
 			}
 		}
 		s.heights = slices.Collect(maps.Values(n.client.Heights(ctx, ids)))
+		for _, id := range ids {
+			if n.client.HasOtherGenesis(id) {
+				s.foreign++
+			}
+		}
 	}
 	if len(set) == 1 || !s.hasLog {
 		s.peers = n.askContacts(ctx)

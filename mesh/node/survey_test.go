@@ -50,6 +50,12 @@ func TestSurveyObjections(t *testing.T) {
 	}
 }
 
+func TestObjectionNamesAnotherGenesis(t *testing.T) {
+	if got := (survey{validators: 4, foreign: 3}).objection(5); !strings.Contains(got, "--mesh-genesis") {
+		t.Errorf("got the objection %q", got)
+	}
+}
+
 func FuzzParseVoted(f *testing.F) {
 	f.Add([]byte(`{"ab lab":7}`))
 	f.Add([]byte(`null`))
