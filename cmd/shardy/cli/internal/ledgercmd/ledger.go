@@ -77,7 +77,7 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 	}
 	if t := s.Settlement; t != nil {
 		progress := core.FormatLag(t.Position < t.LogHead, t.LagSeconds)
-		if c.GetStalled() {
+		if c.GetStalled() || c.GetNotVoting() != "" && t.Waiting+t.Sent > 0 {
 			progress = "waiting for the ledger"
 		}
 		pairs = append(pairs,
