@@ -84,8 +84,11 @@ func (s State) Admits(c Checked) error {
 	switch {
 	case !slices.ContainsFunc(actions, func(a *ledgerv1.Action) bool { return a.GetRulesChange() != nil }):
 		return fmt.Errorf("%w: it needs version %d, but the ledger has version %d; see shardy ledger rules", ErrRules, RulesPerWorker, s.rules)
-	case len(actions) > 1 || checkQuorum(s.validators, actions[0].GetRulesChange().Approvals) != nil:
-		return fmt.Errorf("%w: a switch of the rules needs the approval of a quorum, and must be the only action", ErrRules)
+	case len(actions) > 1:
+		return fmt.Errorf("%w: a switch of the rules must be the only action", ErrRules)
+	}
+	if r := checkQuorum(s.validators, actions[0].GetRulesChange().Approvals); r != nil {
+		return fmt.Errorf("%w: a switch of the rules needs the approval of a quorum: %s", ErrRules, r.detail)
 	}
 	return nil
 }

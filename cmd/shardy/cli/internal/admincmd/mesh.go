@@ -49,8 +49,9 @@ func meshStatus(a *core.App) *cobra.Command {
 			return a.PrintFields("peer", m.Peer, "node", strings.TrimSpace(m.Node+" "+m.Version), "chain", fmt.Sprintf("%s, height %d, %s", m.ChainId, m.Height, role),
 				"since", core.FormatTime(m.SinceUs), "listening on", strings.Join(m.Listen, ", "), "inbound", reachabilityText(m),
 				"peers", fmt.Sprintf("%d connected, %d in the routing table, %d known", len(m.Peers), m.Routes, m.Known),
-				"validators", fmt.Sprintf("%d in total, connected to %d others", m.Validators, m.ValidatorsReached), "alive", fmt.Sprintf("%d other orchestrators", len(m.Orchestrators)),
-				"refused", fmt.Sprintf("%d connections or streams, %d messages over the rate limit", m.Refused, m.Cut), "queued", fmt.Sprintf("%d transactions", m.Queued),
+				"validators", fmt.Sprintf("%d in total, connected to %s", m.Validators, phrase.Count(int64(m.ValidatorsReached), "other")),
+				"alive", phrase.Count(len(m.Orchestrators), "other orchestrator"),
+				"refused", fmt.Sprintf("%d connections or streams, %d messages over the rate limit", m.Refused, m.Cut), "queued", phrase.Count(int64(m.Queued), "transaction"),
 				"traffic", fmt.Sprintf("%s in, %s out", core.FormatBytes(m.BytesIn), core.FormatBytes(m.BytesOut)))
 		}),
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/mesh/verify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -71,7 +72,8 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 			core.FormatUnits(p.GetTreasury()), core.FormatUnits(p.GetBurned())),
 		"fee", core.FormatMoney(s.GetParams().GetFee()),
 		"this node", role, "key", core.Hex(c.GetKey()),
-		"pending", fmt.Sprintf("%d transactions, %d consensus restarts", c.GetPending(), c.GetRestarts()), "failure",
+		"pending", fmt.Sprintf("%s, %s",
+			phrase.Count(int64(c.GetPending()), "transaction"), phrase.Count(int64(c.GetRestarts()), "consensus restart")), "failure",
 		c.GetFailure(),
 		"oldest pending", pendingText(c), "awaiting", awaitedText(s), "not voting", c.GetNotVoting(),
 	}
