@@ -52,12 +52,12 @@ func workerReceipts(a *core.App) *cobra.Command {
 			"record a result, refuse a result, or refuse to admit the worker.\n\n" +
 			"With --check, each recorded result is looked up in the ledger. The main outcomes are:\n" +
 			"    paid          the worker was paid for the result\n" +
-			"    cheated       this result was accepted, but the payment omitted this worker or paid it too little\n" +
+			"    cheated       the result was accepted, but was not paid or was underpaid\n" +
 			"    contradicted  the job was settled with a different result\n" +
 			"    slashed       contradicted, and the worker was penalised\n" +
 			"    forfeited     the payment omits workers that were caught or banned\n" +
-			"    restored      the orchestrator states that a restore from a backup came between the result and the payment\n" +
-			"    undisclosed   the job may be in a payment whose verdicts the orchestrator does not serve\n" +
+			"    restored      the orchestrator says that it was restored before the payment\n" +
+			"    undisclosed   the job may be in a payment whose verdicts are not served\n" +
 			"    open          the job is not settled yet\n\n" +
 			"Only the orchestrator that paid has the verdicts, so give its address.\n" +
 			"--export writes a proof that the worker was cheated. Anyone who has the genesis can check it offline with --verify.",
