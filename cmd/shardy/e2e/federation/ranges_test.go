@@ -106,9 +106,6 @@ func (o *operator) checkReceipts(binary, worker string) map[string]int {
 		"--genesis", o.fed.genesisFile(), "--receipts-dir", filepath.Join(o.LogDir, worker+".receipts"))
 	cmd.Env = append(os.Environ(), "HOME="+o.LogDir, "XDG_CONFIG_HOME=")
 	out, err := cmd.CombinedOutput()
-	if err != nil {
-		o.Fatalf("the receipts of %s: %v\n%s", worker, err, out)
-	}
 	verdicts := map[string]int{}
 	for line := range strings.Lines(string(out)) {
 		for _, verdict := range []string{"paid", "restored", "undisclosed", "open", "unknown"} {
@@ -116,6 +113,15 @@ func (o *operator) checkReceipts(binary, worker string) map[string]int {
 				verdicts[verdict]++
 			}
 		}
+	}
+	// A restore loses the verdicts of earlier ranges. The check then reports that they are unavailable, which is no accusation.
+	const exitUnavailable = 5
+	want := 0
+	if verdicts["undisclosed"] > 0 {
+		want = exitUnavailable
+	}
+	if cmd.ProcessState.ExitCode() != want {
+		o.Fatalf("the receipts of %s: %v, want exit code %d\n%s", worker, err, want, out)
 	}
 	return verdicts
 }
