@@ -212,7 +212,7 @@ func (g *gate) admitProposal(p *types.Proposal, rs *cmttypes.RoundState) (bool, 
 func (g *gate) admitPart(part *types.Part, rs *cmttypes.RoundState) []cmt.Message {
 	var expected types.PartSetHeader
 	switch {
-	case rs.ProposalBlockParts != nil && !rs.ProposalBlockParts.IsComplete():
+	case rs.ProposalBlockParts != nil && !rs.ProposalBlockParts.BitArray().IsFull(): // IsComplete takes no lock.
 		expected = rs.ProposalBlockParts.Header()
 	case rs.ProposalBlockParts == nil && g.proposal != nil && g.proposal.Round == rs.Round:
 		expected = g.proposal.BlockID.PartSetHeader // The proposal is still in CometBFT's queue.
