@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
@@ -102,11 +103,32 @@ func (d *draft) cursor(sender []byte) *ledgerv1.Cursor {
 	return decode(d.get(seal.CursorKey(sender)), new(ledgerv1.Cursor))
 }
 
+// sequence returns the sequence number of the sender's cursor. It decodes nothing else, because the sender
+// can make its cursor large, and a block can ask thousands of times.
+func (d *draft) sequence(sender []byte) uint64 {
+	const orchestratorField, sequenceField = 1, 2
+	encoded := d.get(seal.CursorKey(sender))
+	if len(encoded) == 0 {
+		return 0
+	}
+	// A stored cursor begins with these two fields.
+	encoded = encoded[protowire.SizeTag(orchestratorField)+protowire.SizeBytes(len(sender))+protowire.SizeTag(sequenceField):]
+	sequence, _ := protowire.ConsumeVarint(encoded)
+	return sequence
+}
+
 // settleRange pays one part of a range from the sender's balance, and advances its cursor.
 func (d *draft) settleRange(sender []byte, r *ledgerv1.RangeSettlement) *refusal {
 	payer := d.account(sender)
 	if payer.Tombstoned {
 		return refuse(forbidden, "the key has equivocated")
+	}
+	// Each part rewrites the cursor, so a block that chained thousands of them would take seconds.
+	if r.PreviousHeight >= d.height {
+		return refuse(wrongVersion, "a block has at most one part from each sender")
+	}
+	if sequence := d.sequence(sender); r.Sequence != sequence+1 {
+		return refuse(wrongVersion, "part %d does not follow part %d", r.Sequence, sequence)
 	}
 	c := d.cursor(sender)
 	if refused := checkContinues(c, r); refused != nil {
@@ -133,12 +155,12 @@ func (d *draft) settleRange(sender []byte, r *ledgerv1.RangeSettlement) *refusal
 	return nil
 }
 
-// checkContinues returns a refusal unless r is the part that follows c.
+// checkContinues returns a refusal unless r, which has the next sequence number, continues c.
 func checkContinues(c *ledgerv1.Cursor, r *ledgerv1.RangeSettlement) *refusal {
 	paid := c.GetPaid().GetMark()
 	switch {
-	case r.Sequence != c.Sequence+1 || r.PreviousHeight != c.Height:
-		return refuse(wrongVersion, "part %d does not follow part %d in block %d", r.Sequence, c.Sequence, c.Height)
+	case r.PreviousHeight != c.Height:
+		return refuse(wrongVersion, "the previous part is in block %d, not %d", c.Height, r.PreviousHeight)
 	case !proto.Equal(r.Start, paid):
 		return refuse(wrongVersion, "the range does not start where the previous one ends")
 	case (r.End == nil) != (c.Partial != nil) || !bytes.Equal(r.AfterWorker, c.LastWorker):

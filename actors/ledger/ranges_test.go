@@ -95,6 +95,21 @@ func TestRangeMustContinueCursor(t *testing.T) {
 	w.must(val0, escrow("j", 100), pay)
 }
 
+func TestBlockHasOnePartFromEachSender(t *testing.T) {
+	w := newLatestWorld(t, shortParams())
+	first, second := w.part(val0, true), w.part(val0, true)
+	second.Sequence++
+	second.PreviousHeight = w.State.Height() + 1
+	second.Start = first.End.Mark
+	second.End.Mark.TimeUs++
+	if code := w.do(val0, settleRange(first), settleRange(second)); code != wrongVersion {
+		t.Errorf("two parts in one block: %v", code)
+	}
+	second.PreviousHeight = w.State.Height() + 1
+	w.must(val0, settleRange(first))
+	w.must(val0, settleRange(second))
+}
+
 // Whatever parts a sender submits, and however often, no range pays a worker twice.
 func TestPartsPayEachWorkerOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -106,7 +106,7 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	if d.settled(sender, job) != nil {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED, "job %s", job)
 	}
-	if sequence := d.cursor(sender).Sequence; t.Sequence != sequence {
+	if sequence := d.sequence(sender); t.Sequence != sequence {
 		return refuse(wrongVersion, "the sender knows %d of its %d range settlements", t.Sequence, sequence)
 	}
 	v := d.get(seal.EscrowKey(sender, job))
