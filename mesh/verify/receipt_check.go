@@ -22,7 +22,7 @@ import (
 // These are values of [ReceiptResult.Verdict]. The remaining ones are in the verdicts map below.
 // VerdictCheated means that the job was settled with the worker's result, but without paying the
 // worker in full. VerdictRestored is claim.Restored. VerdictUndisclosed means that the job may be in a
-// range whose verdicts the orchestrator does not serve.
+// range whose block or verdicts the orchestrator does not serve.
 const (
 	VerdictCheated     = "cheated"
 	VerdictRestored    = "restored"
@@ -70,14 +70,14 @@ type receiptChecker struct {
 	blocks  map[uint64]*verifiedBlock // cache by height; nil for a pruned block
 	claims  []*ledgerv1.Claim         // one per row that was left out, and one per range that pays too little
 
-	withheld map[*ReceiptRow][]settledPart // the parts that were searched for a row, but whose verdicts are not served
+	ranges map[*ReceiptRow]*rangeHistory // the ranges that were searched for a row
 }
 
 // CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in
 // the row's Check field. For each result whose job was settled with that result but without paying
 // the worker, it returns a claim: a proof of the omission that anyone with the genesis can verify.
 func CheckReceipts(ctx context.Context, api Source, genesis *Genesis, rows []*ReceiptRow) ([]*ledgerv1.Claim, error) {
-	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}, withheld: map[*ReceiptRow][]settledPart{}}
+	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}, ranges: map[*ReceiptRow]*rangeHistory{}}
 	if err := x.checkRows(ctx, rows); err != nil {
 		return nil, ClassifyError(err)
 	}
@@ -112,7 +112,7 @@ func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) erro
 		return err
 	}
 	for _, r := range unpaid {
-		markUndisclosed(r, x.withheld[r])
+		x.ranges[r].markUndisclosed(r)
 	}
 	return markInherited(unpaid, x.genesis.Document.GetPredecessor())
 }

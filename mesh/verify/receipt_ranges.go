@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -49,12 +50,30 @@ type settledPart struct {
 	lastVerdictUs int64
 }
 
+// rangeHistory is what the ledger shows of one orchestrator's ranges for one worker.
+type rangeHistory struct {
+	parts    []settledPart // those that cover the worker, newest first
+	complete bool          // the ledger proves that there are no others
+	withheld []settledPart // those whose verdicts are not served
+
+	// pruned is the height of the block at which the search ended because it is not served, or 0. Its
+	// range has verdicts up to the time prunedUs.
+	pruned   uint64
+	prunedUs int64
+}
+
+// precedes reports whether a receipt is old enough for a range whose last verdict has the given time, which is 0
+// if it is unknown.
+func precedes(r *ReceiptRow, lastVerdictUs int64) bool {
+	return lastVerdictUs == 0 || lastVerdictUs >= r.AtUs-usualReceiptDelay.Microseconds()
+}
+
 // mayHavePaid reports whether the part can account for a result that is open or restored as far as the served verdicts tell.
 func (p settledPart) mayHavePaid(r *ReceiptRow) bool {
 	late := p.block.header.TimeUs >= r.AtUs-usualClockSkew.Microseconds()
 	switch r.Check.Verdict {
 	case verdictOpen:
-		return late && (p.lastVerdictUs == 0 || p.lastVerdictUs >= r.AtUs-usualReceiptDelay.Microseconds())
+		return late && precedes(r, p.lastVerdictUs)
 	case VerdictRestored:
 		payee, _ := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker)
 		return late && payee != nil
@@ -84,19 +103,25 @@ func (x *receiptChecker) searchRangesOf(ctx context.Context, rows []*ReceiptRow)
 		oldest = min(oldest, r.AtUs)
 		wanted[r.Job] = append(wanted[r.Job], r)
 	}
-	parts, complete, err := x.listParts(ctx, rows[0], oldest-maxClockSkew.Microseconds())
+	h, err := x.listParts(ctx, rows[0], oldest-maxClockSkew.Microseconds())
 	if err != nil {
 		return err
 	}
 	// A range can have many megabytes of verdicts, so start with those that follow the receipts.
-	slices.Reverse(parts)
-	early := 0
-	for early < len(parts) && parts[early].block.header.TimeUs < oldest-usualClockSkew.Microseconds() {
-		early++
+	early := slices.IndexFunc(h.parts, func(p settledPart) bool { return p.block.header.TimeUs < oldest-usualClockSkew.Microseconds() })
+	if early < 0 {
+		early = len(h.parts)
 	}
-	var withheld []settledPart
-	for _, p := range slices.Concat(parts[early:], parts[:early]) {
+	later := slices.Clone(h.parts[:early])
+	slices.Reverse(later)
+	for i, p := range slices.Concat(later, h.parts[early:]) {
 		if len(wanted) == 0 {
+			break
+		}
+		// The earlier ranges matter only if a clock was wrong. A running worker always has new results that
+		// wait for the next range, and those are no reason to read an hour of verdicts.
+		if i == early && i > 0 && !anyOlder(wanted, h.parts[0].lastVerdictUs-usualClockSkew.Microseconds()) {
+			h.complete = false
 			break
 		}
 		served, err := x.readRange(ctx, p, rows[0].receipt.Worker, wanted)
@@ -104,20 +129,35 @@ func (x *receiptChecker) searchRangesOf(ctx context.Context, rows []*ReceiptRow)
 			return err
 		}
 		if !served {
-			withheld = append(withheld, p)
+			h.withheld = append(h.withheld, p)
 		}
 	}
 	for _, r := range rows {
 		if r.Check.Verdict == verdictOpen {
-			r.Check.Proven = r.Check.Proven && complete && len(withheld) == 0
+			r.Check.Proven = r.Check.Proven && h.complete && len(h.withheld) == 0
 		}
-		x.withheld[r] = withheld
+		x.ranges[r] = h
 	}
 	return nil
 }
 
-// markUndisclosed notes if a result may have been paid in one of the parts, whose verdicts are not served.
-func markUndisclosed(r *ReceiptRow, withheld []settledPart) {
+func anyOlder(wanted map[string][]*ReceiptRow, thanUs int64) bool {
+	for _, rows := range wanted {
+		if slices.ContainsFunc(rows, func(r *ReceiptRow) bool { return r.AtUs < thanUs }) {
+			return true
+		}
+	}
+	return false
+}
+
+// markUndisclosed notes if a result may have been paid in a range whose block or verdicts are not served.
+func (h *rangeHistory) markUndisclosed(r *ReceiptRow) {
+	if h.pruned != 0 && r.Check.Verdict == verdictOpen && precedes(r, h.prunedUs) {
+		*r.Check = ReceiptResult{Verdict: VerdictUndisclosed, AsOf: r.Check.AsOf}
+		r.Check.Detail = fmt.Sprintf("this orchestrator lacks block %d, whose range may have paid for the result: query another orchestrator", h.pruned)
+		return
+	}
+	withheld := h.withheld
 	i := slices.IndexFunc(withheld, func(p settledPart) bool { return p.mayHavePaid(r) })
 	if i < 0 {
 		return
@@ -128,42 +168,51 @@ func markUndisclosed(r *ReceiptRow, withheld []settledPart) {
 		withheld[i].block.header.Height, payee.GetResults(), r.Orchestrator)
 }
 
-// listParts returns the parts of ranges by the row's orchestrator that cover the row's worker, from the
-// newest back to the given time. It reports whether the ledger proves that there are no others.
-func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs int64) (parts []settledPart, complete bool, err error) {
+// listParts finds the parts of ranges by the row's orchestrator that cover the row's worker, back to the
+// given time.
+func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs int64) (*rangeHistory, error) {
+	h := new(rangeHistory)
 	entry, err := retryRateLimited(ctx, func() (StateValue, error) {
 		return FetchValue(ctx, x.api, x.genesis, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Cursor{Cursor: r.receipt.Orchestrator}})
 	})
 	if connect.CodeOf(err) == connect.CodeInvalidArgument { // The orchestrator knows no ranges.
-		return nil, false, nil
+		return h, nil
 	}
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	cursor, _ := entry.Value.(*ledgerv1.Cursor)
 	height, sequence := cursor.GetHeight(), cursor.GetSequence()
-	dated := 0 // the number of parts whose range's first part has been read
+	end := cmp.Or(cursor.GetPartial(), cursor.GetPaid()).GetMark() // of the range that has the part in the block at height
 	for height > 0 {
 		b, err := x.fetchBlock(ctx, height)
-		if err != nil || b == nil {
-			return parts, false, err
+		if err != nil {
+			return nil, err
+		}
+		if b == nil {
+			h.pruned = height
+			h.prunedUs = end.GetTimeUs()
+			return h, nil
 		}
 		p, ok := b.parts[partKey{string(r.receipt.Orchestrator), sequence}]
 		if !ok {
-			return nil, false, fmt.Errorf("%w: block %d lacks range settlement %d", ledger.ErrBlock, height, sequence)
+			return nil, fmt.Errorf("%w: block %d lacks range settlement %d", ledger.ErrBlock, height, sequence)
 		}
 		if b.header.TimeUs < sinceUs {
-			return parts, true, nil
+			h.complete = true
+			return h, nil
 		}
+		p.lastVerdictUs = end.GetTimeUs()
 		if _, covered := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker); covered {
-			parts = append(parts, p)
+			h.parts = append(h.parts, p)
 		}
-		for ; p.End != nil && dated < len(parts); dated++ { // Only the first part of a range has its end.
-			parts[dated].lastVerdictUs = p.End.GetMark().GetTimeUs()
+		if p.End != nil { // This is the range's first part.
+			end = p.Start
 		}
 		height, sequence = p.PreviousHeight, sequence-1
 	}
-	return parts, sequence == 0, nil // The other parts are on an earlier chain.
+	h.complete = sequence == 0 // The other parts are on an earlier chain.
+	return h, nil
 }
 
 // rangeReading collects what the pages of a range say about one worker.

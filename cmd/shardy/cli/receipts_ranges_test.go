@@ -170,6 +170,22 @@ func TestWithheldVerdictsAreReported(t *testing.T) {
 	}
 }
 
+func TestPrunedRangeIsNotShownAsOpen(t *testing.T) {
+	c := newRangesFixture(t)
+	c.keepRecorded(0, agreed, true, "pruned")
+	c.settleRange(7, verdictOf("pruned", c.worker))
+	c.at += 30_000_000
+	c.keepRecorded(0, agreed, true, "paid", "open")
+	c.settleRange(7, verdictOf("paid", c.worker))
+	c.ledger.Prune(3)
+	got := c.checkReceipts(core.ExitUnavailable)
+	for job, want := range map[string]string{"pruned": "undisclosed", "paid": "paid", "open": "open"} {
+		if got[job].Verdict != want {
+			t.Errorf("job %s: %+v, want %s", job, got[job], want)
+		}
+	}
+}
+
 func TestKeptVerdictsProveAnOmissionWithoutTheOrchestrator(t *testing.T) {
 	c := newRangesFixture(t)
 	c.keepRecorded(0, agreed, true, "cheated")

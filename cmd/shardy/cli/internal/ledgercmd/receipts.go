@@ -260,7 +260,8 @@ func warnOfUnchecked(a *core.App, rows []*verify.ReceiptRow) {
 			"from a backup in between, so this proves nothing. Distrust it if that happens often", n)
 	}
 	if n := countVerdicts(rows, verify.VerdictUndisclosed); n > 0 {
-		a.Logf("warning: %d results cannot be checked, because the verdicts of their payments are not served. Ask the orchestrator "+
-			"that signed the receipts. It keeps verdicts for at least 15 minutes, and loses them in a restore; otherwise it is withholding them", n)
+		a.Logf("warning: %d results cannot be checked, because the blocks or verdicts of their payments are not served. "+
+			"Any orchestrator that keeps all blocks has those. For verdicts, ask the one that signed the receipts. "+
+			"It keeps them for at least 15 minutes, and loses them in a restore; otherwise it is withholding them", n)
 	}
 }
