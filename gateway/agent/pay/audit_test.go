@@ -125,6 +125,18 @@ func TestShortPayIsAudited(t *testing.T) {
 	}
 }
 
+func TestLastingShortPayIsLoggedOnce(t *testing.T) {
+	play(t, "three results in ten are unpaid", &Wallet{}, http.StatusOK, func(s *scene) {
+		for range 20 {
+			s.payMinute(14, 14)
+		}
+		s.stop()
+		if n := bytes.Count(s.log.Bytes(), []byte("keeps paying")); n != 1 {
+			s.Errorf("%d warnings:\n%s", n, &s.log)
+		}
+	})
+}
+
 func TestNearlyFullPayCausesNoTraffic(t *testing.T) {
 	play(t, "one result in twenty is unpaid", &Wallet{}, http.StatusOK, func(s *scene) {
 		for range 60 {

@@ -20,6 +20,8 @@ const (
 	maxInterval = 30 * time.Second
 	// idleInterval replaces maxInterval while the worker expects no payment and has no objection.
 	idleInterval = 5 * time.Minute
+	// lastingShortPeriods is the number of periods with short pay at which the worker logs a warning.
+	lastingShortPeriods = 3
 	// finalTimeout limits the last payout of a worker that is stopping.
 	finalTimeout = 2 * time.Second
 )
@@ -69,6 +71,7 @@ type Watcher struct {
 	payoutAt       time.Time
 	payoutInterval time.Duration
 	previous       standing  // of the last period that was decided
+	shortPeriods   int       // since two periods in a row were paid in full
 	auditAt        time.Time // the earliest time of the next audit
 	audited        uint64    // the height up to which an audit has read the ranges
 }
@@ -189,6 +192,16 @@ func (w *Watcher) checkPay(ctx context.Context, link Link, elapsed time.Duration
 	s, age := w.tally.advance(elapsed, terms.Held)
 	if s == paidInFull && w.previous == paidInFull { // One period may have had an additional range.
 		w.debt.withheld = false
+		w.shortPeriods = 0
+	}
+	if s == paidShort {
+		w.shortPeriods++
+	}
+	if s == paidShort && w.shortPeriods == lastingShortPeriods { // An audit cannot see jobs that are in no range.
+		link.Log.Warn("the operator keeps paying for less than nine tenths of this worker's results or of their price")
+	}
+	if terms.Ledger.Height < w.audited { // The ledger has continued on a new chain.
+		w.audited = 0
 	}
 	w.previous = cmp.Or(s, w.previous)
 	if s != paidShort || time.Now().Before(w.auditAt) {

@@ -28,6 +28,7 @@ type scene struct {
 	*testing.T
 	watcher *Watcher
 	stop    func()
+	log     bytes.Buffer // may be read after stop
 
 	mu        sync.Mutex
 	status    int
@@ -52,7 +53,7 @@ func play(t *testing.T, name string, wallet *Wallet, status int, script func(*sc
 				HTTP:   &http.Client{Transport: s},
 				Server: func() string { return "http://127.0.0.1" },
 				Stop:   func(reason string) { s.locked(func() { s.stopped = reason }) },
-				Log:    slog.New(slog.DiscardHandler),
+				Log:    slog.New(slog.NewTextHandler(&s.log, nil)),
 				KeepVerdicts: func(_ []byte, files map[[32]byte][]byte) error {
 					maps.Copy(s.kept, files)
 					return nil
