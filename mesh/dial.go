@@ -181,13 +181,16 @@ func (m *Mesh) redialOnce(ctx context.Context) {
 }
 
 func (m *Mesh) dial(ctx context.Context, id peer.ID, addresses []multiaddr.Multiaddr) error {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.DialTimeout)
+	direct, cancel := context.WithTimeout(ctx, m.cfg.DialTimeout)
 	defer cancel()
-	err := m.connect(ctx, id, addresses)
+	err := m.connect(direct, id, addresses)
 	if err == nil || m.routes == nil {
 		return err
 	}
-	// The known addresses may be outdated, and other peers may have the current ones.
+	// The known addresses may be outdated, and other peers may have the current ones. An address that
+	// drops packets has used up the first timeout.
+	ctx, cancel = context.WithTimeout(ctx, m.cfg.DialTimeout)
+	defer cancel()
 	info, lookupErr := m.routes.FindPeer(ctx, id)
 	if lookupErr != nil {
 		return err

@@ -19,6 +19,9 @@ import (
 // maxPeerFailures is the number of failures after which a pull or download stops using a peer.
 const maxPeerFailures = 3
 
+// latePeers is the number of peers that a pull allows for beyond those that are connected when it begins.
+const latePeers = 4
+
 // errAccept wraps an error from the consumer of the blocks, for which the peer is not to blame.
 var errAccept = errors.New("block not accepted")
 
@@ -48,16 +51,17 @@ func (c *Client) Pull(ctx context.Context, from, to uint64, accept func(*ledgerv
 }
 
 // tryPeers calls step with the best available peer, repeatedly, until the cursor has passed height
-// to.
+// to. A stranger can keep connecting under new IDs, so the number of attempts without progress is limited.
 func (c *Client) tryPeers(ctx context.Context, l *blockCursor, to uint64, step func(context.Context, peer.ID, *blockCursor, uint64) error) error {
 	failures := map[peer.ID]int{}
+	fruitless, limit := 0, maxPeerFailures*(len(c.allPeers())+latePeers)
 	var last error
 	for l.next <= to {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		id, ok := c.bestPeer(failures)
-		if !ok {
+		if !ok || fruitless >= limit {
 			return errors.Join(fmt.Errorf("%w: block %d", ErrNobody, l.next), last)
 		}
 		before := l.next
@@ -71,9 +75,11 @@ func (c *Client) tryPeers(ctx context.Context, l *blockCursor, to uint64, step f
 		}
 		if l.next > before {
 			failures[id] = 0
+			fruitless = 0
 			continue
 		}
 		failures[id]++
+		fruitless++
 		if errors.Is(err, ErrNotThere) {
 			failures[id] = maxPeerFailures
 		}
