@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -39,6 +40,7 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 		p = s.trackPipeline(id)
 		p.Ended = false
 		p.Resumptions++
+		p.ResumedResults = s.openFingerprints(id)
 	case *eventv1.WorkersDistrusted:
 		if p != nil {
 			distrust(p, f.Workers)
@@ -47,6 +49,7 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 		s.trackSinceRestore(id, false)
 		if p != nil {
 			p.Ended = true
+			p.ResumedResults = nil
 			s.forgetPipelines()
 		}
 	}
@@ -154,5 +157,6 @@ func (s *Settler) Held() (held int, forfeited uint64) {
 func validPipeline(p *ledgerv1.HeldPipeline) bool {
 	badName := func(name []byte) bool { return len(name) != sha256.Size }
 	undecided := func(d *ledgerv1.Deed) bool { return d.Decision == nil || d.Then != nil && d.Then.Decision == nil }
-	return !slices.ContainsFunc(p.Pages, badName) && !slices.ContainsFunc(p.Payments, undecided)
+	return len(p.ResumedResults)%ledger.FingerprintBytes == 0 &&
+		!slices.ContainsFunc(p.Pages, badName) && !slices.ContainsFunc(p.Payments, undecided)
 }

@@ -67,6 +67,18 @@ func (s *Settler) openResults() (all []openResult) {
 	return all
 }
 
+// openFingerprints lists the unpaid open results of a pipeline that is being resumed. They are paid
+// with its new run, which a backup from before the resumption does not know.
+func (s *Settler) openFingerprints(pipeline string) (list []byte) {
+	for _, r := range s.openResults() {
+		if r.job.Pipeline == pipeline && !r.slot.Paid {
+			f := r.fingerprint()
+			list = append(list, f[:]...)
+		}
+	}
+	return list
+}
+
 // noteDropped remembers the results of a job that ends without a verdict. A restore may reopen the job,
 // and they would then look as if they had been paid.
 func (s *Settler) noteDropped(j *ledgerv1.PendingJob) {
@@ -91,6 +103,7 @@ func (s *Settler) rangeEnd() *ledgerv1.RangeEnd {
 		if !p.Ended {
 			f := runFingerprint(p.Id, p.Resumptions)
 			end.HeldPipelines = append(end.HeldPipelines, f[:]...)
+			end.HeldPipelines = append(end.HeldPipelines, p.ResumedResults...)
 		}
 	}
 	if len(end.HeldPipelines) > ledger.MaxFingerprintsBytes {
@@ -141,12 +154,12 @@ func (s *Settler) dropPaidWork(end *ledgerv1.RangeEnd) {
 		return p != nil && (runs[runFingerprint(p.Id, p.Resumptions)] || runs[runFingerprint(p.Id, 0)])
 	}
 	open := s.openResults()
-	unpaid, known := setOf(end.GetOpenResults(), end.GetDroppedResults()), s.knownResults(end, open)
+	unpaid := setOf(end.GetOpenResults(), end.GetDroppedResults(), end.GetHeldPipelines())
+	known := s.knownResults(end, open)
 	for i, r := range open {
-		p := s.running(r.job.Pipeline)
 		switch {
-		case r.slot.Paid, r.job.Escrowed, stillHeld(p), unpaid[r.fingerprint()]:
-		case i < known && (p == nil || runsKnown):
+		case r.slot.Paid, r.job.Escrowed, stillHeld(s.running(r.job.Pipeline)), unpaid[r.fingerprint()]:
+		case i < known && (r.job.Pipeline == "" || runsKnown):
 			r.slot.Paid = true
 		default:
 			s.state.Uncertain++
@@ -247,6 +260,12 @@ func (s *Settler) payRecomputed(pay *ledgerv1.Deed) bool {
 	earlier := s.settlementAcrossRestore(pay.Job, offer.RestoredUs(pay.Decision))
 	if earlier == nil {
 		return false
+	}
+	if len(earlier.Agreeing) == 0 { // The paid results are unknown.
+		if pay.Tries > 0 {
+			return false // The settlement is probably this payment, in a block that the node has skipped.
+		}
+		s.state.Uncertain++
 	}
 	fresh := slices.DeleteFunc(slices.Clone(pay.Decision.Agreeing), func(r *ledgerv1.Result) bool {
 		return slices.ContainsFunc(earlier.Agreeing, func(paid *ledgerv1.Result) bool {

@@ -38,7 +38,6 @@ type ballot struct {
 	parent  *ledgerv1.CertifiedBlock
 	rounds  roundChain
 
-	awaited  []Key  // validators that may still run the previous protocol
 	comet    *comet // nil until the rounds begin
 	verified atomic.Pointer[ledgerv1.Block]
 	decided  atomic.Pointer[decision]
@@ -89,10 +88,11 @@ func (b *ballot) open() error {
 	// A validator that still runs SmartBFT may hold a certificate for this height that nobody else
 	// has seen. A parent that was certified with this protocol shows that the upgrade is over.
 	upgraded := b.at.Height > 1 && b.parent.GetCertificate().GetView() == viewOf(b.at.Height-1)
-	if !upgraded && !b.e.cfg.SkipUpgradeWait && hasOldVoteLog(b.e.cfg.Dir) {
-		b.awaited = b.peers
+	var awaited []Key
+	if !upgraded && !b.e.cfg.SkipUpgradeWait && b.in.hasOldVoteLog {
+		awaited = b.peers
 	}
-	if err := b.await(b.awaited); err != nil {
+	if err := b.await(awaited); err != nil {
 		return err
 	}
 	b.e.nextBatch() // Peers would ban this validator for passing on what it drops.
@@ -104,13 +104,15 @@ func (b *ballot) open() error {
 // await records the validators that have yet to show that they are upgraded and at this height.
 // Once there are none, the old vote log is removed, so that a restart does not wait for them again.
 func (b *ballot) await(keys []Key) error {
-	b.awaited = keys
 	b.in.awaited.Store(&keys)
-	if len(keys) > 0 {
+	if len(keys) > 0 || !b.in.hasOldVoteLog {
 		return nil
 	}
-	return removeOldVoteLog(b.e.cfg.Dir)
+	b.in.hasOldVoteLog = false
+	return b.in.votes.replaceOld(b.at.Height - 1)
 }
+
+func (b *ballot) awaited() []Key { return *b.in.awaited.Load() }
 
 // forwardOverdue sends the leader the transactions that the last block left out although it had
 // capacity. The leader has probably not received them.
@@ -144,7 +146,7 @@ func (b *ballot) advance() error {
 	switch {
 	case d != nil && b.votes[b.e.self] == nil:
 		return b.vote(d)
-	case d == nil && b.comet == nil && len(b.awaited) == 0 && len(b.e.nextBatch()) > 0:
+	case d == nil && b.comet == nil && len(b.awaited()) == 0 && len(b.e.nextBatch()) > 0:
 		c, err := startComet(b)
 		b.comet = c
 		return err
@@ -237,7 +239,7 @@ func (b *ballot) tick() {
 	switch {
 	case b.comet != nil:
 		b.comet.tick()
-	case len(b.awaited) > 0 || len(b.votes) > 0:
+	case len(b.awaited()) > 0 || len(b.votes) > 0:
 		b.broadcast(frameStatus, nil)
 	}
 	if b.votes[b.e.self] == nil {
@@ -270,8 +272,8 @@ func (b *ballot) receive(from Key, f frame) error {
 	if f.height != b.at.Height {
 		return nil
 	}
-	if slices.Contains(b.awaited, from) {
-		rest := slices.DeleteFunc(slices.Clone(b.awaited), func(k Key) bool { return k == from })
+	if slices.Contains(b.awaited(), from) {
+		rest := slices.DeleteFunc(slices.Clone(b.awaited()), func(k Key) bool { return k == from })
 		if err := b.await(rest); err != nil {
 			b.in.fail(err)
 		}

@@ -36,6 +36,11 @@ const (
 	neededHeartbeats = 10
 )
 
+// ObjectionNewcomer is the Status.Objection of a validator that shows no sign of earlier votes, but could have
+// voted. The caller SHOULD submit a transaction: if another validator failed first, there might be no quorum.
+const ObjectionNewcomer = "it has no vote log; it votes after the others have made a block, which any transaction causes. " +
+	"If they are too few for that and this key has never voted, add --mesh-fresh-log once"
+
 // standing holds the facts that decide whether a validator may vote.
 type standing struct {
 	sole     bool   // it is the only validator
@@ -80,10 +85,12 @@ func (s standing) objection() string {
 	case s.sole && (s.voted || s.signed > s.own):
 		return fmt.Sprintf("its vote log is missing or outdated, and it is the only validator at block %d. Name the "+
 			"ledger's other orchestrators with --mesh-bootstrap, and add --mesh-fresh-log once if no later block can exist", s.height)
-	case !s.sole && (s.voted || s.signed > 0 || s.inOffice):
+	case !s.sole && (s.voted || s.signed > 0):
 		return "its vote log is missing or outdated; it votes again after the others have made a block, which any transaction " +
 			"causes. If they are too few for that, name the ledger's other orchestrators with --mesh-bootstrap, and add " +
-			"--mesh-fresh-log once if no later block can exist"
+			"--mesh-fresh-log once if no later block can exist and no transaction was pending when it stopped"
+	case !s.sole && s.inOffice:
+		return ObjectionNewcomer
 	}
 	return ""
 }

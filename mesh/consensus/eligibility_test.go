@@ -81,4 +81,10 @@ func TestVotesOfAnEarlierReleaseAfterARollbackAreNoSignOfACopy(t *testing.T) {
 	if got := s.loggedHeight(); got != 201 {
 		t.Errorf("with the earlier release's file, the log covers block %d, want 201", got)
 	}
+	if err := log.replaceOld(200); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.loggedHeight(); got != 200 {
+		t.Errorf("after the next upgrade, the log covers block %d, want 200", got)
+	}
 }

@@ -28,6 +28,8 @@ type instance struct {
 	// overdue is the number of the last transaction that was pending when the previous ballot
 	// began. It is owned by the instance's goroutine.
 	overdue uint64
+	// hasOldVoteLog is true until the vote log of SmartBFT is removed. The same goroutine owns it.
+	hasOldVoteLog bool
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -48,7 +50,7 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 		return nil, err
 	}
 	in := &instance{
-		e: e, votes: votes, files: walFiles{resubscribe: e.cfg.OnHangupReset},
+		e: e, votes: votes, files: walFiles{resubscribe: e.cfg.OnHangupReset}, hasOldVoteLog: hasOldVoteLog(e.cfg.Dir),
 		inbox: make(chan delivery), woken: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	in.leader.Store(new(Key))

@@ -99,8 +99,13 @@ func oldVoteFiles(dir string) []string { return filesIn(voteLogDir(dir), "*.wal"
 
 func hasOldVoteLog(dir string) bool { return len(oldVoteFiles(dir)) > 0 }
 
-func removeOldVoteLog(dir string) error {
-	for _, name := range oldVoteFiles(dir) {
+// replaceOld removes the old vote log, which covers the blocks up to a height. It records that height first,
+// because the key's votes in those blocks would otherwise show that the file "signed" is an old copy.
+func (l *voteLog) replaceOld(height uint64) error {
+	if err := l.record(finalStep(height), nil, nil); err != nil && !errors.Is(err, errConflict) {
+		return err
+	}
+	for _, name := range oldVoteFiles(l.dir) {
 		if err := os.Remove(name); err != nil {
 			return err
 		}

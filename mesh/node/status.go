@@ -55,6 +55,12 @@ type Status struct {
 	Awaited   [][]byte
 }
 
+// AwaitsBlock reports whether the node is a new validator that begins to vote after the next block.
+func (n *Node) AwaitsBlock() bool {
+	e := n.engine.Load()
+	return e != nil && e.Status().Objection == consensus.ObjectionNewcomer
+}
+
 // Status returns the node's current status.
 func (n *Node) Status() Status {
 	c, set := n.chain.Status(), n.chain.Validators()

@@ -240,10 +240,10 @@ func (s *Settlement) setStale(is bool) {
 	}
 }
 
-// pingIfStale causes the block that updateHorizon waits for. An idle chain makes none, and the log
-// cannot always be anchored. s.mu must be held.
-func (s *Settlement) pingIfStale() {
-	if s.stale && !s.now().Before(s.nextPing) {
+// pingIfAwaited causes the block that updateHorizon or the node waits for. An idle chain makes none, and
+// the log cannot always be anchored. s.mu must be held.
+func (s *Settlement) pingIfAwaited(byNode bool) {
+	if (s.stale || byNode) && !s.now().Before(s.nextPing) {
 		s.nextPing = s.now().Add(freshMargin)
 		s.settler.Ping()
 	}

@@ -54,6 +54,10 @@ type Config struct {
 	// no range has paid for them and Ahead is not set.
 	Since time.Time
 
+	// AwaitsBlock, if set, reports whether the node needs a new block before it can vote. Settlement then
+	// submits a transaction each minute.
+	AwaitsBlock func() bool
+
 	Referee     Referee       // if nil, slashes that need the referee's confirmation are never sent
 	RefereeTime time.Duration // timeout for recomputing one job; default 10 min
 

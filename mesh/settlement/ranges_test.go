@@ -273,22 +273,28 @@ func (h *history) expectPaidOnce() {
 	}
 }
 
-// randomWork logs a random step of a job, or the end of the pipeline with a bound. The worker w has
+// randomWork logs a random step of a job, or of the pipeline with a bound. The worker w has
 // returned no result of any job before, except in this history of the log.
 func (h *history) randomWork(t *rapid.T, w int) {
-	pipeline := ""
+	pipeline, failed := "", false
 	for _, e := range h.entries {
 		switch e.fact.(type) {
 		case *eventv1.PipelineSubmitted:
 			pipeline = e.stream[len("pipeline-"):]
 		case *eventv1.PipelineCompleted:
 			pipeline = ""
+		case *eventv1.PipelineFailed, *eventv1.PipelineResumed:
+			failed = !failed
 		}
 	}
 	// After a restore, the same names are used again.
 	name := fmt.Sprint("j", len(h.entries))
 	open := slices.Sorted(maps.Keys(h.open))
-	switch what := rapid.IntRange(0, 6).Draw(t, "work"); {
+	switch what := rapid.IntRange(0, 7).Draw(t, "work"); {
+	case (what == 0 || what == 5) && failed:
+		h.add("pipeline-"+pipeline, &eventv1.PipelineResumed{})
+	case what == 5 && pipeline != "":
+		h.add("pipeline-"+pipeline, &eventv1.PipelineFailed{})
 	case what == 0 && pipeline == "":
 		h.beginPipeline("p" + name)
 	case what == 0:

@@ -148,10 +148,12 @@ func (s *Settlement) settlementOf(job string) *ledgerv1.Decision {
 	}
 	b, err := s.config.Ledger.Follow(settled.Height).Next(context.Background()) // The block is committed, so Next does not wait.
 	if err != nil {
-		if s.shouldLog("settlement block") {
-			s.config.Logger.Warn("cannot read a job's settlement, so any results that were computed again after a restore are not paid", "job", job, "error", err)
+		// The node has pruned the block, or has skipped it with a snapshot. If an earlier state may have
+		// seen the verdict, the settlement is most likely its payment.
+		if s.inHistory {
+			return nil
 		}
-		return nil
+		return new(ledgerv1.Decision)
 	}
 	s.decisions = blockDecisions{height: settled.Height, byJob: map[string]*ledgerv1.Decision{}}
 	for i, a := range s.ownActions(b) {

@@ -87,6 +87,50 @@ func TestJobWasSettledAloneInAnotherBranch(t *testing.T) {
 	h.expectExact()
 }
 
+// A node that is far behind skips blocks with a snapshot, and so cannot read which results a settlement paid.
+func TestRecomputedJobIsPaidWithoutTheBlockOfItsSettlement(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.switchRules()
+	h.complete("j", "", 3, 4)
+	h.settleAll()
+	h.chain.block()
+	h.chain.low = h.chain.State().Height()
+	h.clock = time.Now() // The log has the real time, and the new verdict is later than the new state.
+	h.restore(0)
+	h.settleAll()
+	h.complete("j", "", 7, 8)
+	h.expectReported(1)
+}
+
+func TestPipelineIsResumedAfterBackup(t *testing.T) {
+	for _, failedInBackup := range []bool{false, true} {
+		h := newRangeHistory(t)
+		h.beginPipeline("p")
+		jobs := []string{"open", "held", "paid"}
+		for _, job := range jobs {
+			h.submit(job, "p")
+			h.work(job, 3, honest)
+		}
+		backup := h.backup()
+		h.add("pipeline-p", &eventv1.PipelineFailed{})
+		if failedInBackup {
+			backup = h.backup()
+		}
+		h.finishJob("paid", 4)
+		h.add("pipeline-p", &eventv1.PipelineResumed{})
+		h.finishJob("held", 4)
+		h.complete("other", "", 5, 6)
+		h.settleAll()
+
+		h.restoreFrom(backup)
+		for _, job := range jobs {
+			h.finishJob(job, 7)
+		}
+		h.add("pipeline-p", &eventv1.PipelineCompleted{})
+		h.expectExact()
+	}
+}
+
 func TestRestoreAfterClockWasAhead(t *testing.T) {
 	h := newRangeHistory(t)
 	h.skew = 1 << 40
@@ -331,6 +375,19 @@ func TestRangeWaitsForExpiringPayment(t *testing.T) {
 	}
 	h.replaceFile(nil)
 	h.expectExact()
+}
+
+func TestNewValidatorCausesTheBlockThatItAwaits(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.conf.AwaitsBlock = func() bool { return h.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_OK] == 0 }
+	h.start()
+	for range 10 {
+		h.clock = h.clock.Add(freshMargin)
+		h.step()
+	}
+	if n := h.chain.submits; n != 1 {
+		t.Fatalf("%d transactions were submitted, want 1", n)
+	}
 }
 
 func TestNewStateCausesBlockOnIdleLedger(t *testing.T) {

@@ -104,13 +104,14 @@ func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 func (s *Settlement) sealIfDue() {
 	defer s.pace.startWork()()
 	state := s.config.Ledger.State()
+	awaited := s.config.AwaitsBlock != nil && s.config.AwaitsBlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.observe(state) {
 		return
 	}
 	s.queueAcknowledgements(state)
-	s.pingIfStale()
+	s.pingIfAwaited(awaited)
 	s.prepareRange()
 	if !s.sealDue(state.Height()) {
 		return

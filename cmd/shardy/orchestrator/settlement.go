@@ -35,6 +35,7 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		File:         l.meshDir("settlement"),
 		Prices:       c.Prices,
 		Ahead:        c.Ahead,
+		AwaitsBlock:  l.node.AwaitsBlock,
 		Referee:      l.recompute,
 		Checkpoint:   l.latestCheckpoint,
 		Hold:         l.checkAnchor,

@@ -264,14 +264,16 @@ func (x *LogMark) GetTimeUs() int64 {
 // Each restore starts a branch of the log, which is named by the time of that restore. The first
 // branch is 0. The lists hold fingerprints of 4 bytes each, and have at most 16 KiB.
 type RangeEnd struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Mark           *LogMark               `protobuf:"bytes,1,opt,name=mark,proto3" json:"mark,omitempty"`
-	OpenResults    []byte                 `protobuf:"bytes,2,opt,name=open_results,json=openResults,proto3" json:"open_results,omitempty"`             // Results that await a verdict, oldest first.
-	HeldPipelines  []byte                 `protobuf:"bytes,3,opt,name=held_pipelines,json=heldPipelines,proto3,oneof" json:"held_pipelines,omitempty"` // Pipelines whose payments are held. Absent if they are too many.
-	RestoredUs     int64                  `protobuf:"varint,4,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`               // The branch that has the mark.
-	Forks          []*Fork                `protobuf:"bytes,5,rep,name=forks,proto3" json:"forks,omitempty"`                                            // The log's last 64 restores, oldest first.
-	MoreResults    bool                   `protobuf:"varint,6,opt,name=more_results,json=moreResults,proto3" json:"more_results,omitempty"`            // open_results omits the newest results.
-	DroppedResults []byte                 `protobuf:"bytes,7,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`    // The last 256 results whose jobs ended without a verdict, oldest first.
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Mark        *LogMark               `protobuf:"bytes,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	OpenResults []byte                 `protobuf:"bytes,2,opt,name=open_results,json=openResults,proto3" json:"open_results,omitempty"` // Results that await a verdict, oldest first.
+	// Pipelines whose payments are held, and the results that were open when they were resumed. Absent if
+	// they are too many.
+	HeldPipelines  []byte  `protobuf:"bytes,3,opt,name=held_pipelines,json=heldPipelines,proto3,oneof" json:"held_pipelines,omitempty"`
+	RestoredUs     int64   `protobuf:"varint,4,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`            // The branch that has the mark.
+	Forks          []*Fork `protobuf:"bytes,5,rep,name=forks,proto3" json:"forks,omitempty"`                                         // The log's last 64 restores, oldest first.
+	MoreResults    bool    `protobuf:"varint,6,opt,name=more_results,json=moreResults,proto3" json:"more_results,omitempty"`         // open_results omits the newest results.
+	DroppedResults []byte  `protobuf:"bytes,7,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"` // The last 256 results whose jobs ended without a verdict, oldest first.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
