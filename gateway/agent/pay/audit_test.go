@@ -131,7 +131,7 @@ func TestLastingShortPayIsLoggedOnce(t *testing.T) {
 			s.payMinute(14, 14)
 		}
 		s.stop()
-		if n := bytes.Count(s.log.Bytes(), []byte("keeps paying")); n != 1 {
+		if n := bytes.Count(s.log.Bytes(), []byte("nine tenths")); n != 1 {
 			s.Errorf("%d warnings:\n%s", n, &s.log)
 		}
 	})

@@ -198,7 +198,11 @@ func (w *Watcher) checkPay(ctx context.Context, link Link, elapsed time.Duration
 		w.shortPeriods++
 	}
 	if s == paidShort && w.shortPeriods == lastingShortPeriods { // An audit cannot see jobs that are in no range.
-		link.Log.Warn("the operator keeps paying for less than nine tenths of this worker's results or of their price")
+		reason := "none"
+		if terms.Held {
+			reason = "some payments wait for the end of a run"
+		}
+		link.Log.Warn("less than nine tenths of this worker's recent results or of their price has been paid", "stated_reason", reason)
 	}
 	if terms.Ledger.Height < w.audited { // The ledger has continued on a new chain.
 		w.audited = 0
