@@ -39,7 +39,7 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 		// The fact does not say whether the pipeline has a bound. Without one, nothing will be held.
 		p = s.trackPipeline(id)
 		p.Ended = false
-		p.Resumptions++
+		p.Run = s.newRun()
 		p.ResumedResults = s.openFingerprints(id)
 	case *eventv1.WorkersDistrusted:
 		if p != nil {

@@ -30,9 +30,20 @@ func resultFingerprint(job string, r *ledgerv1.Result) fingerprint {
 	return newFingerprint(job+string(r.Worker), uint64(r.Slot), r.Token)
 }
 
-// runFingerprint identifies the payments that a pipeline holds after some resumptions.
-func runFingerprint(pipeline string, resumptions uint32) fingerprint {
-	return newFingerprint(pipeline, uint64(resumptions), 0)
+// runFingerprint identifies the payments that a pipeline holds in one of its runs.
+func runFingerprint(pipeline string, run uint32) fingerprint {
+	return newFingerprint(pipeline, uint64(run), 0)
+}
+
+// newRun names the run of a pipeline that is resumed at the current position. A counter would not do,
+// because a pipeline is forgotten between its runs. The failure of the previous run has moved the mark.
+func (s *Settler) newRun() uint32 {
+	if !s.KnowsProgress() {
+		return 0
+	}
+	mark := markOf(s.state.Progress)
+	f := newFingerprint(string(mark.Verdict), uint64(mark.Facts), 0)
+	return binary.BigEndian.Uint32(f[:]) | 1
 }
 
 // setOf decodes lists of a RangeEnd.
@@ -101,7 +112,7 @@ func (s *Settler) rangeEnd() *ledgerv1.RangeEnd {
 	}
 	for _, p := range s.state.Pipelines {
 		if !p.Ended {
-			f := runFingerprint(p.Id, p.Resumptions)
+			f := runFingerprint(p.Id, p.Run)
 			end.HeldPipelines = append(end.HeldPipelines, f[:]...)
 			end.HeldPipelines = append(end.HeldPipelines, p.ResumedResults...)
 		}
@@ -150,8 +161,8 @@ func (s *Settler) onRestored(f *eventv1.DeploymentRestored) {
 func (s *Settler) dropPaidWork(end *ledgerv1.RangeEnd) {
 	runs, runsKnown := setOf(end.GetHeldPipelines()), end.GetHeldPipelines() != nil
 	stillHeld := func(p *ledgerv1.HeldPipeline) bool {
-		// A state that an earlier release has saved lacks the number of resumptions.
-		return p != nil && (runs[runFingerprint(p.Id, p.Resumptions)] || runs[runFingerprint(p.Id, 0)])
+		// A state that an earlier release has saved does not name the run.
+		return p != nil && (runs[runFingerprint(p.Id, p.Run)] || runs[runFingerprint(p.Id, 0)])
 	}
 	open := s.openResults()
 	unpaid := setOf(end.GetOpenResults(), end.GetDroppedResults(), end.GetHeldPipelines())
@@ -262,8 +273,10 @@ func (s *Settler) payRecomputed(pay *ledgerv1.Deed) bool {
 		return false
 	}
 	if len(earlier.Agreeing) == 0 { // The paid results are unknown.
-		if pay.Tries > 0 {
-			return false // The settlement is probably this payment, in a block that the node has skipped.
+		// The settlement is most likely this very payment if it was sent before, or if the restore did not
+		// interrupt the job. Another member of a cluster may have made it.
+		if pay.Tries > 0 || !pay.Interrupted {
+			return false
 		}
 		s.state.Uncertain++
 	}

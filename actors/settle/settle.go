@@ -103,7 +103,8 @@ type Config struct {
 	Settled func(job string) bool
 	// Settlement, if set, returns the decision with which the ledger has paid a job of this sender alone,
 	// or nil. Results that are computed again after a restore are paid only if it is not nil. An empty
-	// decision says that the paid results are unknown, so all are paid and the job counts as uncertain.
+	// decision says that the paid results are unknown, so a job that the restore has interrupted is paid
+	// in full and counts as uncertain.
 	Settlement func(job string) *ledgerv1.Decision
 	// Escrowed, if set, reports whether the ledger has an escrow of this sender for a job.
 	Escrowed func(job string) bool

@@ -91,15 +91,47 @@ func TestJobWasSettledAloneInAnotherBranch(t *testing.T) {
 func TestRecomputedJobIsPaidWithoutTheBlockOfItsSettlement(t *testing.T) {
 	h := newHistory(t, t.TempDir(), true)
 	h.switchRules()
-	h.complete("j", "", 3, 4)
+	h.submit("j", "")
+	h.work("j", 3, honest)
+	h.finishJob("j", 3)
 	h.settleAll()
 	h.chain.block()
 	h.chain.low = h.chain.State().Height()
 	h.clock = time.Now() // The log has the real time, and the new verdict is later than the new state.
-	h.restore(0)
+	h.restore(1)
 	h.settleAll()
-	h.complete("j", "", 7, 8)
+	h.work("j", 7, honest)
+	h.finishJob("j", 7)
 	h.expectReported(1)
+}
+
+// The old state is that of a cluster's member, which returns with a snapshot after another has settled.
+func TestOldStateDoesNotPayAgainForSkippedBlocks(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.switchRules()
+	h.restore(0)
+	must(t, h.s.store())
+	old := h.storage.file
+	h.complete("j", "", 3, 4)
+	h.settleAll()
+	h.chain.block()
+	h.chain.low = h.chain.State().Height()
+	h.replaceFile(old)
+	h.expectExact()
+}
+
+func TestPipelineIsResumedBeforeAndAfterBackup(t *testing.T) {
+	h := newRangeHistory(t)
+	h.beginPipeline("p")
+	h.add("pipeline-p", &eventv1.PipelineFailed{}, &eventv1.PipelineResumed{})
+	h.complete("held", "p", 3, 4)
+	backup := h.backup()
+	h.add("pipeline-p", &eventv1.PipelineFailed{}, &eventv1.PipelineResumed{})
+	h.complete("other", "", 5, 6)
+	h.settleAll()
+	h.restoreFrom(backup)
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.expectExact()
 }
 
 func TestPipelineIsResumedAfterBackup(t *testing.T) {

@@ -675,10 +675,10 @@ type HeldPipeline struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Ended          bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
-	Distrusted     [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
-	Pages          [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
-	Payments       []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
-	Resumptions    uint32                 `protobuf:"varint,6,opt,name=resumptions,proto3" json:"resumptions,omitempty"`
+	Distrusted     [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"`                               // The keys of the workers that forfeit their pay, sorted.
+	Pages          [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`                                         // The SHA-256 of each PaymentPage with held payments, oldest first.
+	Payments       []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`                                   // Held payments that are not in a page.
+	Run            uint32                 `protobuf:"varint,6,opt,name=run,proto3" json:"run,omitempty"`                                            // 0 before the first resumption, and then a hash of the log's mark at the last one.
 	ResumedResults []byte                 `protobuf:"bytes,7,opt,name=resumed_results,json=resumedResults,proto3" json:"resumed_results,omitempty"` // The fingerprints of the results that were open at the last resumption.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -749,9 +749,9 @@ func (x *HeldPipeline) GetPayments() []*Deed {
 	return nil
 }
 
-func (x *HeldPipeline) GetResumptions() uint32 {
+func (x *HeldPipeline) GetRun() uint32 {
 	if x != nil {
-		return x.Resumptions
+		return x.Run
 	}
 	return 0
 }
@@ -1311,7 +1311,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x06payees\x18\x03 \x03(\v2\x17.shardy.ledger.v1.PayeeR\x06payees\x12\x12\n" +
 	"\x04jobs\x18\x04 \x01(\x04R\x04jobs\x12,\n" +
 	"\x03end\x18\x05 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\x12\x12\n" +
-	"\x04root\x18\x06 \x01(\fR\x04root\"\xe9\x01\n" +
+	"\x04root\x18\x06 \x01(\fR\x04root\"\xd9\x01\n" +
 	"\fHeldPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1e\n" +
@@ -1319,8 +1319,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"distrusted\x18\x03 \x03(\fR\n" +
 	"distrusted\x12\x14\n" +
 	"\x05pages\x18\x04 \x03(\fR\x05pages\x122\n" +
-	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12 \n" +
-	"\vresumptions\x18\x06 \x01(\rR\vresumptions\x12'\n" +
+	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12\x10\n" +
+	"\x03run\x18\x06 \x01(\rR\x03run\x12'\n" +
 	"\x0fresumed_results\x18\a \x01(\fR\x0eresumedResults\"A\n" +
 	"\vPaymentPage\x122\n" +
 	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xcf\x02\n" +
