@@ -119,27 +119,18 @@ func (p *localPool) sweep(s ledger.State, sender []byte) {
 	}
 }
 
-// oldestRepeated is like oldest, but a gossiped transaction begins to wait only when its gossip can be repeated. The
-// result may lie in the future.
-func (p *localPool) oldestRepeated() (since time.Time) {
+// oldest returns the time since which the longest-waiting executable transaction has waited, or the zero time. For
+// repeated, a gossiped transaction begins to wait only when its gossip can be repeated, which may be in the future.
+func (p *localPool) oldest() (since, repeated time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, h := range p.byID {
 		if !h.ready.IsZero() {
-			since = earliest(since, latest(h.ready, h.repeat))
+			since = earliest(since, h.ready)
+			repeated = earliest(repeated, latest(h.ready, h.repeat))
 		}
 	}
-	return since
-}
-
-// oldest returns the time since which the longest-waiting executable transaction has waited, or the zero time.
-func (p *localPool) oldest() (since time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, h := range p.byID {
-		since = earliest(since, h.ready)
-	}
-	return since
+	return since, repeated
 }
 
 // markOffered records that engine e has received a transaction.

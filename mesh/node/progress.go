@@ -42,10 +42,11 @@ func (p *progress) update(now time.Time, height uint64, pool *localPool, engineB
 	case p.busySince.IsZero():
 		p.busySince = now
 	}
-	since := earliest(pool.oldest(), p.busySince)
+	oldest, repeated := pool.oldest()
+	since := earliest(oldest, p.busySince)
 	due := since
 	if awaitRepeat {
-		due = pool.oldestRepeated()
+		due = repeated
 	}
 	if !due.IsZero() {
 		due = latest(due, p.grown)

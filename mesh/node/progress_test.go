@@ -49,12 +49,15 @@ func TestTransactionThatCannotPayItsFeeIsNoStall(t *testing.T) {
 		t.Fatal(err)
 	}
 	pool := newLocalPool(100, "")
-	if _, err := pool.add(unfunded, 1); err != nil || pool.oldest().IsZero() {
-		t.Fatalf("a new transaction has no age: %v", err)
+	if _, err := pool.add(unfunded, 1); err != nil {
+		t.Fatal(err)
+	}
+	if since, _ := pool.oldest(); since.IsZero() {
+		t.Fatal("a new transaction has no age")
 	}
 	pool.sweep(n.Chain().State(), nil)
-	if pool.size() != 1 || !pool.oldest().IsZero() {
-		t.Fatalf("the pool has %d transactions, the oldest since %v; want one that does not count", pool.size(), pool.oldest())
+	if since, _ := pool.oldest(); pool.size() != 1 || !since.IsZero() {
+		t.Fatalf("the pool has %d transactions, the oldest since %v; want one that does not count", pool.size(), since)
 	}
 }
 
