@@ -26,13 +26,14 @@ func (s *Settler) Seal() [][]byte {
 		s.state.Predecessor = ""
 		s.state.Checkpoint = nil
 	}
+	undecided := s.planEscrows()
 	s.queuePart()
 	var bodies [][]byte
 	// A payment returns the surplus of its escrow, which may be the only source of funds. It must not
 	// share a transaction with a payment that waits for them.
 	fundedFirst := !s.affordable(s.unfunded(), nil)
 	for len(s.state.Sent) < MaxSent {
-		ops, acts := s.nextBatch(fundedFirst)
+		ops, acts := s.nextBatch(fundedFirst, undecided)
 		if len(ops) == 0 && fundedFirst {
 			fundedFirst = false
 			continue
@@ -92,12 +93,12 @@ func (s *Settler) validUntil() uint64 {
 }
 
 // nextBatch removes from the queue as many ready operations as fit into one transaction. If
-// fundedOnly is set, it leaves the payments that open an escrow.
+// fundedOnly is set, it leaves the payments that open an escrow. It always leaves the jobs in undecided.
 //
 // The payment of a job states the cursor's sequence number, so it must not follow a part of a range
 // before that part is known to be executed. A part that waits for funds is an exception, and has a
 // transaction of its own so that nothing else waits with it.
-func (s *Settler) nextBatch(fundedOnly bool) (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
+func (s *Settler) nextBatch(fundedOnly bool, undecided map[string]bool) (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	var paid []*ledgerv1.Deed
 	isPart := func(d *ledgerv1.Deed) bool {
@@ -105,7 +106,7 @@ func (s *Settler) nextBatch(fundedOnly bool) (ops []*ledgerv1.Deed, acts []*ledg
 	}
 	afterPart := slices.ContainsFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool { return slices.ContainsFunc(t.Deeds, isPart) })
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
-		if full || d.NotBefore > s.state.Height {
+		if full || d.NotBefore > s.state.Height || undecided[d.Job] {
 			return false
 		}
 		if s.isSettled(d) {

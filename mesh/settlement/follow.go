@@ -128,7 +128,9 @@ func (s *Settlement) noteFunds(t *inFlightTx, r *ledgerv1.Receipt) {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		s.shortfall = nil
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE:
-		s.noteLowFunds(t.need)
+		if !t.speculative { // Such escrows are given up, so nothing waits for them.
+			s.noteLowFunds(t.need)
+		}
 	}
 }
 

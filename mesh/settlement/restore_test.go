@@ -374,6 +374,39 @@ func TestEscrowedJobsFundWaitingRange(t *testing.T) {
 	h.expectExact()
 }
 
+func TestRunWhoseEscrowsExceedTheBalanceIsPaidPromptly(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.switchRules()
+	const jobs, cancelled = 300, 50
+	for n := range jobs {
+		f := submitted(fmt.Sprint("j", n))
+		f.Spec.FuelLimit = 100_000_000 // The balance covers about 70 such escrows.
+		h.add(fmt.Sprint("job-j", n), f)
+	}
+	h.applyLog(1 << 20)
+	h.step()
+	h.step()
+	if h.chain.State().Supply().Escrows == 0 {
+		t.Fatal("no job has an escrow")
+	}
+	for n := range jobs {
+		job := fmt.Sprint("j", n*7%jobs)
+		if n < cancelled {
+			h.add("job-"+job, &eventv1.JobCancelled{})
+			continue
+		}
+		h.work(job, 3, honest)
+		h.finishJob(job, 3)
+	}
+	h.applyLog(1 << 20)
+	h.step()
+	h.step()
+	h.expectPaidOnce()
+	if len(h.chain.codes) != 1 {
+		t.Errorf("some transactions failed: %v", h.chain.codes)
+	}
+}
+
 func TestEscrowedJobFundsWaitingPayment(t *testing.T) {
 	h := newHistory(t, t.TempDir(), true)
 	h.lockBalance()

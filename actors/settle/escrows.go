@@ -1,0 +1,65 @@
+package settle
+
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+)
+
+// planEscrows adapts the queue to the escrows that the ledger has and that the balance covers. It returns
+// the jobs whose escrows are in flight, and whose other operations must wait for the outcome.
+//
+// A transaction is atomic, and its receipt names only the first operation that failed. Learning of missing
+// escrows from receipts would therefore take a block and a fee for each, and hold up the funded payments.
+func (s *Settler) planEscrows() (undecided map[string]bool) {
+	if s.config.Escrowed == nil {
+		return nil
+	}
+	undecided = map[string]bool{}
+	needed := s.unfunded()
+	for _, t := range s.state.Sent {
+		for _, d := range t.Deeds {
+			if d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW {
+				undecided[d.Job] = true
+				needed = min(needed+d.Escrow, ledger.MaxSupply)
+			}
+		}
+	}
+	s.dropNeedlessEscrows(needed)
+	for _, d := range s.state.Queue {
+		switch {
+		case d.Kind != ledgerv1.DeedKind_DEED_KIND_PAY || undecided[d.Job]:
+		case s.escrowed(d.Job):
+			d.Escrow = 0
+		case d.Escrow == 0:
+			d.Escrow = s.escrowAmount(d.Price, len(d.Decision.GetAgreeing()))
+		}
+	}
+	return undecided
+}
+
+// dropNeedlessEscrows removes the queued escrows of jobs that have ended, and those that the balance does
+// not cover in addition to the amount that is needed already. Their refunds go with them.
+func (s *Settler) dropNeedlessEscrows(needed uint64) {
+	dropped := map[string]bool{}
+	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
+		if d.Kind != ledgerv1.DeedKind_DEED_KIND_ESCROW {
+			return d.Kind == ledgerv1.DeedKind_DEED_KIND_REFUND && dropped[d.Job]
+		}
+		if s.escrowed(d.Job) {
+			return true
+		}
+		j := s.jobs[d.Job]
+		sum := min(needed+d.Escrow, ledger.MaxSupply)
+		if j.GetEscrowed() && s.affordable(sum, nil) {
+			needed = sum
+			return false
+		}
+		if j != nil {
+			j.Escrowed = false
+		}
+		dropped[d.Job] = true
+		return true
+	})
+}
