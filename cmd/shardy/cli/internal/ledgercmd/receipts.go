@@ -58,6 +58,7 @@ func workerReceipts(a *core.App) *cobra.Command {
 			"    forfeited     the payment omits workers that were caught or banned\n" +
 			"    restored      the orchestrator says that it was restored before the payment\n" +
 			"    undisclosed   the job may be in a payment whose verdicts are not served\n" +
+			"    unknown       the job is settled, but this orchestrator lacks the block\n" +
 			"    open          the job is not settled yet\n\n" +
 			"Only the orchestrator that paid has the verdicts, so give its address.\n" +
 			"--export writes a proof that the worker was cheated. Anyone who has the genesis can check it offline with --verify.",
@@ -233,6 +234,11 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ver
 		return core.Exitf(core.ExitFailed,
 			"%d recorded results were settled without this worker, or for too little: use --export FILE --job JOB to write a proof", n)
 	}
+	return undisclosedError(rows)
+}
+
+// undisclosedError returns an error if some results could not be checked.
+func undisclosedError(rows []*verify.ReceiptRow) error {
 	if n := countVerdicts(rows, verify.VerdictUndisclosed); n > 0 {
 		return core.Exitf(core.ExitUnavailable, "the pay for %d results is unknown, because its verdicts are not served", n)
 	}

@@ -22,6 +22,9 @@ func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *verify.
 		if err := printReceipts(a, rows, true); err != nil {
 			return err
 		}
+		if err := undisclosedError(rows); err != nil {
+			return err
+		}
 		return core.Exitf(core.ExitRefused, "none of these receipts proves that this worker was cheated")
 	case n > 1:
 		return core.Usagef("%d of these receipts prove that this worker was cheated: select one with --job and --orchestrator", n)
