@@ -41,19 +41,32 @@ func (s *Settler) planEscrows() (undecided map[string]bool) {
 
 // dropNeedlessEscrows removes the queued escrows of jobs that have ended, and those that the balance does
 // not cover in addition to the amount that is needed already. Their refunds go with them.
+//
+// The escrows of open jobs take at most half of the funds, so the balance must also stay as large as their
+// sum. The rest pays the fees and the other jobs, even if those jobs take days or are cancelled.
 func (s *Settler) dropNeedlessEscrows(needed uint64) {
+	isEscrow := func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW }
+	if !slices.ContainsFunc(s.state.Queue, isEscrow) {
+		return
+	}
+	for _, j := range s.jobs {
+		if j.Escrowed {
+			needed = min(needed+j.Escrow, ledger.MaxSupply)
+		}
+	}
 	dropped := map[string]bool{}
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
-		if d.Kind != ledgerv1.DeedKind_DEED_KIND_ESCROW {
+		if !isEscrow(d) {
 			return d.Kind == ledgerv1.DeedKind_DEED_KIND_REFUND && dropped[d.Job]
 		}
 		if s.escrowed(d.Job) {
 			return true
 		}
 		j := s.jobs[d.Job]
-		sum := min(needed+d.Escrow, ledger.MaxSupply)
+		sum := min(needed+2*d.Escrow, ledger.MaxSupply)
 		if j.GetEscrowed() && s.affordable(sum, nil) {
 			needed = sum
+			j.Escrow = d.Escrow
 			return false
 		}
 		if j != nil {

@@ -263,6 +263,9 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 		// The balance did not cover an operation or the fee, so all operations back off.
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE:
 			if d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW {
+				if j := s.jobs[d.Job]; j != nil {
+					j.Escrowed = false
+				}
 				continue // Drop the escrow operation; the job's payment will open its own escrow.
 			}
 			if failed && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow == 0 && d.Tries > maxTries {

@@ -346,16 +346,21 @@ func (h *history) backUpBeforeManyOpen(job string, w int) []entry {
 	return backup
 }
 
-// lockBalance submits a job whose escrow leaves less than the price of a result. Its name sorts last, so
-// the job usually stays open.
+// lockBalance submits a job with a large escrow, and then spends all but half the price of a result. The job's
+// name sorts last, so it usually stays open.
 func (h *history) lockBalance() {
-	account, _ := h.chain.State().Account(pub(0))
 	f := submitted("z")
-	perMegafuel := h.conf.Prices.PerMegafuel * (1e6 + h.chain.State().Params().StakeBonusPpm) / 1e6 * uint64(f.Policy.MaxReplicas)
-	f.Spec.FuelLimit = (account.Balance - h.conf.Prices.Price(honest)/2) * 1e6 / perMegafuel
+	f.Spec.FuelLimit = 3_000_000_000
 	h.add("job-z", f)
 	h.work("z", 2, honest)
 	h.settleAll()
+	state := h.chain.State()
+	account, _ := state.Account(pub(0))
+	h.transfer(0, 20, account.Balance-state.Params().Fee-h.conf.Prices.Price(honest)/2)
+	h.step()
+	if account, _ = h.chain.State().Account(pub(0)); account.Balance >= h.conf.Prices.Price(honest) {
+		h.t.Fatalf("the balance is still %d", account.Balance)
+	}
 }
 
 // TestEveryResultIsPaidOnce mixes work with crashes, failures, the switch of the rules, lost and old state

@@ -386,8 +386,9 @@ func TestRunWhoseEscrowsExceedTheBalanceIsPaidPromptly(t *testing.T) {
 	h.applyLog(1 << 20)
 	h.step()
 	h.step()
-	if h.chain.State().Supply().Escrows == 0 {
-		t.Fatal("no job has an escrow")
+	account, _ := h.chain.State().Account(pub(0))
+	if locked := h.chain.State().Supply().Escrows; locked > account.Balance || locked < account.Balance*9/10 {
+		t.Fatalf("%d micro-units are in escrow and %d are free, want nearly half of the funds in escrow", locked, account.Balance)
 	}
 	for n := range jobs {
 		job := fmt.Sprint("j", n*7%jobs)

@@ -435,12 +435,14 @@ func (sc *scene) expectPayments(want int) {
 }
 
 // fund adds a transfer from the rich client to the next block.
-func (sc *scene) fund(to int, amount uint64) {
+func (sc *scene) fund(to int, amount uint64) { sc.transfer(20, to, amount) }
+
+func (sc *scene) transfer(from, to int, amount uint64) {
 	sc.t.Helper()
 	tx := ledger.Sign(&ledgerv1.Transaction{
-		ChainId: chainID, Sender: pub(20), Salt: make([]byte, 16), ValidUntil: sc.chain.State().Height() + 1,
+		ChainId: chainID, Sender: pub(from), Salt: make([]byte, 16), ValidUntil: sc.chain.State().Height() + 1,
 		Actions: []*ledgerv1.Action{{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: pub(to), Amount: amount}}}},
-	}, keys[20])
+	}, keys[from])
 	c, err := ledger.Check(chainID, tx)
 	must(sc.t, err)
 	sc.chain.pool = append(sc.chain.pool, c)

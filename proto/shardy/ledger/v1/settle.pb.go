@@ -822,6 +822,7 @@ type PendingJob struct {
 	Pipeline         string                 `protobuf:"bytes,9,opt,name=pipeline,proto3" json:"pipeline,omitempty"`                                          // Set if the job's pipeline has a bound.
 	Dead             bool                   `protobuf:"varint,10,opt,name=dead,proto3" json:"dead,omitempty"`                                                // The job is a dead letter.
 	Interrupted      bool                   `protobuf:"varint,11,opt,name=interrupted,proto3" json:"interrupted,omitempty"`                                  // A restore may have lost results of this job.
+	Escrow           uint64                 `protobuf:"varint,12,opt,name=escrow,proto3" json:"escrow,omitempty"`                                            // The amount of the escrow that has been sent, if escrowed is set.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -931,6 +932,13 @@ func (x *PendingJob) GetInterrupted() bool {
 		return x.Interrupted
 	}
 	return false
+}
+
+func (x *PendingJob) GetEscrow() uint64 {
+	if x != nil {
+		return x.Escrow
+	}
+	return 0
 }
 
 type PendingSlot struct {
@@ -1323,7 +1331,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x03run\x18\x06 \x01(\rR\x03run\x12'\n" +
 	"\x0fresumed_results\x18\a \x01(\fR\x0eresumedResults\"A\n" +
 	"\vPaymentPage\x122\n" +
-	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xcf\x02\n" +
+	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xe7\x02\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1338,7 +1346,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bpipeline\x18\t \x01(\tR\bpipeline\x12\x12\n" +
 	"\x04dead\x18\n" +
 	" \x01(\bR\x04dead\x12 \n" +
-	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"\x87\x01\n" +
+	"\vinterrupted\x18\v \x01(\bR\vinterrupted\x12\x16\n" +
+	"\x06escrow\x18\f \x01(\x04R\x06escrow\"\x87\x01\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x12\x12\n" +
