@@ -1,6 +1,7 @@
 package settle
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
@@ -26,7 +27,7 @@ func (s *Settler) planEscrows() (undecided map[string]bool) {
 			}
 		}
 	}
-	s.dropNeedlessEscrows(needed)
+	s.dropNeedlessEscrows(needed, undecided)
 	for _, d := range s.state.Queue {
 		switch {
 		case d.Kind != ledgerv1.DeedKind_DEED_KIND_PAY || undecided[d.Job]:
@@ -40,20 +41,24 @@ func (s *Settler) planEscrows() (undecided map[string]bool) {
 }
 
 // dropNeedlessEscrows removes the queued escrows of jobs that have ended, and those that the balance does
-// not cover in addition to the amount that is needed already. Their refunds go with them.
+// not cover in addition to the amount that is needed already. Their refunds go with them. No escrow is opened
+// while a range waits for funds, because it would lock the surplus that the ending jobs return.
 //
-// The escrows of open jobs take at most half of the funds, so the balance must also stay as large as their
-// sum. The rest pays the fees and the other jobs, even if those jobs take days or are cancelled.
-func (s *Settler) dropNeedlessEscrows(needed uint64) {
+// Escrows take at most half of the funds, so the balance must also stay as large as their sum. The rest pays
+// the fees and the other jobs, even if the escrows stay locked for days or wait for their refund.
+func (s *Settler) dropNeedlessEscrows(needed uint64, inFlight map[string]bool) {
 	isEscrow := func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW }
 	if !slices.ContainsFunc(s.state.Queue, isEscrow) {
 		return
 	}
-	for _, j := range s.jobs {
-		if j.Escrowed {
-			needed = min(needed+j.Escrow, ledger.MaxSupply)
-		}
+	if s.state.Escrows == nil {
+		s.state.Escrows = map[string]uint64{}
 	}
+	maps.DeleteFunc(s.state.Escrows, func(job string, _ uint64) bool { return !inFlight[job] && !s.escrowed(job) })
+	for _, amount := range s.state.Escrows {
+		needed = min(needed+amount, ledger.MaxSupply)
+	}
+	rangeWaits := s.state.Ranges.GetClosed() != nil && !s.affordable(0, s.nextPart())
 	dropped := map[string]bool{}
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if !isEscrow(d) {
@@ -64,9 +69,9 @@ func (s *Settler) dropNeedlessEscrows(needed uint64) {
 		}
 		j := s.jobs[d.Job]
 		sum := min(needed+2*d.Escrow, ledger.MaxSupply)
-		if j.GetEscrowed() && s.affordable(sum, nil) {
+		if j.GetEscrowed() && !rangeWaits && s.affordable(sum, nil) {
 			needed = sum
-			j.Escrow = d.Escrow
+			s.state.Escrows[d.Job] = d.Escrow
 			return false
 		}
 		if j != nil {

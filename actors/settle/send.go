@@ -17,6 +17,11 @@ import (
 // other fields and the signature.
 const maxActionBytes = ledger.MaxTransactionBytes - 1<<10
 
+// maxUnfundedSent is the number of transactions in flight from which, while funds are short, no further
+// payment that opens an escrow is sent. Such payments may never expire, because an idle chain makes no blocks.
+// The remaining transactions are kept for the payments that return a surplus, and so provide funds.
+const maxUnfundedSent = MaxSent - 4
+
 // Seal batches queued operations into transactions, until MaxSent are in flight, and returns the
 // bodies of the new ones. The caller MUST store the result of Encode before it signs
 // (seal.SignTransaction) and submits any of them.
@@ -31,9 +36,10 @@ func (s *Settler) Seal() [][]byte {
 	var bodies [][]byte
 	// A payment returns the surplus of its escrow, which may be the only source of funds. It must not
 	// share a transaction with a payment that waits for them.
-	fundedFirst := !s.affordable(s.unfunded(), nil)
+	short := !s.affordable(s.unfunded(), nil)
+	fundedFirst := short
 	for len(s.state.Sent) < MaxSent {
-		ops, acts := s.nextBatch(fundedFirst, undecided)
+		ops, acts := s.nextBatch(fundedFirst || short && len(s.state.Sent) >= maxUnfundedSent, undecided)
 		if len(ops) == 0 && fundedFirst {
 			fundedFirst = false
 			continue

@@ -378,13 +378,7 @@ func TestRunWhoseEscrowsExceedTheBalanceIsPaidPromptly(t *testing.T) {
 	h := newHistory(t, t.TempDir(), true)
 	h.switchRules()
 	const jobs, cancelled = 300, 50
-	for n := range jobs {
-		f := submitted(fmt.Sprint("j", n))
-		f.Spec.FuelLimit = 100_000_000 // The balance covers about 70 such escrows.
-		h.add(fmt.Sprint("job-j", n), f)
-	}
-	h.applyLog(1 << 20)
-	h.step()
+	h.submitCostly("j", jobs)
 	h.step()
 	account, _ := h.chain.State().Account(pub(0))
 	if locked := h.chain.State().Supply().Escrows; locked > account.Balance || locked < account.Balance*9/10 {
@@ -406,6 +400,82 @@ func TestRunWhoseEscrowsExceedTheBalanceIsPaidPromptly(t *testing.T) {
 	if len(h.chain.codes) != 1 {
 		t.Errorf("some transactions failed: %v", h.chain.codes)
 	}
+}
+
+// submitCostly submits jobs of which the initial balance could fund about 70 escrows.
+func (h *history) submitCostly(prefix string, jobs int) {
+	for n := range jobs {
+		f := submitted(fmt.Sprint(prefix, n))
+		f.Spec.FuelLimit = 100_000_000
+		h.add(fmt.Sprint("job-", prefix, n), f)
+	}
+	h.applyLog(1 << 20)
+	h.step()
+}
+
+func TestEscrowsThatAwaitTheirRefundLimitNewOnes(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.switchRules()
+	h.submitCostly("a", 50)
+	for n := range 50 {
+		h.add(fmt.Sprint("job-a", n), &eventv1.JobCancelled{})
+	}
+	h.submitCostly("b", 50)
+	account, _ := h.chain.State().Account(pub(0))
+	if locked := h.chain.State().Supply().Escrows; locked > account.Balance {
+		t.Fatalf("%d micro-units are in escrow and only %d are free", locked, account.Balance)
+	}
+	h.settleAll()
+	for range 5 {
+		h.step()
+	}
+	h.submitCostly("c", 1)
+	if h.chain.State().Escrow(pub(0), "c0") == nil {
+		t.Error("a job gets no escrow after the refunds")
+	}
+}
+
+func TestNewEscrowsWaitForUnfundedRange(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.conf.Prices.PerMegafuel = 200_000
+	h.start()
+	h.switchRules()
+	account, _ := h.chain.State().Account(pub(0))
+	h.beginPipeline("p")
+	for n := range account.Balance/(2*h.conf.Prices.Price(honest)) + 1 {
+		h.complete(fmt.Sprint("b", n), "p", 3, 4)
+	}
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.applyLog(1 << 20)
+	h.step()
+	h.submit("new", "")
+	for range 20 {
+		h.applyLog(1 << 20)
+		h.step()
+	}
+	if poor := h.s.Status().Poor; poor == nil || h.chain.State().Escrow(pub(0), "new") != nil {
+		t.Errorf("the shortfall is %+v, and %d micro-units are in escrow", poor, h.chain.State().Supply().Escrows)
+	}
+}
+
+// No block is made while every transaction waits for funds, so none of them expires.
+func TestUnfundedPaymentsLeaveRoomForTheOneThatFundsThem(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.lockBalance()
+	for n := range settle.MaxSent {
+		h.complete(fmt.Sprint("j", n), "", 3, 4)
+		h.applyLog(1 << 20)
+		h.clock = h.clock.Add(time.Minute)
+		h.sendOnce()
+	}
+	h.finishJob("z", 3)
+	h.applyLog(1 << 20)
+	h.clock = h.clock.Add(time.Minute)
+	h.step()
+	if h.chain.State().Escrow(pub(0), "z") != nil {
+		t.Fatalf("the job with an escrow was not paid: %+v", h.s.Status())
+	}
+	h.expectExact()
 }
 
 func TestEscrowedJobFundsWaitingPayment(t *testing.T) {

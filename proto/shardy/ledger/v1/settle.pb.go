@@ -99,29 +99,30 @@ func (DeedKind) EnumDescriptor() ([]byte, []int) {
 // SettlerState is a checkpoint of the settlement state.
 type SettlerState struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	Position         uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`                                          // All events up to this log position have been processed.
-	Height           uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`                                              // Height of the last block processed.
-	Jobs             []*PendingJob          `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                   // Ordered by id.
-	Queue            []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`                                                 // Operations that have not been sent yet, in order.
-	Sent             []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`                                                   // Transactions in flight, in order.
-	Doubts           []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`                                               // Slashes that wait for the referee's confirmation.
-	Checkpoint       []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                       // A signed checkpoint of the event log that is waiting to be recorded on the ledger.
-	Predecessor      string                 `protobuf:"bytes,40,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                                    // For that checkpoint, as in LogAnchor.
-	Paid             uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`                                                  // Number of jobs paid.
-	Refused          uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`                                            // Number of operations that the ledger refused.
-	Unpaid           uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`                                             // Number of verified jobs that could not be paid, for example for lack of attestations.
-	Pipelines        []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`                                        // In the order in which they may release payments.
-	Corrected        []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`                                        // Jobs whose verdicts were corrected while payments were held, oldest first.
-	Forfeited        uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"`                                       // Number of results that were not paid because their workers were distrusted.
-	Progress         *LogProgress           `protobuf:"bytes,14,opt,name=progress,proto3" json:"progress,omitempty"`                                          // Unset in a state that an earlier release has saved.
-	Ranges           *Ranges                `protobuf:"bytes,15,opt,name=ranges,proto3" json:"ranges,omitempty"`                                              // Unset while the ledger's rules have no range settlements.
-	RestoredUs       int64                  `protobuf:"varint,16,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`                   // Time of the last restore in the log, or 0.
-	SinceRestore     []string               `protobuf:"bytes,17,rep,name=since_restore,json=sinceRestore,proto3" json:"since_restore,omitempty"`              // Running pipelines that were submitted after that restore, sorted.
-	EscrowsRecovered bool                   `protobuf:"varint,18,opt,name=escrows_recovered,json=escrowsRecovered,proto3" json:"escrows_recovered,omitempty"` // The escrows of jobs that the log lacks have been looked for.
-	Results          uint64                 `protobuf:"varint,19,opt,name=results,proto3" json:"results,omitempty"`                                           // Number of results that have arrived.
-	DroppedResults   []byte                 `protobuf:"bytes,20,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`        // As in RangeEnd.
-	Uncertain        uint64                 `protobuf:"varint,21,opt,name=uncertain,proto3" json:"uncertain,omitempty"`                                       // Number of results and jobs that count as unpaid, although they may have been paid.
-	Fence            bool                   `protobuf:"varint,22,opt,name=fence,proto3" json:"fence,omitempty"`                                               // A payment by another state may be in flight. Only the first part of a range excludes that.
+	Position         uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`                                                                          // All events up to this log position have been processed.
+	Height           uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`                                                                              // Height of the last block processed.
+	Jobs             []*PendingJob          `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                                                   // Ordered by id.
+	Queue            []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`                                                                                 // Operations that have not been sent yet, in order.
+	Sent             []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`                                                                                   // Transactions in flight, in order.
+	Doubts           []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`                                                                               // Slashes that wait for the referee's confirmation.
+	Checkpoint       []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                                                       // A signed checkpoint of the event log that is waiting to be recorded on the ledger.
+	Predecessor      string                 `protobuf:"bytes,40,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                                                                    // For that checkpoint, as in LogAnchor.
+	Paid             uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`                                                                                  // Number of jobs paid.
+	Refused          uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`                                                                            // Number of operations that the ledger refused.
+	Unpaid           uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`                                                                             // Number of verified jobs that could not be paid, for example for lack of attestations.
+	Pipelines        []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`                                                                        // In the order in which they may release payments.
+	Corrected        []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`                                                                        // Jobs whose verdicts were corrected while payments were held, oldest first.
+	Forfeited        uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"`                                                                       // Number of results that were not paid because their workers were distrusted.
+	Progress         *LogProgress           `protobuf:"bytes,14,opt,name=progress,proto3" json:"progress,omitempty"`                                                                          // Unset in a state that an earlier release has saved.
+	Ranges           *Ranges                `protobuf:"bytes,15,opt,name=ranges,proto3" json:"ranges,omitempty"`                                                                              // Unset while the ledger's rules have no range settlements.
+	RestoredUs       int64                  `protobuf:"varint,16,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`                                                   // Time of the last restore in the log, or 0.
+	SinceRestore     []string               `protobuf:"bytes,17,rep,name=since_restore,json=sinceRestore,proto3" json:"since_restore,omitempty"`                                              // Running pipelines that were submitted after that restore, sorted.
+	EscrowsRecovered bool                   `protobuf:"varint,18,opt,name=escrows_recovered,json=escrowsRecovered,proto3" json:"escrows_recovered,omitempty"`                                 // The escrows of jobs that the log lacks have been looked for.
+	Results          uint64                 `protobuf:"varint,19,opt,name=results,proto3" json:"results,omitempty"`                                                                           // Number of results that have arrived.
+	DroppedResults   []byte                 `protobuf:"bytes,20,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`                                        // As in RangeEnd.
+	Uncertain        uint64                 `protobuf:"varint,21,opt,name=uncertain,proto3" json:"uncertain,omitempty"`                                                                       // Number of results and jobs that count as unpaid, although they may have been paid.
+	Fence            bool                   `protobuf:"varint,22,opt,name=fence,proto3" json:"fence,omitempty"`                                                                               // A payment by another state may be in flight. Only the first part of a range excludes that.
+	Escrows          map[string]uint64      `protobuf:"bytes,23,rep,name=escrows,proto3" json:"escrows,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By job, the amounts of the escrows that were sent ahead and may still be locked.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -315,6 +316,13 @@ func (x *SettlerState) GetFence() bool {
 		return x.Fence
 	}
 	return false
+}
+
+func (x *SettlerState) GetEscrows() map[string]uint64 {
+	if x != nil {
+		return x.Escrows
+	}
+	return nil
 }
 
 // LogProgress holds the values from which a LogMark is computed.
@@ -822,7 +830,6 @@ type PendingJob struct {
 	Pipeline         string                 `protobuf:"bytes,9,opt,name=pipeline,proto3" json:"pipeline,omitempty"`                                          // Set if the job's pipeline has a bound.
 	Dead             bool                   `protobuf:"varint,10,opt,name=dead,proto3" json:"dead,omitempty"`                                                // The job is a dead letter.
 	Interrupted      bool                   `protobuf:"varint,11,opt,name=interrupted,proto3" json:"interrupted,omitempty"`                                  // A restore may have lost results of this job.
-	Escrow           uint64                 `protobuf:"varint,12,opt,name=escrow,proto3" json:"escrow,omitempty"`                                            // The amount of the escrow that has been sent, if escrowed is set.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -932,13 +939,6 @@ func (x *PendingJob) GetInterrupted() bool {
 		return x.Interrupted
 	}
 	return false
-}
-
-func (x *PendingJob) GetEscrow() uint64 {
-	if x != nil {
-		return x.Escrow
-	}
-	return 0
 }
 
 type PendingSlot struct {
@@ -1263,7 +1263,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xdc\x06\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xdf\a\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -1291,7 +1291,11 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\aresults\x18\x13 \x01(\x04R\aresults\x12'\n" +
 	"\x0fdropped_results\x18\x14 \x01(\fR\x0edroppedResults\x12\x1c\n" +
 	"\tuncertain\x18\x15 \x01(\x04R\tuncertain\x12\x14\n" +
-	"\x05fence\x18\x16 \x01(\bR\x05fence\"\xbc\x01\n" +
+	"\x05fence\x18\x16 \x01(\bR\x05fence\x12E\n" +
+	"\aescrows\x18\x17 \x03(\v2+.shardy.ledger.v1.SettlerState.EscrowsEntryR\aescrows\x1a:\n" +
+	"\fEscrowsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbc\x01\n" +
 	"\vLogProgress\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x13\n" +
 	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x14\n" +
@@ -1331,7 +1335,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x03run\x18\x06 \x01(\rR\x03run\x12'\n" +
 	"\x0fresumed_results\x18\a \x01(\fR\x0eresumedResults\"A\n" +
 	"\vPaymentPage\x122\n" +
-	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xe7\x02\n" +
+	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xcf\x02\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1346,8 +1350,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bpipeline\x18\t \x01(\tR\bpipeline\x12\x12\n" +
 	"\x04dead\x18\n" +
 	" \x01(\bR\x04dead\x12 \n" +
-	"\vinterrupted\x18\v \x01(\bR\vinterrupted\x12\x16\n" +
-	"\x06escrow\x18\f \x01(\x04R\x06escrow\"\x87\x01\n" +
+	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"\x87\x01\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x12\x12\n" +
@@ -1408,7 +1411,7 @@ func file_shardy_ledger_v1_settle_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_settle_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(DeedKind)(0),            // 0: shardy.ledger.v1.DeedKind
 	(*SettlerState)(nil),     // 1: shardy.ledger.v1.SettlerState
@@ -1423,16 +1426,17 @@ var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(*PendingSlot)(nil),      // 10: shardy.ledger.v1.PendingSlot
 	(*Deed)(nil),             // 11: shardy.ledger.v1.Deed
 	(*SentDeeds)(nil),        // 12: shardy.ledger.v1.SentDeeds
-	(*Fork)(nil),             // 13: shardy.ledger.v1.Fork
-	(*Cursor)(nil),           // 14: shardy.ledger.v1.Cursor
-	(*RangeEnd)(nil),         // 15: shardy.ledger.v1.RangeEnd
-	(*Verdict)(nil),          // 16: shardy.ledger.v1.Verdict
-	(*Payee)(nil),            // 17: shardy.ledger.v1.Payee
-	(*Result)(nil),           // 18: shardy.ledger.v1.Result
-	(*Decision)(nil),         // 19: shardy.ledger.v1.Decision
-	(v1.DeadLetterReason)(0), // 20: shardy.event.v1.DeadLetterReason
-	(*RangeSettlement)(nil),  // 21: shardy.ledger.v1.RangeSettlement
-	(*Acknowledgement)(nil),  // 22: shardy.ledger.v1.Acknowledgement
+	nil,                      // 13: shardy.ledger.v1.SettlerState.EscrowsEntry
+	(*Fork)(nil),             // 14: shardy.ledger.v1.Fork
+	(*Cursor)(nil),           // 15: shardy.ledger.v1.Cursor
+	(*RangeEnd)(nil),         // 16: shardy.ledger.v1.RangeEnd
+	(*Verdict)(nil),          // 17: shardy.ledger.v1.Verdict
+	(*Payee)(nil),            // 18: shardy.ledger.v1.Payee
+	(*Result)(nil),           // 19: shardy.ledger.v1.Result
+	(*Decision)(nil),         // 20: shardy.ledger.v1.Decision
+	(v1.DeadLetterReason)(0), // 21: shardy.event.v1.DeadLetterReason
+	(*RangeSettlement)(nil),  // 22: shardy.ledger.v1.RangeSettlement
+	(*Acknowledgement)(nil),  // 23: shardy.ledger.v1.Acknowledgement
 }
 var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
 	9,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
@@ -1442,32 +1446,33 @@ var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
 	7,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
 	2,  // 5: shardy.ledger.v1.SettlerState.progress:type_name -> shardy.ledger.v1.LogProgress
 	3,  // 6: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
-	13, // 7: shardy.ledger.v1.LogProgress.forks:type_name -> shardy.ledger.v1.Fork
-	14, // 8: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
-	6,  // 9: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
-	6,  // 10: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
-	4,  // 11: shardy.ledger.v1.Ranges.replay:type_name -> shardy.ledger.v1.Replay
-	5,  // 12: shardy.ledger.v1.Replay.divergences:type_name -> shardy.ledger.v1.Divergence
-	15, // 13: shardy.ledger.v1.Divergence.end:type_name -> shardy.ledger.v1.RangeEnd
-	16, // 14: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
-	17, // 15: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.Payee
-	15, // 16: shardy.ledger.v1.PendingRange.end:type_name -> shardy.ledger.v1.RangeEnd
-	11, // 17: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
-	11, // 18: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
-	10, // 19: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
-	18, // 20: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
-	0,  // 21: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
-	19, // 22: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
-	20, // 23: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
-	11, // 24: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
-	21, // 25: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
-	22, // 26: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
-	11, // 27: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	13, // 7: shardy.ledger.v1.SettlerState.escrows:type_name -> shardy.ledger.v1.SettlerState.EscrowsEntry
+	14, // 8: shardy.ledger.v1.LogProgress.forks:type_name -> shardy.ledger.v1.Fork
+	15, // 9: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
+	6,  // 10: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
+	6,  // 11: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
+	4,  // 12: shardy.ledger.v1.Ranges.replay:type_name -> shardy.ledger.v1.Replay
+	5,  // 13: shardy.ledger.v1.Replay.divergences:type_name -> shardy.ledger.v1.Divergence
+	16, // 14: shardy.ledger.v1.Divergence.end:type_name -> shardy.ledger.v1.RangeEnd
+	17, // 15: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
+	18, // 16: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.Payee
+	16, // 17: shardy.ledger.v1.PendingRange.end:type_name -> shardy.ledger.v1.RangeEnd
+	11, // 18: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
+	11, // 19: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
+	10, // 20: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
+	19, // 21: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
+	0,  // 22: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
+	20, // 23: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
+	21, // 24: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
+	11, // 25: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
+	22, // 26: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
+	23, // 27: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
+	11, // 28: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_settle_proto_init() }
@@ -1483,7 +1488,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_settle_proto_rawDesc), len(file_shardy_ledger_v1_settle_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
