@@ -14,7 +14,7 @@ import (
 // A transaction is atomic, and its receipt names only the first operation that failed. Learning of missing
 // escrows from receipts would therefore take a block and a fee for each, and hold up the funded payments.
 func (s *Settler) planEscrows() (undecided map[string]bool) {
-	if s.config.Escrowed == nil {
+	if s.config.Escrow == nil {
 		return nil
 	}
 	undecided = map[string]bool{}
@@ -41,8 +41,7 @@ func (s *Settler) planEscrows() (undecided map[string]bool) {
 }
 
 // dropNeedlessEscrows removes the queued escrows of jobs that have ended, and those that the balance does
-// not cover in addition to the amount that is needed already. Their refunds go with them. No escrow is opened
-// while a range waits for funds, because it would lock the surplus that the ending jobs return.
+// not cover in addition to the amount that is needed already and the unpaid ranges. Their refunds go with them.
 //
 // Escrows take at most half of the funds, so the balance must also stay as large as their sum. The rest pays
 // the fees and the other jobs, even if the escrows stay locked for days or wait for their refund.
@@ -51,14 +50,13 @@ func (s *Settler) dropNeedlessEscrows(needed uint64, inFlight map[string]bool) {
 	if !slices.ContainsFunc(s.state.Queue, isEscrow) {
 		return
 	}
-	if s.state.Escrows == nil {
-		s.state.Escrows = map[string]uint64{}
-	}
 	maps.DeleteFunc(s.state.Escrows, func(job string, _ uint64) bool { return !inFlight[job] && !s.escrowed(job) })
 	for _, amount := range s.state.Escrows {
 		needed = min(needed+amount, ledger.MaxSupply)
 	}
-	rangeWaits := s.state.Ranges.GetClosed() != nil && !s.affordable(0, s.nextPart())
+	for _, p := range slices.Concat(s.state.Ranges.GetClosed().GetPayees(), s.state.Ranges.GetOpen().GetPayees()) {
+		needed = min(needed+s.escrowAmount(p.Amount, 1), ledger.MaxSupply)
+	}
 	dropped := map[string]bool{}
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if !isEscrow(d) {
@@ -69,9 +67,9 @@ func (s *Settler) dropNeedlessEscrows(needed uint64, inFlight map[string]bool) {
 		}
 		j := s.jobs[d.Job]
 		sum := min(needed+2*d.Escrow, ledger.MaxSupply)
-		if j.GetEscrowed() && !rangeWaits && s.affordable(sum, nil) {
+		if j.GetEscrowed() && s.affordable(sum, nil) {
 			needed = sum
-			s.state.Escrows[d.Job] = d.Escrow
+			s.countEscrow(d.Job, d.Escrow)
 			return false
 		}
 		if j != nil {
@@ -80,4 +78,12 @@ func (s *Settler) dropNeedlessEscrows(needed uint64, inFlight map[string]bool) {
 		dropped[d.Job] = true
 		return true
 	})
+}
+
+// countEscrow makes an escrow count towards the limit of half the funds, until it has left the ledger.
+func (s *Settler) countEscrow(job string, amount uint64) {
+	if s.state.Escrows == nil {
+		s.state.Escrows = map[string]uint64{}
+	}
+	s.state.Escrows[job] = amount
 }

@@ -144,17 +144,19 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	}
 	j.Escrowed = true
 	j.EscrowedReplicas = max(f.GetPolicy().GetMaxReplicas(), f.GetPolicy().GetRedundancy(), 1)
-	if !exists {
-		s.queue(&ledgerv1.Deed{
-			Kind: ledgerv1.DeedKind_DEED_KIND_ESCROW, Job: id, Round: 1,
-			Escrow: s.escrowAmount(s.config.Prices.Price(spec.FuelLimit), int(j.EscrowedReplicas)),
-		})
+	if exists {
+		s.countEscrow(id, s.config.Escrow(id))
+		return
 	}
+	s.queue(&ledgerv1.Deed{
+		Kind: ledgerv1.DeedKind_DEED_KIND_ESCROW, Job: id, Round: 1,
+		Escrow: s.escrowAmount(s.config.Prices.Price(spec.FuelLimit), int(j.EscrowedReplicas)),
+	})
 }
 
 // escrowed reports whether the ledger is known to have an escrow for a job.
 func (s *Settler) escrowed(job string) bool {
-	return s.config.Escrowed != nil && s.config.Escrowed(job)
+	return s.config.Escrow != nil && s.config.Escrow(job) > 0
 }
 
 // settled reports whether the ledger is known to have paid a job alone.

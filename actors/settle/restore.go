@@ -333,6 +333,9 @@ func (s *Settler) RecoverEscrows(jobs []string) (refunds int) {
 		pending[d.Job] = true
 	}
 	for _, job := range jobs {
+		if s.escrowed(job) {
+			s.countEscrow(job, s.config.Escrow(job))
+		}
 		if !pending[job] && !s.jobs[job].GetEscrowed() {
 			s.requestRefund(&ledgerv1.PendingJob{Id: job, Escrowed: true}, noVerdict)
 			refunds++

@@ -106,8 +106,8 @@ type Config struct {
 	// decision says that the paid results are unknown, so a job that the restore has interrupted is paid
 	// in full and counts as uncertain.
 	Settlement func(job string) *ledgerv1.Decision
-	// Escrowed, if set, reports whether the ledger has an escrow of this sender for a job.
-	Escrowed func(job string) bool
+	// Escrow, if set, returns the amount of this sender's escrow for a job on the ledger, or 0.
+	Escrow func(job string) uint64
 	// Affordable, if set, reports whether the sender's balance covers some escrows and a part of a range,
 	// which may be nil. Payments from existing escrows do not wait for operations that it does not cover.
 	Affordable func(escrows uint64, part *ledgerv1.RangeSettlement) bool

@@ -149,9 +149,12 @@ func (c Config) settlerConfig() (settle.Config, error) {
 		BonusPpm: p.StakeBonusPpm, SlashOnQuorum: p.SlashOnQuorum, Life: life,
 	}
 	rules.Settled = func(job string) bool { return c.Ledger.State().Settled(rules.Sender, job) != nil }
-	rules.Escrowed = func(job string) bool {
+	rules.Escrow = func(job string) uint64 {
 		state := c.Ledger.State()
-		return state.Supply().GetEscrows() > 0 && state.Escrow(rules.Sender, job) != nil
+		if state.Supply().GetEscrows() == 0 {
+			return 0
+		}
+		return state.Escrow(rules.Sender, job).GetAmount()
 	}
 	if err := rules.Validate(); err != nil {
 		return settle.Config{}, fmt.Errorf("%w: %w", ErrConfig, err)

@@ -435,26 +435,47 @@ func TestEscrowsThatAwaitTheirRefundLimitNewOnes(t *testing.T) {
 	}
 }
 
-func TestNewEscrowsWaitForUnfundedRange(t *testing.T) {
+func TestEscrowsOfLostStateLimitNewOnes(t *testing.T) {
+	for name, lose := range map[string]func(h *history, before int){
+		"state file": func(h *history, _ int) { h.replaceFile(nil) },
+		"restore":    func(h *history, before int) { h.restore(before) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHistory(t, t.TempDir(), true)
+			h.switchRules()
+			before := len(h.entries)
+			h.submitCostly("a", 50)
+			lose(h, before)
+			h.applyLog(1 << 20)
+			must(t, h.s.recoverEscrows(t.Context()))
+			h.submitCostly("b", 50)
+			for range 3 {
+				h.step()
+				account, _ := h.chain.State().Account(pub(0))
+				if locked := h.chain.State().Supply().Escrows; locked > account.Balance {
+					t.Fatalf("%d micro-units are in escrow and only %d are free", locked, account.Balance)
+				}
+			}
+		})
+	}
+}
+
+func TestNewEscrowsLeaveTheFundsOfRange(t *testing.T) {
 	h := newHistory(t, t.TempDir(), true)
 	h.conf.Prices.PerMegafuel = 200_000
 	h.start()
 	h.switchRules()
 	account, _ := h.chain.State().Account(pub(0))
 	h.beginPipeline("p")
-	for n := range account.Balance/(2*h.conf.Prices.Price(honest)) + 1 {
+	for n := range account.Balance * 9 / 10 / (2 * h.conf.Prices.Price(honest)) {
 		h.complete(fmt.Sprint("b", n), "p", 3, 4)
 	}
 	h.add("pipeline-p", &eventv1.PipelineCompleted{})
-	h.applyLog(1 << 20)
-	h.step()
 	h.submit("new", "")
-	for range 20 {
-		h.applyLog(1 << 20)
-		h.step()
-	}
-	if poor := h.s.Status().Poor; poor == nil || h.chain.State().Escrow(pub(0), "new") != nil {
-		t.Errorf("the shortfall is %+v, and %d micro-units are in escrow", poor, h.chain.State().Supply().Escrows)
+	h.settleAll()
+	h.expectPaidOnce()
+	if len(h.chain.codes) != 1 {
+		t.Errorf("some transactions failed: %v", h.chain.codes)
 	}
 }
 
