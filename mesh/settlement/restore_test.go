@@ -460,6 +460,29 @@ func TestEscrowsOfLostStateLimitNewOnes(t *testing.T) {
 	}
 }
 
+func TestNewEscrowsWaitForUnfundedRange(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.conf.Prices.PerMegafuel = 200_000
+	h.start()
+	h.switchRules()
+	account, _ := h.chain.State().Account(pub(0))
+	h.beginPipeline("p")
+	for n := range account.Balance/(2*h.conf.Prices.Price(honest)) + 1 {
+		h.complete(fmt.Sprint("b", n), "p", 3, 4)
+	}
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.applyLog(1 << 20)
+	h.step()
+	h.submit("new", "")
+	for range 20 {
+		h.applyLog(1 << 20)
+		h.step()
+	}
+	if poor := h.s.Status().Poor; poor == nil || h.chain.State().Escrow(pub(0), "new") != nil {
+		t.Errorf("the shortfall is %+v, and %d micro-units are in escrow", poor, h.chain.State().Supply().Escrows)
+	}
+}
+
 func TestNewEscrowsLeaveTheFundsOfRange(t *testing.T) {
 	h := newHistory(t, t.TempDir(), true)
 	h.conf.Prices.PerMegafuel = 200_000
