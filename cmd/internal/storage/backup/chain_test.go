@@ -149,8 +149,7 @@ func TestAnotherLedgerDoesNotHideTheChain(t *testing.T) {
 
 	// The orchestrator returns to the first ledger without its blocks.
 	w.newChain(chain.Config{})
-	_, err = w.tryBackup(to, "")
-	check(t, err)
+	w.backup(to)
 	w.Chain = original
 	w.restoreChain(target(t, to))
 }
@@ -167,11 +166,7 @@ func TestDamagedChainIsFoundAndCopiedAgain(t *testing.T) {
 	if r, err := Verify(t.Context(), to, ""); err != nil || r.Damaged != 1 {
 		t.Errorf("Verify returns %+v, %v, want one damaged file", r, err)
 	}
-	cfg := target(t, to)
-	_, err = Restore(t.Context(), cfg)
-	wantError(t, err, ErrDamaged, "--skip-damaged")
-	cfg.SkipDamaged = true
-	if _, res := w.restore(cfg); res.ChainHeight != 3 || res.ChainDamage == "" {
+	if _, res := w.restore(target(t, to)); res.ChainHeight != 3 || res.ChainDamage == "" {
 		t.Errorf("the restore returns %+v, want the 3 blocks before the damage", res)
 	}
 	if res := w.backup(to); res.Repaired != 1 {

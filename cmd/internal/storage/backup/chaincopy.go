@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -32,12 +33,28 @@ type chainPart struct {
 	ID      string `json:"id"`
 	Genesis string `json:"genesis"` // the SHA-256 of the encoded genesis
 	// Start is set if Objects begins with the genesis, and so does not continue the earlier manifests' chain.
-	Start   bool     `json:"start,omitempty"`
-	Objects []object `json:"objects,omitempty"`
-	Height  uint64   `json:"height"`
-	Head    string   `json:"head"`            // the hash of the block at Height
-	Peers   []byte   `json:"peers,omitempty"` // the peer store
+	Start   bool          `json:"start,omitempty"`
+	Objects []chainObject `json:"objects,omitempty"`
+	Height  uint64        `json:"height"`
+	Head    string        `json:"head"`            // the hash of the block at Height
+	Peers   []byte        `json:"peers,omitempty"` // the peer store
+	// Damage is what the run could not repair in the whole copy. Later runs try again.
+	Damage chainDamage `json:"damage,omitzero"`
 }
+
+// A chainObject is an object of a chain, with the position from which a repair can copy it again.
+type chainObject struct {
+	object
+	Items int `json:"items"`
+	// Height is that of the last block in the object, or of the snapshot that it belongs to. It is 0 for the genesis.
+	Height uint64 `json:"height,omitempty"`
+	// Head is the hash of the block at Height. Chunks and changes of validators have none.
+	Head string `json:"head,omitempty"`
+	// Index is the number of a chunk, or the version of the validator set that the first change starts from.
+	Index uint64 `json:"index,omitempty"`
+}
+
+func (o chainObject) kind() string { return strings.TrimPrefix(path.Ext(o.Name), ".") }
 
 // continued returns an empty part that follows p.
 func (p chainPart) continued() *chainPart {
@@ -46,14 +63,27 @@ func (p chainPart) continued() *chainPart {
 	return &p
 }
 
-func (p chainPart) objectsOf(kind string) []object {
-	return slices.DeleteFunc(slices.Clone(p.Objects), func(o object) bool { return path.Ext(o.Name) != "."+kind })
+func (p chainPart) objectsOf(kind string) (all []object) {
+	for _, o := range p.Objects {
+		if o.kind() == kind {
+			all = append(all, o.object)
+		}
+	}
+	return all
 }
 
-// chains returns the copies of chains in the manifests, oldest first and with all their objects.
-func (c catalogue) chains() (all []chainPart) {
+// restorable returns the last block that a restore reaches, as far as the runs know.
+func (p chainPart) restorable() uint64 {
+	if p.Damage.exists() {
+		return p.Damage.Height
+	}
+	return p.Height
+}
+
+// copies returns the copies of a ledger's chain in the manifests, oldest first and with all their objects.
+func (c catalogue) copies(genesis string) (all []chainPart) {
 	for _, m := range c.manifests {
-		if m.Chain == nil {
+		if m.Chain == nil || m.Chain.Genesis != genesis {
 			continue
 		}
 		if m.Chain.Start || len(all) == 0 {
@@ -67,28 +97,24 @@ func (c catalogue) chains() (all []chainPart) {
 	return all
 }
 
-// chain returns the newest copy of a chain, which the next run continues. Its ID is empty if there is none.
+// chain returns the copy that the latest manifest with a chain belongs to. Its ID is empty if there is none.
 func (c catalogue) chain() chainPart {
-	all := c.chains()
-	if len(all) == 0 {
-		return chainPart{}
-	}
-	return all[len(all)-1]
-}
-
-// chainFor returns the chain that is restored with a backup: the highest copy of the backup's ledger, or of the newest
-// ledger if the backup has none. The newest of equal copies wins, because it may replace a damaged one.
-func (c catalogue) chainFor(backup *manifest) (best chainPart) {
-	genesis := c.chain().Genesis
-	if backup.Chain != nil {
-		genesis = backup.Chain.Genesis
-	}
-	for _, p := range c.chains() {
-		if p.Genesis == genesis && p.Height >= best.Height {
-			best = p
+	for _, m := range slices.Backward(c.manifests) {
+		if m.Chain != nil {
+			all := c.copies(m.Chain.Genesis)
+			return all[len(all)-1]
 		}
 	}
-	return best
+	return chainPart{}
+}
+
+// copiesFor returns the copies from which a backup's chain is restored: those of the backup's ledger, or of the newest
+// ledger if the backup has none.
+func (c catalogue) copiesFor(backup *manifest) []chainPart {
+	if backup.Chain != nil {
+		return c.copies(backup.Chain.Genesis)
+	}
+	return c.copies(c.chain().Genesis)
 }
 
 // A chainError reports that the orchestrator has not supplied its chain. The events are still worth a backup.
@@ -96,51 +122,54 @@ type chainError struct{ error }
 
 func invalidChain(why any) error { return chainError{fmt.Errorf("%w: %v", errResponse, why)} }
 
+// errBranch returns the error for an orchestrator whose chain differs from the destination's at a height.
+func errBranch(height uint64) error {
+	return chainError{fmt.Errorf("the orchestrator's chain does not continue the destination's block %d. "+
+		"Keep the destination, whose chain may be the true one, and compare both with another operator's", height)}
+}
+
 // addChain adds the orchestrator's new blocks to the next manifest. They are read after the events, so the chain has
-// every payment that the events know of. If the orchestrator fails, the manifest keeps the chain that the destination
-// has, and addChain returns the cause as text. Damage to that chain must be repaired, though.
-func (r *run) addChain(ctx context.Context, hasLedger bool) (failure string, _ error) {
-	var damage error
-	for _, o := range r.chain.Objects {
-		if r.damage[o.Name] != nil {
-			damage = r.damage[o.Name]
+// every payment that the events know of. If the orchestrator fails or has no ledger, the manifest keeps the chain that
+// the destination has, even a damaged one. addChain returns the cause of such a failure as text.
+func (r *run) addChain(ctx context.Context) (failure string, _ error) {
+	if r.hasLedger {
+		err := r.copyChain(ctx)
+		cause, failed := errors.AsType[chainError](err)
+		if !failed || ctx.Err() != nil {
+			return "", err
 		}
-	}
-	var err error
-	if hasLedger {
-		err = r.copyChain(ctx, damage)
-	}
-	cause, failed := errors.AsType[chainError](err)
-	switch {
-	case err != nil && (!failed || ctx.Err() != nil):
-		return "", err
-	case hasLedger && !failed:
-		return "", nil
-	case damage != nil:
-		return "", errors.Join(damage, err)
+		failure = cause.Error()
 	}
 	r.next.Chain = nil // The commit removes the objects that were written in vain.
 	if r.chain.ID != "" {
 		r.next.Chain = r.chain.continued()
 	}
-	if failed {
-		failure = cause.Error()
-	}
 	return failure, nil
 }
 
-// copyChain continues the destination's chain. It copies the chain from its start instead if the destination has none,
-// that of another ledger, a damaged one, or one whose next block the orchestrator has pruned.
-func (r *run) copyChain(ctx context.Context, damage error) error {
+// copyChain continues the destination's copy of the orchestrator's chain. It begins another copy instead if there is none,
+// if the orchestrator has pruned the next block, or if it can supply more than what is left of a damaged copy.
+// The earlier copy stays, because it may have blocks that the orchestrator lacks.
+func (r *run) copyChain(ctx context.Context) error {
 	d, err := r.Chain.DescribeChain(ctx, new(operatorv1.DescribeChainRequest))
 	if err != nil {
 		return chainError{err}
 	}
-	same := r.chain.Genesis == hex.EncodeToString(d.Genesis)
-	if same && damage != nil && d.Height < r.chain.Height {
-		return chainError{fmt.Errorf("the orchestrator has reached only block %d of %d", d.Height, r.chain.Height)}
+	genesis := hex.EncodeToString(d.Genesis)
+	if r.chain.Genesis != genesis {
+		if err := r.returnToLedger(ctx, genesis); err != nil {
+			return err
+		}
 	}
-	replacing := same && (damage != nil || d.LowHeight > r.chain.Height+1)
+	old := r.chain
+	same := old.Genesis == genesis
+	mending := same && old.Damage.exists() && (d.Height > old.restorable() || d.Height >= old.Height)
+	if mending {
+		if err := r.checkBranch(ctx, d); err != nil {
+			return err
+		}
+	}
+	replacing := mending || (same && d.LowHeight > old.Height+1)
 	r.next.Chain = r.chain.continued()
 	if !same || replacing {
 		if err := r.startChain(ctx, d); err != nil {
@@ -163,11 +192,46 @@ func (r *run) copyChain(ctx context.Context, damage error) error {
 			r.next.Chain = r.chain.continued()
 		}
 	}
-	// An intact copy stays. It has blocks that the orchestrator has pruned, and nothing shows that the snapshot follows them.
-	if same && damage != nil {
-		for _, o := range r.chain.Objects {
-			r.next.Replaces = append(r.next.Replaces, o.Name)
+	if mending && r.next.Chain.Height >= old.Height {
+		r.chainRepairs.replaced(old.Damage)
+	} else if mending {
+		r.chainRepairs.text = describeDamage(old.Damage.Cause, r.next.Chain.Height, old.Height)
+	}
+	return nil
+}
+
+// returnToLedger makes the run continue the destination's newest copy of a ledger's chain, if there is one. No run has
+// checked that copy while the orchestrator was on another ledger.
+func (r *run) returnToLedger(ctx context.Context, genesis string) error {
+	c, err := r.archive.readCatalogue(ctx, r.next.Number-1)
+	copies := c.copies(genesis)
+	if err != nil || len(copies) == 0 {
+		return err
+	}
+	r.chain = copies[len(copies)-1]
+	return r.repairChain(ctx, true)
+}
+
+// checkBranch compares the highest block whose hash both the manifests and the orchestrator have. Without it, damage
+// would let another branch take the place of the destination's.
+func (r *run) checkBranch(ctx context.Context, d *operatorv1.DescribeChainResponse) error {
+	for _, o := range slices.Backward(r.chain.Objects) {
+		if o.Head == "" || o.Height < max(d.LowHeight, 1) || o.Height > d.Height {
+			continue
 		}
+		items, err := r.readBlocks(ctx, o.Height)
+		if err != nil {
+			return err
+		}
+		b := new(ledgerv1.CertifiedBlock)
+		if err := proto.Unmarshal(items[0], b); err != nil {
+			return invalidChain(err)
+		}
+		hash := seal.HeaderHash(b.GetBlock().GetHeader())
+		if hex.EncodeToString(hash[:]) != o.Head {
+			return errBranch(o.Height)
+		}
+		return nil
 	}
 	return nil
 }
@@ -180,34 +244,62 @@ func (r *run) readChain(ctx context.Context, req *operatorv1.ReadChainRequest) (
 	return res.Items, nil
 }
 
-// writeChain stores items as the next object of the chain.
-func (r *run) writeChain(ctx context.Context, kind string, items [][]byte) error {
+// readGenesis returns the encoded genesis.
+func (r *run) readGenesis(ctx context.Context) (encoded []byte, _ error) {
+	for len(encoded) <= light.MaxGenesisFileBytes {
+		items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{
+			Part: &operatorv1.ReadChainRequest_GenesisOffset{GenesisOffset: uint64(len(encoded))},
+		})
+		if err != nil {
+			return nil, err
+		}
+		if len(items) == 0 || len(items[0]) == 0 {
+			break
+		}
+		encoded = append(encoded, items[0]...)
+	}
+	return encoded, nil
+}
+
+func (r *run) readChanges(ctx context.Context, after uint64) ([][]byte, error) {
+	return r.readChain(ctx, &operatorv1.ReadChainRequest{Part: &operatorv1.ReadChainRequest_ChangesAfter{ChangesAfter: after}})
+}
+
+func (r *run) readSnapshot(ctx context.Context, height uint64) ([][]byte, error) {
+	return r.readChain(ctx, &operatorv1.ReadChainRequest{Part: &operatorv1.ReadChainRequest_Snapshot{Snapshot: height}})
+}
+
+func (r *run) readChunk(ctx context.Context, height, index uint64) ([][]byte, error) {
+	return r.readChain(ctx, &operatorv1.ReadChainRequest{
+		Part: &operatorv1.ReadChainRequest_Chunk{Chunk: &operatorv1.ChainChunk{Height: height, Index: uint32(index)}},
+	})
+}
+
+// readBlocks returns at least one block.
+func (r *run) readBlocks(ctx context.Context, from uint64) ([][]byte, error) {
+	items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{Part: &operatorv1.ReadChainRequest_BlocksFrom{BlocksFrom: from}})
+	if err == nil && len(items) == 0 {
+		return nil, invalidChain(fmt.Sprintf("block %d is missing", from))
+	}
+	return items, err
+}
+
+// writeChain stores items as the next object of the chain. The argument o has their position.
+func (r *run) writeChain(ctx context.Context, kind string, o chainObject, items [][]byte) (err error) {
 	if len(items) == 0 {
 		return nil
 	}
-	var list []byte
-	for _, item := range items {
-		list = appendItem(list, item)
-	}
-	o, err := r.archive.writeItems(ctx, chainPrefix(r.next.Number), kind, list)
+	o.Items = len(items)
+	o.object, err = r.archive.writeItems(ctx, chainPrefix(r.next.Number), kind, listOf(items))
 	r.next.Chain.Objects = append(r.next.Chain.Objects, o)
 	return err
 }
 
 // startChain copies the genesis, and the newest snapshot if the orchestrator lacks the first blocks.
 func (r *run) startChain(ctx context.Context, d *operatorv1.DescribeChainResponse) error {
-	var encoded []byte
-	for len(encoded) <= light.MaxGenesisFileBytes {
-		items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{
-			Part: &operatorv1.ReadChainRequest_GenesisOffset{GenesisOffset: uint64(len(encoded))},
-		})
-		if err != nil {
-			return err
-		}
-		if len(items) == 0 || len(items[0]) == 0 {
-			break
-		}
-		encoded = append(encoded, items[0]...)
+	encoded, err := r.readGenesis(ctx)
+	if err != nil {
+		return err
 	}
 	state, _, err := ledger.Genesis(encoded)
 	if err != nil {
@@ -218,7 +310,8 @@ func (r *run) startChain(ctx context.Context, d *operatorv1.DescribeChainRespons
 	}
 	head := state.Head()
 	r.next.Chain = &chainPart{ID: state.Chain(), Genesis: digest(encoded), Start: true, Head: hex.EncodeToString(head[:])}
-	if err := r.writeChain(ctx, genesisKind, [][]byte{encoded}); err != nil || d.LowHeight <= 1 {
+	err = r.writeChain(ctx, genesisKind, chainObject{Head: r.next.Chain.Head}, [][]byte{encoded})
+	if err != nil || d.LowHeight <= 1 {
 		return err
 	}
 	if err := r.copyChanges(ctx, state, d.SnapshotHeight); err != nil {
@@ -231,9 +324,8 @@ func (r *run) startChain(ctx context.Context, d *operatorv1.DescribeChainRespons
 func (r *run) copyChanges(ctx context.Context, genesis ledger.State, height uint64) error {
 	client := light.Client{Chain: genesis.Chain(), Validators: genesis.Validators()}
 	for {
-		items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{
-			Part: &operatorv1.ReadChainRequest_ChangesAfter{ChangesAfter: client.Validators.Version},
-		})
+		position := chainObject{Height: height, Index: client.Validators.Version}
+		items, err := r.readChanges(ctx, position.Index)
 		if err != nil || len(items) == 0 {
 			return err
 		}
@@ -246,17 +338,17 @@ func (r *run) copyChanges(ctx context.Context, genesis ledger.State, height uint
 				return invalidChain(err)
 			}
 			if client.Height >= height {
-				return r.writeChain(ctx, changesKind, items[:i])
+				return r.writeChain(ctx, changesKind, position, items[:i])
 			}
 		}
-		if err := r.writeChain(ctx, changesKind, items); err != nil {
+		if err := r.writeChain(ctx, changesKind, position, items); err != nil {
 			return err
 		}
 	}
 }
 
 func (r *run) copySnapshot(ctx context.Context, height uint64) error {
-	items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{Part: &operatorv1.ReadChainRequest_Snapshot{Snapshot: height}})
+	items, err := r.readSnapshot(ctx, height)
 	if err != nil {
 		return err
 	}
@@ -264,25 +356,24 @@ func (r *run) copySnapshot(ctx context.Context, height uint64) error {
 	if err != nil {
 		return invalidChain(err)
 	}
-	if err := r.writeChain(ctx, snapshotKind, items); err != nil {
+	head := hex.EncodeToString(block.Hash)
+	if err := r.writeChain(ctx, snapshotKind, chainObject{Height: block.Height, Head: head}, items); err != nil {
 		return err
 	}
 	for i, hash := range m.Chunks {
-		items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{
-			Part: &operatorv1.ReadChainRequest_Chunk{Chunk: &operatorv1.ChainChunk{Height: height, Index: uint32(i)}},
-		})
+		items, err := r.readChunk(ctx, height, uint64(i))
 		if err != nil {
 			return err
 		}
 		if len(items) != 1 || digest(items[0]) != hex.EncodeToString(hash) {
 			return invalidChain("a chunk of the snapshot does not match its hash")
 		}
-		if err := r.writeChain(ctx, chunkKind, items); err != nil {
+		if err := r.writeChain(ctx, chunkKind, chainObject{Height: block.Height, Index: uint64(i)}, items); err != nil {
 			return err
 		}
 	}
 	r.next.Chain.Height = block.Height
-	r.next.Chain.Head = hex.EncodeToString(block.Hash)
+	r.next.Chain.Head = head
 	return nil
 }
 
@@ -303,12 +394,9 @@ func (r *run) copyBlocks(ctx context.Context, height uint64) error {
 	p := r.next.Chain
 	var all [][]byte
 	for size := 0; p.Height < height && size < r.writer.limits.objectBytes; {
-		items, err := r.readChain(ctx, &operatorv1.ReadChainRequest{Part: &operatorv1.ReadChainRequest_BlocksFrom{BlocksFrom: p.Height + 1}})
+		items, err := r.readBlocks(ctx, p.Height+1)
 		if err != nil {
 			return err
-		}
-		if len(items) == 0 {
-			return invalidChain(fmt.Sprintf("block %d is missing", p.Height+1))
 		}
 		for _, item := range items {
 			if err := p.extend(item); err != nil {
@@ -318,7 +406,7 @@ func (r *run) copyBlocks(ctx context.Context, height uint64) error {
 			size += len(item)
 		}
 	}
-	return r.writeChain(ctx, blocksKind, all)
+	return r.writeChain(ctx, blocksKind, chainObject{Height: p.Height, Head: p.Head}, all)
 }
 
 // extend makes an encoded block the head of p, if it follows the present one.
@@ -332,8 +420,7 @@ func (p *chainPart) extend(encoded []byte) error {
 		return invalidChain(err)
 	}
 	if h.Height != p.Height+1 || hex.EncodeToString(h.Parent) != p.Head {
-		return chainError{fmt.Errorf("the orchestrator's chain does not continue the destination's block %d. "+
-			"Keep the destination, whose chain may be the true one, and compare both with another operator's", p.Height)}
+		return errBranch(p.Height)
 	}
 	hash := seal.HeaderHash(b.Block.Header)
 	p.Height = h.Height

@@ -17,8 +17,11 @@ import (
 )
 
 // loadChain stores a destination's chain in cfg.Dir, or continues to. Package chain checks every certificate and executes
-// every block. It returns the height that it has reached, also with an error.
+// every block. It returns the height that it has reached, also with an error. It writes nothing if p has no objects.
 func (a *archive) loadChain(ctx context.Context, p chainPart, cfg chain.Config) (height uint64, err error) {
+	if len(p.Objects) == 0 {
+		return 0, nil
+	}
 	genesis := p.objectsOf(genesisKind)
 	if len(genesis) != 1 {
 		return 0, damaged(chainDir, "the manifests list no genesis")
@@ -124,44 +127,76 @@ func readMessages[T any, M interface {
 // verifySnapshotBlocks is the interval between the snapshots of a chain that is only verified. They let it drop old blocks.
 const verifySnapshotBlocks = 10_000
 
-// verifyChain restores a destination's chain into a temporary directory, which keeps only the latest blocks.
-func (a *archive) verifyChain(ctx context.Context, p chainPart) (err error) {
-	if p.ID == "" {
+// verifyChain restores a chain into a temporary directory, which keeps only the latest blocks, and adds the result to r.
+func (a *archive) verifyChain(ctx context.Context, copies []chainPart, r *Report) (err error) {
+	if len(copies) == 0 {
 		return nil
+	}
+	choice, err := a.chooseChain(ctx, copies)
+	if err != nil {
+		return err
+	}
+	newest := copies[len(copies)-1]
+	for _, o := range newest.Objects {
+		if !choice.newest.has(o.Name) || newest.Damage.has(o.Name) {
+			continue
+		}
+		_, err := a.readObject(ctx, o.object)
+		if err := r.count(err); err != nil {
+			return err
+		}
 	}
 	dir, err := os.MkdirTemp("", "shardy-chain-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	_, err = a.loadChain(ctx, p, chain.Config{Dir: dir, SnapshotBlocks: verifySnapshotBlocks, KeepSnapshots: 1, KeepBlocks: 1})
-	return err
+	cfg := chain.Config{Dir: dir, SnapshotBlocks: verifySnapshotBlocks, KeepSnapshots: 1, KeepBlocks: 1}
+	height, refusal := a.loadChain(ctx, choice.part, cfg)
+	if err := r.count(refusal); err != nil {
+		return err
+	}
+	r.Chain = newest.ID
+	r.ChainHeight = height
+	r.ChainDamage = choice.report(height, refusal)
+	return nil
 }
 
 // restoreChain writes the chain and the peer store to the data directory. It takes the ledger's latest blocks even
 // for an earlier backup: blocks cannot be undone, and a node that lacks some could pay or vote a second time.
+//
+// Damage only shortens the chain. A restored node is behind its peers in any case, and fetches the rest from them.
 func (r *restorer) restoreChain(ctx context.Context) error {
-	p := r.catalogue.chainFor(r.backup)
-	if p.ID == "" {
+	copies := r.catalogue.copiesFor(r.backup)
+	if len(copies) == 0 {
 		return nil
 	}
-	dir := storage.MeshDir(r.Copy.Dir)
-	height, err := r.archive.loadChain(ctx, p, chain.Config{Dir: filepath.Join(dir, "chain")})
-	switch {
-	case errors.Is(err, ErrDamaged) && r.SkipDamaged:
-		r.result.ChainDamage = err.Error()
-	case errors.Is(err, ErrDamaged):
-		return fmt.Errorf("%w. Put that file back, or add --skip-damaged to fetch the later blocks from the ledger's peers", err)
-	case err != nil:
+	choice, err := r.archive.chooseChain(ctx, copies)
+	if err != nil {
 		return fmt.Errorf("restore the ledger's chain: %w", err)
 	}
-	r.result.Chain = p.ID
+	dir := storage.MeshDir(r.Copy.Dir)
+	cfg := chain.Config{Dir: filepath.Join(dir, "chain")}
+	if len(copies) > 1 || choice.cause != "" { // An interrupted attempt may have loaded other objects.
+		if err := os.RemoveAll(cfg.Dir); err != nil {
+			return err
+		}
+	}
+	height, err := r.archive.loadChain(ctx, choice.part, cfg)
+	if err != nil && !errors.Is(err, ErrDamaged) {
+		return fmt.Errorf("restore the ledger's chain: %w", err)
+	}
+	if len(choice.part.Objects) > 0 {
+		r.result.Chain = choice.part.ID
+	}
 	r.result.ChainHeight = height
-	if len(p.Peers) == 0 {
+	r.result.ChainDamage = choice.report(height, err)
+	peers := copies[len(copies)-1].Peers
+	if len(peers) == 0 {
 		return nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	return durable.Replace(filepath.Join(dir, "book"), p.Peers)
+	return durable.Replace(filepath.Join(dir, "book"), peers)
 }

@@ -86,7 +86,10 @@ func (c catalogue) needed(history []*manifest) (all []object) {
 			}
 		}
 	}
-	return append(all, c.chain().Objects...)
+	for _, o := range c.chain().Objects {
+		all = append(all, o.object)
+	}
+	return all
 }
 
 // check finds the damaged objects among those that the run builds on, and adds them to r.damage.

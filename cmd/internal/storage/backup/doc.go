@@ -12,9 +12,12 @@
 //     followed by one that replaces it. A run also removes its own objects if it fails before it tries to commit them.
 //   - A manifest with events is committed only together with, or after, the content that they refer to.
 //
-// A run first checks the objects that it builds on, and either repairs them or fails. It holds the manifests, a listing
-// and a few objects in memory, the hashes of the content that the latest manifests have added, and
-// those of the content that is missing or was deleted since the previous backup.
+// A run first checks the objects that it builds on, and either repairs them or fails. Only damage to a ledger's chain never
+// fails a run or a restore. If the orchestrator cannot reproduce such an object, the run begins another copy of the chain,
+// or else records the damage. No copy is removed, and a restore takes the one whose intact part is highest.
+//
+// A run holds the manifests, a listing and a few objects in memory, the hashes of the content that the latest manifests
+// have added, and those of the content that is missing or was deleted since the previous backup.
 //
 // It remembers about 500,000 blobs from the latest 256 manifests, and stores an older blob again if a new event
 // refers to it. A repair of events or an index fails if this release compresses them differently than the one that
@@ -41,7 +44,8 @@
 //
 // A manifest has the name, size and SHA-256 of its objects, the index of its "first" event, the Merkle "tree" after
 // its last one, and the earlier packs that it "replaces". One with the field "complete" is the backup with the
-// number N. The others are steps of a run.
+// number N. The others are steps of a run. The field "chain" continues the newest copy with the same "genesis", unless it
+// has "start". Its objects also have their position in the chain, and its "damage" names those that are beyond repair.
 package backup
 
 import "errors"

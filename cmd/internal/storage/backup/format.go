@@ -45,8 +45,8 @@ type manifest struct {
 	Content []group    `json:"content,omitempty"`
 	// Journal has the changes to the run's state. That of a complete backup has only the missing content.
 	Journal object `json:"journal,omitzero"`
-	// Replaces names earlier packs with deleted content, whose other blobs are in Content, the packs of an
-	// interrupted run whose history was lost, and the objects of a damaged chain that was copied again.
+	// Replaces names earlier packs with deleted content, whose other blobs are in Content, and the packs of an
+	// interrupted run whose history was lost.
 	Replaces []string    `json:"replaces,omitempty"`
 	Erased   bool        `json:"erased,omitempty"` // content was deleted, so no stray object may remain
 	Chain    *chainPart  `json:"chain,omitempty"`  // earlier releases ignore it
@@ -91,7 +91,9 @@ func (m *manifest) objects() []object {
 		all = append(append(all, g.Index), g.Packs...)
 	}
 	if m.Chain != nil {
-		all = append(all, m.Chain.Objects...)
+		for _, o := range m.Chain.Objects {
+			all = append(all, o.object)
+		}
 	}
 	return slices.DeleteFunc(all, func(o object) bool { return o == object{} })
 }
@@ -147,6 +149,8 @@ func parseManifest(data []byte, number int64) (*manifest, error) {
 		return nil, errors.New("its range of events is invalid")
 	case slices.ContainsFunc(m.objects(), func(o object) bool { return !objectName.MatchString(o.Name) }):
 		return nil, errors.New("it lists an invalid name")
+	case m.Chain != nil && slices.ContainsFunc(m.Chain.Objects, func(o chainObject) bool { return o.Items < 0 }):
+		return nil, errors.New("it lists an invalid object of the chain")
 	}
 	return m, m.Tree.Validate()
 }
@@ -184,6 +188,14 @@ var (
 // appendItem appends an item to an uncompressed list.
 func appendItem(list, item []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(list, uint32(len(item))), item...)
+}
+
+// listOf returns an uncompressed list of the items.
+func listOf(items [][]byte) (list []byte) {
+	for _, item := range items {
+		list = appendItem(list, item)
+	}
+	return list
 }
 
 // parseItems splits an uncompressed list. The items alias it.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
@@ -34,7 +33,7 @@ type Summary struct {
 func summarise(m *manifest) Summary {
 	part := cmp.Or(m.Chain, new(chainPart))
 	return Summary{
-		Chain: part.ID, ChainHeight: part.Height,
+		Chain: part.ID, ChainHeight: part.restorable(),
 		Number: m.Number, Time: m.Time, Events: m.Tree.Size, Root: m.Tree.Root().String(),
 		NewEvents: m.Complete.NewEvents, Bytes: m.Complete.Bytes, Missing: m.Complete.Missing,
 	}
@@ -83,6 +82,9 @@ type Report struct {
 	KeysUnchanged bool     `json:"keys_unchanged"`
 	Damaged       int64    `json:"damaged"`
 	Damage        []string `json:"damage"` // describes the first of the damaged files
+	// ChainDamage is what a restore would report as Restored.ChainDamage. Damaged does not count the files that a
+	// run has already reported as beyond repair, so that they do not hide new damage.
+	ChainDamage string `json:"chain_damage"`
 }
 
 // count adds err to the report if it describes damage, and otherwise returns it.
@@ -91,7 +93,7 @@ func (r *Report) count(err error) error {
 		return err
 	}
 	if r.Damaged++; len(r.Damage) < maxListed {
-		r.Damage = append(r.Damage, strings.TrimPrefix(err.Error(), ErrDamaged.Error()+": "))
+		r.Damage = append(r.Damage, damageText(err))
 	}
 	return nil
 }
@@ -121,10 +123,8 @@ func Verify(ctx context.Context, at, passphrase string) (r Report, err error) {
 	if err := r.count(a.verifyEvents(ctx, c, latest, head, &r)); err != nil {
 		return r, err
 	}
-	newest := c.chainFor(latest) // A restore takes it even if an earlier release has made the latest backup.
-	r.Chain = newest.ID
-	r.ChainHeight = newest.Height
-	if err := r.count(a.verifyChain(ctx, newest)); err != nil {
+	// A restore takes the chain even if an earlier release has made the latest backup.
+	if err := a.verifyChain(ctx, c.copiesFor(latest), &r); err != nil {
 		return r, err
 	}
 	for m := range c.all {

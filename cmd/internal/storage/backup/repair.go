@@ -2,11 +2,14 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"slices"
+	"strings"
 )
 
-// repair writes the damaged lists of events and the damaged indexes again. It fails if an object cannot be
-// reproduced. Damaged packs are left to replacePacks, because some of their content may have been deleted since.
+// repair writes the damaged lists of events, indexes and objects of the chain again. It fails if one of the first two
+// cannot be reproduced. Damaged packs are left to replacePacks, because some of their content may have been deleted since.
 func (r *run) repair(ctx context.Context, c catalogue, history []*manifest) error {
 	var after []bookmark
 	for _, m := range history {
@@ -30,7 +33,7 @@ func (r *run) repair(ctx context.Context, c catalogue, history []*manifest) erro
 			}
 		}
 	}
-	return nil
+	return r.repairChain(ctx, false)
 }
 
 // repairEvents copies the events of a manifest from the orchestrator. They follow the given records.
@@ -72,6 +75,90 @@ func (r *run) repairIndex(ctx context.Context, c catalogue, g group) error {
 		list = appendItem(list, sums)
 	}
 	return r.rewrite(ctx, g.Index, list)
+}
+
+// chainRepairs is what a run reports about damage to the chain.
+type chainRepairs struct {
+	repaired int64  // the objects that were written again, or whose copy was replaced
+	text     string // describes the damage that remains, or is empty
+	isNew    bool   // no earlier run has reported that damage
+}
+
+// replaced notes that a new copy has all the blocks of a damaged one.
+func (c *chainRepairs) replaced(d chainDamage) {
+	*c = chainRepairs{repaired: c.repaired + int64(len(d.Files))}
+}
+
+// repairChain writes the damaged objects of r.chain again, and records in r.chain.Damage those that the orchestrator cannot
+// reproduce. They do not fail the run: the orchestrator may have left the ledger for good, and the events and their
+// content do not depend on the chain. Unless readAll is set, it relies on the check for the objects that no run has
+// found damaged.
+func (r *run) repairChain(ctx context.Context, readAll bool) error {
+	known := r.chain.Damage
+	d, err := r.chain.survey(func(o chainObject) error {
+		// No run has recorded the damage that follows an essential object, so all the rest is read once that has returned.
+		readAll = readAll || (known.has(o.Name) && o.essential())
+		err := r.damage[o.Name]
+		if err == nil && (readAll || known.has(o.Name)) {
+			_, err = r.archive.readObject(ctx, o.object)
+		}
+		if !errors.Is(err, ErrDamaged) {
+			return err
+		}
+		r.damage[o.Name] = err
+		return r.repairChainObject(ctx, o)
+	})
+	// Damage that stays must not make every later run look for packs to replace.
+	maps.DeleteFunc(r.damage, func(name string, _ error) bool { return strings.HasPrefix(name, chainDir) })
+	r.chain.Damage = d
+	if d.exists() {
+		r.chainRepairs.text = describeDamage(d.Cause, d.Height, r.chain.Height)
+		r.chainRepairs.isNew = slices.ContainsFunc(d.Files, func(name string) bool { return !known.has(name) })
+	}
+	return err
+}
+
+// repairChainObject copies an object from the orchestrator. It returns the damage if the orchestrator lacks the items,
+// or has other bytes for them, such as another certificate for the same block.
+func (r *run) repairChainObject(ctx context.Context, o chainObject) error {
+	if !r.hasLedger {
+		return r.damage[o.Name]
+	}
+	items, err := r.readChainObject(ctx, o)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil || len(items) < o.Items {
+		return r.damage[o.Name]
+	}
+	if err := r.rewrite(ctx, o.object, listOf(items[:o.Items])); err != nil {
+		return err
+	}
+	r.chainRepairs.repaired++
+	return nil
+}
+
+// readChainObject returns the orchestrator's items from the position of an object on.
+func (r *run) readChainObject(ctx context.Context, o chainObject) (items [][]byte, _ error) {
+	switch o.kind() {
+	case genesisKind:
+		encoded, err := r.readGenesis(ctx)
+		return [][]byte{encoded}, err
+	case changesKind:
+		return r.readChanges(ctx, o.Index)
+	case snapshotKind:
+		return r.readSnapshot(ctx, o.Height)
+	case chunkKind:
+		return r.readChunk(ctx, o.Height, o.Index)
+	}
+	for len(items) < o.Items {
+		page, err := r.readBlocks(ctx, o.Height+1-uint64(o.Items-len(items)))
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, page...)
+	}
+	return items, nil
 }
 
 // rewrite replaces a damaged object if the list yields exactly its original bytes, which another version of the

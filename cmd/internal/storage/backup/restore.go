@@ -28,8 +28,7 @@ type RestoreConfig struct {
 	Source     string // the destination of the backups
 	Number     int64  // selects a backup; 0 means the latest
 	Passphrase string
-	// SkipDamaged makes the restore continue without the content of damaged packs, and without the chain's
-	// blocks from a damaged one on.
+	// SkipDamaged makes the restore continue without the content of damaged packs.
 	SkipDamaged bool
 	// Checkpoints are signed checkpoints of the lost deployment, which show how many events it had.
 	Checkpoints [][]byte
@@ -50,8 +49,8 @@ type Restored struct {
 	SkippedPacks int64 `json:"skipped_packs"`
 	// ClusterFile is the file for serve --cluster, if the backup was made of a cluster.
 	ClusterFile string `json:"cluster_file"`
-	// Chain is the ID of the ledger's chain, or empty if the destination has none. ChainDamage describes the damage
-	// at which the chain was cut short.
+	// Chain is the ID of the ledger's chain, or empty if none was restored. ChainDamage describes the damage to the
+	// destination's chain and the blocks that it has cost, or is empty.
 	Chain       string `json:"chain"`
 	ChainHeight uint64 `json:"chain_height"`
 	ChainDamage string `json:"chain_damage"`

@@ -58,6 +58,10 @@ type Result struct {
 	KeysReplaced bool `json:"keys_replaced"`
 	// ChainError is the reason why the ledger's new blocks could not be copied, or empty.
 	ChainError string `json:"chain_error"`
+	// ChainDamage describes damage to the destination's chain that could not be repaired, or is empty.
+	// ChainNewlyDamaged is set if the previous backup has not reported it.
+	ChainDamage       string `json:"chain_damage"`
+	ChainNewlyDamaged bool   `json:"chain_newly_damaged"`
 }
 
 // errResponse is returned for a response that breaks the rules of the API.
@@ -68,15 +72,17 @@ type run struct {
 	Config
 	writer
 	absences
-	sealed     sealedKeys                           // the encrypted keys at the start of the run
-	previous   *manifest                            // the latest complete backup, or an empty manifest
-	chain      chainPart                            // the destination's chain
-	knownGone  map[[32]byte]projections.ContentKind // the content that it lacks
-	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
-	checkpoint checkpoint.Head                      // the orchestrator's latest, or zero
-	matched    bool                                 // the events have reproduced checkpoint
-	damage     map[string]error                     // describes the damaged objects that the run has found, by their names
-	checked    checkMark                            // the value of completion.Checked
+	sealed       sealedKeys                           // the encrypted keys at the start of the run
+	previous     *manifest                            // the latest complete backup, or an empty manifest
+	chain        chainPart                            // the destination's chain
+	knownGone    map[[32]byte]projections.ContentKind // the content that it lacks
+	recent       *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
+	checkpoint   checkpoint.Head                      // the orchestrator's latest, or zero
+	matched      bool                                 // the events have reproduced checkpoint
+	damage       map[string]error                     // describes the damaged objects that the run has found, by their names
+	checked      checkMark                            // the value of completion.Checked
+	hasLedger    bool                                 // Config.Chain can be used
+	chainRepairs chainRepairs
 	// behind is set when a blob turns out to be absent, because a later record may explain that.
 	behind bool
 }
@@ -102,7 +108,10 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	if err := a.claim(ctx, begun.Deployment, begun.Keys); err != nil {
 		return Result{}, err
 	}
-	r := &run{Config: cfg, sealed: sealed, writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)}}
+	r := &run{
+		Config: cfg, sealed: sealed, hasLedger: begun.Ledger,
+		writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)},
+	}
 	r.checkpoint, _ = checkpoint.Open(begun.Checkpoint, keys(begun.Keys).public()) // There may be none.
 	c, history, err := r.resume(ctx)
 	if err != nil {
@@ -167,11 +176,13 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 	if err != nil {
 		return res, err
 	}
-	res.ChainError, err = r.addChain(ctx, begun.Ledger)
+	res.ChainError, err = r.addChain(ctx)
 	if err != nil {
 		return res, err
 	}
-	res.Repaired = int64(len(r.damage))
+	res.Repaired = int64(len(r.damage)) + r.chainRepairs.repaired
+	res.ChainDamage = r.chainRepairs.text
+	res.ChainNewlyDamaged = r.chainRepairs.isNew
 	sealed, replaced, err := r.writeKeys(ctx, begun.Keys)
 	if err != nil {
 		return res, err

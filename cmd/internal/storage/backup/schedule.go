@@ -134,6 +134,10 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 		s.cfg.Logger.Warn("the destination's keys were damaged, so they were replaced; "+
 			"all its backups now need this passphrase", "destination", s.Name())
 	}
+	if res.ChainDamage != "" {
+		s.cfg.Logger.Error("the destination's copy of the ledger's chain is damaged, and could not be repaired",
+			"destination", s.Name(), "damage", res.ChainDamage)
+	}
 	if res.ChainError != "" {
 		text := "the backup lacks the ledger's new blocks: " + res.ChainError
 		s.lastError.Store(new(strings.ToValidUTF8(safetext.RedactText(text), "?")))

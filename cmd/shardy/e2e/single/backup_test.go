@@ -157,3 +157,38 @@ func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
 		t.Errorf("a worker had %q, and has %q after the restored log was settled", before, after)
 	}
 }
+
+// TestBackupsContinueWithADamagedChainAfterLeavingTheLedger checks the exit codes and warnings for damage that
+// nothing can repair.
+func TestBackupsContinueWithADamagedChainAfterLeavingTheLedger(t *testing.T) {
+	soaktest.SkipShort(t)
+	genesis, to := filepath.Join(t.TempDir(), "genesis"), filepath.Join(t.TempDir(), "backups")
+	s := newLedgerSite(t, genesis)
+	s.MustRun("genesis", "create", "--chain", "lab", "--validator", s.Dir, "--endow", s.Dir+"=100000,20000", "-o", genesis)
+	s.Start()
+	s.transfer()
+	s.MustRun("backup", to)
+	s.Stop()
+	blocks, err := filepath.Glob(filepath.Join(to, "chain", "*", "*.blocks"))
+	s.Must(err)
+	s.Must(os.Remove(blocks[0]))
+	wantReport := func(code int, args ...string) {
+		t.Helper()
+		r := s.Shardy(args...)
+		if r.Code != code || !strings.Contains(r.Out+r.ErrOut, filepath.Base(blocks[0])) {
+			t.Errorf("%q returns %+v, want code %d and the name of the missing file", args, r, code)
+		}
+	}
+	wantReport(1, "backup", "verify", to)
+
+	s.Flags = nil
+	s.Start()
+	wantReport(1, "backup", to)
+	wantReport(0, "backup", to)
+	wantReport(0, "backup", "verify", to)
+	s.Stop()
+	s.Must(os.RemoveAll(s.Dir))
+	wantReport(0, "restore", to, "--data-dir", s.Dir)
+	s.Start()
+	s.MustRun("backup", "list")
+}

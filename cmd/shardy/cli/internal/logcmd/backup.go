@@ -124,6 +124,10 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 		a.LogLine("warning: repaired " + phrase.Count(res.Repaired, "missing or damaged file") +
 			"; make sure that nothing expires or changes the destination's files")
 	}
+	if res.ChainDamage != "" {
+		a.LogLine("warning: the destination's copy of the ledger's chain is damaged, and could not be repaired: " +
+			res.ChainDamage + ". Put that file back, or make a backup while the orchestrator has the chain")
+	}
 	if res.KeysReplaced {
 		a.LogLine("warning: the destination's keys had another passphrase or were damaged, and were replaced. All its " +
 			"backups now need this passphrase")
@@ -137,6 +141,9 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 	}
 	if err == nil && res.ChainError != "" {
 		return core.Exitf(core.ExitFailed, "the backup can be restored, but lacks the ledger's new blocks: %s", res.ChainError)
+	}
+	if err == nil && res.ChainNewlyDamaged && res.NewlyMissing == 0 {
+		return core.Exitf(core.ExitFailed, "the backup can be restored, but lacks a part of the ledger's chain")
 	}
 	if err != nil || res.Missing == 0 {
 		return err
@@ -254,13 +261,17 @@ func printVerified(a *core.App, r backup.Report) error {
 		verdict = "incomplete: only the events and the content are verified; give --passphrase-file"
 		keys = "not checked"
 	}
+	if r.ChainDamage != "" && verdict == "intact" {
+		verdict = "intact, except for the ledger's chain"
+	}
 	if r.Damaged > 0 {
 		verdict = "DAMAGED"
 	}
 	err := a.PrintFields("verdict", verdict, "backup", fmt.Sprintf("%d, of %s", r.Number, core.FormatTime(r.Time.UnixMicro())), "deployment", r.Deployment,
 		"events", fmt.Sprintf("%d, signed up to %d", r.Events, r.Signed),
 		"content", phrase.Count(r.Blobs, "blob")+", "+core.FormatBytes(uint64(r.BlobBytes)),
-		"ledger", chainText(r.Chain, r.ChainHeight), "missing", missingText(r.Missing), "keys", keys)
+		"ledger", chainText(r.Chain, r.ChainHeight), "ledger damage", r.ChainDamage,
+		"missing", missingText(r.Missing), "keys", keys)
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func RestoreCommand(a *core.App) *cobra.Command {
 	c.Flags().StringArrayVar(&f.checkpoints, "checkpoint", nil, "saved checkpoint, or the old data directory or blob store, which shows how many events were lost (may be repeated)")
 	c.Flags().StringVar(&f.reason, "reason", "", "reason to record in the event log")
 	c.Flags().Int64Var(&f.number, "backup", 0, "number of the backup to restore, as shardy backup list shows it (default: the latest)")
-	c.Flags().BoolVar(&f.skipDamaged, "skip-damaged", false, "continue without the content of damaged packs, and without damaged blocks of the ledger")
+	c.Flags().BoolVar(&f.skipDamaged, "skip-damaged", false, "continue without the content of damaged packs")
 	return c
 }
 
@@ -107,6 +107,11 @@ func restore(ctx context.Context, a *core.App, source string, f restoreFlags) (r
 }
 
 func printRestored(a *core.App, res backup.Restored) error {
+	if res.ChainDamage != "" {
+		a.LogLine("warning: the backup's copy of the ledger's chain is damaged: " + res.ChainDamage +
+			". The orchestrator fetches missing blocks from its peers. If none has them, " +
+			"put that file back and restore into a new target")
+	}
 	if a.JSON {
 		return a.PrintJSON(res)
 	}
@@ -116,6 +121,8 @@ func printRestored(a *core.App, res backup.Restored) error {
 	}
 	if res.Chain != "" {
 		next += "; for the ledger, add --mesh, and name its other orchestrators with --mesh-bootstrap"
+	} else if res.ChainDamage != "" {
+		next += "; for the ledger, add --mesh and --mesh-genesis, and name its other orchestrators with --mesh-bootstrap"
 	}
 	if os.Geteuid() == 0 {
 		next += "; if the orchestrator's user does not own the data directory, run chown -R first"
@@ -124,6 +131,6 @@ func printRestored(a *core.App, res backup.Restored) error {
 		skipped = phrase.Count(res.SkippedPacks, "damaged pack") + "; `shardy audit replay` names the content that is missing"
 	}
 	return a.PrintFields("deployment", res.Deployment, "backup", res.Number, "restored", res.Restore.String(), "origin", res.Origin,
-		"ledger", chainText(res.Chain, res.ChainHeight), "later blocks", res.ChainDamage,
+		"ledger", chainText(res.Chain, res.ChainHeight), "ledger damage", res.ChainDamage,
 		"missing", missingText(res.Missing), "skipped", skipped, "next", next)
 }
