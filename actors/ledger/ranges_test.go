@@ -20,18 +20,26 @@ func payee(worker int, amount, results uint64) *ledgerv1.Payee {
 func (w *world) part(sender int, last bool, payees ...*ledgerv1.Payee) *ledgerv1.RangeSettlement {
 	c := w.State.Cursor(pub(sender))
 	slices.SortFunc(payees, func(a, b *ledgerv1.Payee) int { return bytes.Compare(a.Worker, b.Worker) })
-	r := &ledgerv1.RangeSettlement{
-		Sequence: c.GetSequence() + 1, PreviousHeight: c.GetHeight(), Start: c.GetPaid().GetMark(), AfterWorker: c.GetLastWorker(),
-		Root: module[:], Pages: 1, Payees: payees, Last: last,
+	return &ledgerv1.RangeSettlement{
+		Sequence: c.GetSequence() + 1, PreviousHeight: c.GetHeight(), PreviousTimeUs: c.GetTimeUs(), TimeUs: c.GetTimeUs() + 10,
+		Root: module[:], Pages: 1, Payees: payees, Last: last, Results: paidResults(1, c.GetSequence()),
 	}
-	if c.GetPartial() == nil {
-		r.End = &ledgerv1.RangeEnd{Mark: &ledgerv1.LogMark{Verdict: input[:MarkBytes], TimeUs: int64(r.Sequence) * 10}}
-	}
-	return r
+}
+
+// paidResults names one result.
+func paidResults(branch, index uint64) []*ledgerv1.Resolution {
+	bucket := &ledgerv1.ResultBucket{Index: index / BucketResults, Paid: AppendRun(nil, uint32(index%BucketResults), 1)}
+	return []*ledgerv1.Resolution{{Branch: branch, End: &ledgerv1.BranchEnd{Results: index + 1}, Buckets: []*ledgerv1.ResultBucket{bucket}}}
 }
 
 func settleRange(r *ledgerv1.RangeSettlement) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_RangeSettlement{RangeSettlement: r}}
+}
+
+func listedEscrow(job string, amount uint64) *ledgerv1.Action {
+	a := escrow(job, amount)
+	a.GetJobEscrow().Listed = true
+	return a
 }
 
 func acknowledge(worker int, job string) *ledgerv1.Action {
@@ -68,15 +76,13 @@ func TestRangeMustContinueCursor(t *testing.T) {
 	first := w.part(val0, true, payee(worker0, 10, 1))
 	w.must(val0, settleRange(first))
 	for name, change := range map[string]func(*ledgerv1.RangeSettlement){
-		"repeated":          func(r *ledgerv1.RangeSettlement) { proto.Reset(r); proto.Merge(r, first) },
-		"skipped sequence":  func(r *ledgerv1.RangeSettlement) { r.Sequence++ },
-		"wrong link":        func(r *ledgerv1.RangeSettlement) { r.PreviousHeight++ },
-		"overlapping start": func(r *ledgerv1.RangeSettlement) { r.Start = nil },
-		"same end":          func(r *ledgerv1.RangeSettlement) { r.End = first.End },
-
-		"continuation":  func(r *ledgerv1.RangeSettlement) { r.End = nil },
-		"too expensive": func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 8_000_000 },
-		"overflowing":   func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 1<<64 - 1 },
+		"repeated":         func(r *ledgerv1.RangeSettlement) { proto.Reset(r); proto.Merge(r, first) },
+		"skipped sequence": func(r *ledgerv1.RangeSettlement) { r.Sequence++ },
+		"wrong link":       func(r *ledgerv1.RangeSettlement) { r.PreviousHeight++ },
+		"wrong time":       func(r *ledgerv1.RangeSettlement) { r.PreviousTimeUs++ },
+		"same result":      func(r *ledgerv1.RangeSettlement) { r.Results = first.Results },
+		"too expensive":    func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 8_000_000 },
+		"overflowing":      func(r *ledgerv1.RangeSettlement) { r.Payees[0].Amount = 1<<64 - 1 },
 	} {
 		r := w.part(val0, true, payee(worker0, 10, 1))
 		change(r)
@@ -86,13 +92,24 @@ func TestRangeMustContinueCursor(t *testing.T) {
 	}
 	expect(t, "the paid results", w.account(worker0).Settled, 1)
 
-	// A sender that has missed its range cannot pay a single job either.
+	// The payment of a single job must name its results, and neither kind of payment repeats the other.
 	pay := settle(5, decision("j", []int{worker0, worker1}))
-	if code := w.do(val0, escrow("j", 100), pay); code != wrongVersion {
-		t.Errorf("a payment with an old sequence number: %v", code)
+	if code := w.do(val0, escrow("j", 100)); code != wrongVersion {
+		t.Errorf("an escrow that is not listed: %v", code)
 	}
-	pay.GetTaskVerified().Sequence = 1
-	w.must(val0, escrow("j", 100), pay)
+	if code := w.do(val0, listedEscrow("j", 100), pay); code != wrongVersion {
+		t.Errorf("a payment without results: %v", code)
+	}
+	pay.GetTaskVerified().Results = first.Results
+	if code := w.do(val0, listedEscrow("j", 100), pay); code != ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED {
+		t.Errorf("a payment of the range's result: %v", code)
+	}
+	next := w.part(val0, true, payee(worker0, 10, 1))
+	pay.GetTaskVerified().Results = next.Results
+	w.must(val0, listedEscrow("j", 100), pay)
+	if code := w.do(val0, settleRange(next)); code != ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED || !w.State.Settled(pub(val0), "j").Resolved {
+		t.Errorf("a range with the job's result: %v", code)
+	}
 }
 
 func TestBlockHasOnePartFromEachSender(t *testing.T) {
@@ -100,8 +117,8 @@ func TestBlockHasOnePartFromEachSender(t *testing.T) {
 	first, second := w.part(val0, true), w.part(val0, true)
 	second.Sequence++
 	second.PreviousHeight = w.State.Height() + 1
-	second.Start = first.End.Mark
-	second.End.Mark.TimeUs++
+	second.PreviousTimeUs = first.TimeUs
+	second.Results = nil
 	if code := w.do(val0, settleRange(first), settleRange(second)); code != wrongVersion {
 		t.Errorf("two parts in one block: %v", code)
 	}
@@ -110,47 +127,97 @@ func TestBlockHasOnePartFromEachSender(t *testing.T) {
 	w.must(val0, settleRange(second))
 }
 
-// Whatever parts a sender submits, and however often, no range pays a worker twice.
-func TestPartsPayEachWorkerOnce(t *testing.T) {
+// Whatever parts a sender submits, the ledger pays no result twice, and its set has exactly the accepted ones.
+func TestPartsPayEachResultOnce(t *testing.T) {
+	type name struct{ branch, index uint64 }
 	rapid.Check(t, func(t *rapid.T) {
 		w := newLatestWorld(t, shortParams())
-		var sent []*ledgerv1.RangeSettlement
-		ranges := uint64(0)
+		model := map[name]bool{}
+		bound := rapid.SampledFrom([]uint32{0, 1, 7, 8, 1000, BucketResults - 1, BucketResults})
 		for range rapid.IntRange(1, 12).Draw(t, "parts") {
-			var payees []*ledgerv1.Payee
-			for _, n := range rapid.SliceOfNDistinct(rapid.IntRange(worker0, worker3), 1, 4, rapid.ID).Draw(t, "workers") {
-				payees = append(payees, payee(n, 10, 1))
+			branch, bucket := rapid.Uint64Range(0, 1).Draw(t, "branch"), rapid.Uint64Range(0, 1).Draw(t, "bucket")*BucketResults
+			first, end := bound.Draw(t, "first"), bound.Draw(t, "end")
+			if first >= end {
+				continue
 			}
-			r := w.part(val0, rapid.Bool().Draw(t, "last"), payees...)
-			if rapid.Bool().Draw(t, "from the first worker") {
-				r.AfterWorker = nil
+			r := w.part(val0, true, payee(worker0, 10, 1))
+			r.Results = paidResults(branch, bucket*BucketResults)
+			b, void := r.Results[0].Buckets[0], rapid.Bool().Draw(t, "void")
+			b.Paid = AppendRun(nil, first, end-first)
+			if void {
+				b.Paid, b.Void = nil, b.Paid
 			}
-			sent = append(sent, r)
-			r = rapid.SampledFrom([]*ledgerv1.RangeSettlement{r, r, rapid.SampledFrom(sent).Draw(t, "earlier")}).Draw(t, "part")
-			c, err := Check(chain, w.signed(val0, w.State.Height()+1, settleRange(r)))
-			if err == nil && w.block(c)[0].Code == ok && r.End != nil {
-				ranges++
+			twice := false
+			for i := first; i < end; i++ {
+				twice = twice || !void && model[name{branch, bucket*BucketResults + uint64(i)}]
 			}
-			for n := worker0; n <= worker3; n++ {
-				if paid := w.account(n).Settled; paid > ranges {
-					t.Fatalf("worker %d was paid %d times in %d ranges", n, paid, ranges)
+			if code := w.do(val0, settleRange(r)); (code != ok) != twice {
+				t.Fatalf("results %d to %d: %v", first, end, code)
+			}
+			set := w.State.Resolved(pub(val0))
+			for i := range uint32(BucketResults) {
+				n := name{branch, bucket*BucketResults + uint64(i)}
+				model[n] = model[n] || !twice && first <= i && i < end
+				if set.Has(n.branch, n.index) != model[n] {
+					t.Fatalf("result %v: want resolved = %t", n, model[n])
 				}
 			}
 		}
 	})
 }
 
+func TestResolvedResultsTakeNoSpace(t *testing.T) {
+	w := newLatestWorld(t, shortParams())
+	const buckets, open = 3*BucketResults + 1, 12345
+	for first := uint64(0); first < buckets; first += BucketResults {
+		r := w.part(val0, true)
+		r.Results[0].Buckets = nil
+		for index := first; index < min(first+BucketResults, buckets); index++ {
+			b := &ledgerv1.ResultBucket{Index: index, Void: AppendRun(nil, 0, BucketResults)}
+			if index == open/BucketResults {
+				b.Void = AppendRun(AppendRun(nil, 0, open%BucketResults), 1, BucketResults-open%BucketResults-1)
+			}
+			r.Results[0].Buckets = append(r.Results[0].Buckets, b)
+		}
+		w.must(val0, settleRange(r))
+	}
+	bitmaps := func() (n uint64) {
+		for _, v := range w.State.trie.All(Hash{}) {
+			if len(decode(v, new(ledgerv1.ResultBitmap)).Bits) > 0 {
+				n++
+			}
+		}
+		return n
+	}
+	expect(t, "the bitmaps with an open result", bitmaps(), 4)
+	set := w.State.Resolved(pub(val0))
+	if set.Has(1, open) || !set.Has(1, open+1) || !set.Has(1, buckets*BucketResults-1) || set.Has(1, buckets*BucketResults) {
+		t.Error("the set has the wrong results")
+	}
+	r := w.part(val0, true, payee(worker0, 10, 1))
+	r.Results = paidResults(1, open)
+	w.must(val0, settleRange(r))
+	expect(t, "the bitmaps without an open result", bitmaps(), 2)
+	again := w.part(val0, true, payee(worker0, 10, 1))
+	again.Results = r.Results
+	if w.do(val0, settleRange(again)) == ok {
+		t.Error("a result in a deleted bitmap was paid again")
+	}
+}
+
 func TestMalformedRangesAreRejected(t *testing.T) {
 	w := newLatestWorld(t, shortParams())
 	for name, change := range map[string]func(*ledgerv1.RangeSettlement){
 		"no root":          func(r *ledgerv1.RangeSettlement) { r.Root = nil },
-		"no mark":          func(r *ledgerv1.RangeSettlement) { r.End.Mark = nil },
-		"long list":        func(r *ledgerv1.RangeSettlement) { r.End.OpenResults = make([]byte, MaxFingerprintsBytes+4) },
+		"no end":           func(r *ledgerv1.RangeSettlement) { r.Results[0].End = nil },
+		"long run":         func(r *ledgerv1.RangeSettlement) { r.Results[0].Buckets[0].Void = AppendRun(nil, 1, BucketResults) },
+		"cut run":          func(r *ledgerv1.RangeSettlement) { r.Results[0].Buckets[0].Paid = []uint32{1} },
+		"high bucket":      func(r *ledgerv1.RangeSettlement) { r.Results[0].Buckets[0].Index = maxBuckets },
 		"worker twice":     func(r *ledgerv1.RangeSettlement) { r.Payees[1] = r.Payees[0] },
 		"short key":        func(r *ledgerv1.RangeSettlement) { r.Payees[0].Worker = []byte{0} },
 		"free results":     func(r *ledgerv1.RangeSettlement) { r.Payees[0].Results = 11 },
 		"no result":        func(r *ledgerv1.RangeSettlement) { r.Payees[0].Results = 0 },
-		"empty first part": func(r *ledgerv1.RangeSettlement) { r.Payees = nil },
+		"empty first part": func(r *ledgerv1.RangeSettlement) { r.Payees, r.Results = nil, nil },
 	} {
 		r := w.part(val0, false, payee(worker0, 10, 1), payee(worker1, 10, 1))
 		change(r)
@@ -162,10 +229,9 @@ func TestMalformedRangesAreRejected(t *testing.T) {
 
 func TestRangesNeedTheSwitch(t *testing.T) {
 	w := newWorld(t, shortParams())
-	listed, sequenced := escrow("j", 1), settle(5, decision("j", []int{worker0, worker1}))
-	listed.GetJobEscrow().Listed = true
-	sequenced.GetTaskVerified().Sequence = 1
-	actions := []*ledgerv1.Action{settleRange(w.part(val0, true, payee(worker0, 10, 1))), acknowledge(worker0, "j"), listed, sequenced}
+	listed, numbered := listedEscrow("j", 1), settle(5, decision("j", []int{worker0, worker1}))
+	numbered.GetTaskVerified().Results = paidResults(2, 0)
+	actions := []*ledgerv1.Action{settleRange(w.part(val0, true, payee(worker0, 10, 1))), acknowledge(worker0, "j"), listed, numbered}
 	for _, a := range actions {
 		if err := w.State.Admits(w.tx(val0, a)); !errors.Is(err, ErrRules) {
 			t.Errorf("%v: %v", a, err)
@@ -196,45 +262,10 @@ func TestAcknowledgementIsBoundedAndPaysNothing(t *testing.T) {
 
 	// The job can still be paid, and the next acknowledgement leaves the record of that.
 	pay := settle(5, decision("c", []int{worker0, worker1}))
-	pay.GetTaskVerified().Sequence = 2
-	w.must(val0, escrow("c", 100), pay)
+	pay.GetTaskVerified().Results = paidResults(2, 0)
+	w.must(val0, listedEscrow("c", 100), pay)
 	w.must(val0, settleRange(w.part(val0, true, payee(worker0, 10, 1))), acknowledge(worker0, "b"))
 	if w.State.Settled(pub(val0), "c") == nil || w.State.Settled(pub(val0), "b") != nil {
 		t.Error("an acknowledgement was taken for a settlement")
-	}
-}
-
-func TestCursorKeepsLastEndOfEachBranch(t *testing.T) {
-	w := newLatestWorld(t, shortParams())
-	settleIn := func(branch int64, listBytes int) (abandoned []int64) {
-		r := w.part(val0, true, payee(worker0, 10, 1))
-		r.End.RestoredUs = branch
-		r.End.OpenResults = make([]byte, listBytes)
-		w.must(val0, settleRange(r))
-		for _, end := range w.State.Cursor(pub(val0)).Abandoned {
-			abandoned = append(abandoned, end.RestoredUs)
-		}
-		return abandoned
-	}
-	for _, step := range []struct {
-		branch    int64
-		listBytes int
-		abandoned []int64
-		forgotten bool
-	}{
-		{branch: 0},
-		{branch: 0},
-		{branch: 7, abandoned: []int64{0}},
-		{branch: 0, listBytes: MaxFingerprintsBytes, abandoned: []int64{7}},
-		{branch: 8, listBytes: MaxFingerprintsBytes, abandoned: []int64{7, 0}},
-		{branch: 9, listBytes: MaxFingerprintsBytes, abandoned: []int64{7, 0, 8}},
-		{branch: 5, abandoned: []int64{8, 9}, forgotten: true},
-	} {
-		if got := settleIn(step.branch, step.listBytes); !slices.Equal(got, step.abandoned) {
-			t.Fatalf("in branch %d, the cursor keeps the ends of %v, want %v", step.branch, got, step.abandoned)
-		}
-		if got := w.State.Cursor(pub(val0)).Forgotten; got != step.forgotten {
-			t.Fatalf("in branch %d, forgotten is %t", step.branch, got)
-		}
 	}
 }

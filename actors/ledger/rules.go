@@ -47,7 +47,7 @@ var laterFields = map[protoreflect.FullName]bool{
 	"shardy.ledger.v1.Equivocation.round_votes": true,
 	"shardy.ledger.v1.JobEscrow.listed":         true,
 	"shardy.ledger.v1.LogAnchor.predecessor":    true,
-	"shardy.ledger.v1.Settlement.sequence":      true,
+	"shardy.ledger.v1.Settlement.results":       true,
 }
 
 // hasLaterField reports whether a valid encoding of a message mentions one of laterFields. The decoded

@@ -18,6 +18,8 @@ func (d *draft) escrow(sender []byte, e *ledgerv1.JobEscrow) *refusal {
 	switch {
 	case d.settled(sender, e.Job) != nil:
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED, "job %s", e.Job)
+	case !e.Listed && d.hasCursor(sender):
+		return refuse(wrongVersion, "a sender that pays for ranges must list its escrows")
 	case d.get(trieKey) != nil:
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ESCROW_EXISTS, "job %s", e.Job)
 	case a.Balance < e.Amount:
@@ -106,8 +108,11 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	if d.settled(sender, job) != nil {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED, "job %s", job)
 	}
-	if sequence := d.sequence(sender); t.Sequence != sequence {
-		return refuse(wrongVersion, "the sender knows %d of its %d range settlements", t.Sequence, sequence)
+	if len(t.Results) == 0 && d.hasCursor(sender) {
+		return refuse(wrongVersion, "a sender that pays for ranges must name the results of a job")
+	}
+	if r := d.resolve(sender, t.Results); r != nil {
+		return r
 	}
 	v := d.get(seal.EscrowKey(sender, job))
 	if v == nil {
@@ -131,7 +136,7 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	credit(d.account(sender), e.Amount-total)
 	d.set(seal.EscrowKey(sender, job), nil)
 	settled := seal.SettledKey(sender, job)
-	d.set(settled, encode(&ledgerv1.Settled{Checksum: t.Decision.Checksum, Height: d.height}))
+	d.set(settled, encode(&ledgerv1.Settled{Checksum: t.Decision.Checksum, Height: d.height, Resolved: len(t.Results) > 0}))
 	d.schedule(heightAfter(d.height, d.params.EvidenceBlocks+1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: settled[:]}})
 	return nil
 }

@@ -55,7 +55,7 @@ func (s *Settler) dropNeedlessEscrows(needed uint64, inFlight map[string]bool) {
 		needed = min(needed+amount, ledger.MaxSupply)
 	}
 	for _, p := range slices.Concat(s.state.Ranges.GetClosed().GetPayees(), s.state.Ranges.GetOpen().GetPayees()) {
-		needed = min(needed+s.escrowAmount(p.Amount, 1), ledger.MaxSupply)
+		needed = min(needed+s.escrowAmount(p.Payee.Amount, 1), ledger.MaxSupply)
 	}
 	dropped := map[string]bool{}
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {

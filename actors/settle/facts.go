@@ -30,7 +30,8 @@ const noVerdict = eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM
 // Hear applies a fact that the event log holds at position at in the given stream, and queues the
 // ledger operations that follow from it. It ignores positions that it has already processed.
 func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
-	if !s.advance(at, stream, fact) {
+	number, ok := s.advance(at, stream, fact)
+	if !ok {
 		return
 	}
 	if f, ok := fact.(*eventv1.DeploymentRestored); ok {
@@ -47,44 +48,45 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	}
 	if id, ok := strings.CutPrefix(stream, actors.AssignmentType+"-"); ok {
 		if job, slot, err := actors.ParseSlotID(id); err == nil && s.jobs[job] != nil {
-			s.applySlotFact(s.jobs[job], slot, fact)
+			s.applySlotFact(s.jobs[job], slot, fact, number)
+			return
 		}
 	}
+	s.void(number)
 }
 
 // Pass advances the Settler's position over a fact that must cause no operation.
 func (s *Settler) Pass(at events.Position, stream string, fact events.Fact) {
-	s.advance(at, stream, fact)
+	number, _ := s.advance(at, stream, fact)
+	s.void(number)
 }
 
-// advance moves the position to a fact, and returns false if it has been there before.
-func (s *Settler) advance(at events.Position, stream string, fact events.Fact) bool {
+// maxSkewUs limits the time by which a verdict is later than one that follows it in the log. A greater
+// difference means that the clock was set back.
+const maxSkewUs = 60_000_000
+
+// advance moves the position to a fact, and returns false if it has been there before. If the fact is a
+// result, advance also returns its number, and otherwise 0.
+func (s *Settler) advance(at events.Position, stream string, fact events.Fact) (number uint64, ok bool) {
 	if uint64(at) <= s.state.Position {
-		return false
+		return 0, false
 	}
-	s.advanceReplay(uint64(at) - 1)
 	s.state.Position = uint64(at)
-	if s.KnowsProgress() {
-		noteProgress(s.state.Progress, stream, fact)
+	if f, ok := fact.(*eventv1.TaskVerified); ok && (s.state.VerdictUs < f.AtUs || s.state.VerdictUs-f.AtUs > maxSkewUs) {
+		s.state.VerdictUs = f.AtUs
 	}
-	return true
+	if s.PaysRanges() {
+		number = s.numbering().hear(s.config.Resolved, stream, fact)
+	}
+	return number, true
 }
 
 // Skip advances the Settler's log position to the given one without applying any fact, for example
 // to pass over records of other types than [Types].
-func (s *Settler) Skip(to events.Position) {
-	s.state.Position = max(s.state.Position, uint64(to))
-	s.advanceReplay(s.state.Position)
-}
+func (s *Settler) Skip(to events.Position) { s.state.Position = max(s.state.Position, uint64(to)) }
 
 // Relocate sets the position to that of the last applied fact in a copy of the log.
-func (s *Settler) Relocate(to events.Position) {
-	s.state.Position = uint64(to)
-	if s.state.Ranges.GetReplay() != nil {
-		s.state.Ranges = nil // The cursor's position is no longer known, so Observe rejects this state.
-		clear(s.payees)
-	}
-}
+func (s *Settler) Relocate(to events.Position) { s.state.Position = uint64(to) }
 
 func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
@@ -103,14 +105,15 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 		delete(s.jobs, id)
 		s.onVerdict(j, f)
 	case *eventv1.JobDeadLettered:
-		s.noteDropped(j)
+		s.dropResults(j)
 		j.Dead = true
 		s.requestRefund(j, f.Reason)
 	case *eventv1.JobRequeued:
+		s.dropResults(j)
 		j.Round, j.FirstSlot, j.Slots = f.Round, f.FirstSlot, nil
 		j.Dead = false
 	case *eventv1.JobDiscarded, *eventv1.JobCancelled:
-		s.noteDropped(j)
+		s.dropResults(j)
 		delete(s.jobs, id)
 		s.requestRefund(j, noVerdict)
 	}
@@ -137,9 +140,9 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 		j.Pipeline = spec.Pipeline
 		return
 	}
-	// A job that the cursor has passed may have been paid in a range, so it gets no new escrow.
+	// A job that another state has read before is probably paid, so it gets no new escrow.
 	exists := s.escrowed(id)
-	if !exists && (!s.config.Ahead || s.state.Ranges.GetReplay() != nil) {
+	if !exists && (!s.config.Ahead || s.rereads()) {
 		return
 	}
 	j.Escrowed = true
@@ -173,22 +176,28 @@ func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterRe
 
 // applySlotFact records a slot's worker and token when it is dispatched, and its result and
 // attestation (the worker's signature) when they are returned. The ledger needs all of them to
-// verify that signature.
-func (s *Settler) applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
+// verify that signature. The number is that of a result.
+func (s *Settler) applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact, number uint64) {
+	slot := findSlot(j, n)
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
 		if len(f.Worker) == ed25519.PublicKeySize {
+			s.drop(j, slot)
 			putSlot(j, &ledgerv1.PendingSlot{Attempt: f.Attempt, Result: &ledgerv1.Result{Worker: f.Worker, Slot: n, Token: f.Token}})
 		}
 	case *eventv1.ResultReturned:
-		slot := findSlot(j, n)
 		if slot == nil || slot.Attempt != f.Attempt || len(f.GetOutput().GetSha256()) != sha256.Size {
+			s.void(number)
 			return
 		}
+		s.void(slot.Arrival.GetNumber())
 		r := slot.Result
 		r.Status, r.Fuel, r.Output, r.Attestation = f.Status, f.Fuel, f.Output.Sha256, f.Attestation
-		s.state.Results++
-		slot.Arrival = s.state.Results
+		slot.Arrival = &ledgerv1.Arrival{Slot: n, Number: number, AfterUs: s.state.VerdictUs}
+		if j.Dead || len(r.Attestation) == 0 {
+			s.void(number)
+			slot.Arrival.Number = 0
+		}
 	}
 }
 

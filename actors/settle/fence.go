@@ -6,50 +6,48 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Around the switch of the rules, a state that was lost may have sent the payment of a single job, which
-// this state puts into a range. The ledger would execute both. It refuses the single payment once the
-// cursor has moved, so this state first sends an empty range, the fence. After that, the ledger shows
-// for good which jobs were settled alone, and they leave the open range.
+// A payment under version 1 of the rules names no result numbers, so the ledger's set does not exclude a second
+// one. Two steps end that period:
+//
+//	the fence      The ledger refuses payments without numbers once the sender has a cursor. A state that may
+//	               not know all of them pays no range before that, and sends an empty one first.
+//	completion     The state has voided the results of all those payments, and says so in a range. From then
+//	               on, the set alone shows what is paid, however old it is.
 
-// maxFencedVerdicts limits the open range while it waits for the fence, because it cannot use pages.
-const maxFencedVerdicts = 128 * pageVerdicts
-
-// Fence tells the Settler that another state may have read further in the log, and sent payments.
+// Fence tells the Settler that another state may have read the log, and sent payments.
 func (s *Settler) Fence() {
 	s.state.Fence = true
-	s.closeFence()
+	s.state.Behind = true
 }
 
-// fenced reports whether the open range must wait for the first part of a range to be executed.
+// Behind reports whether CaughtUp has yet to follow a call of Fence.
+func (s *Settler) Behind() bool { return s.state.Behind }
+
+// CaughtUp tells the Settler that it has read every fact that the log had when Fence was called.
+func (s *Settler) CaughtUp() {
+	s.state.Behind = false
+	s.markUnnumbered()
+}
+
+// markUnnumbered notes that a transaction without result numbers may make any of the pending payments.
+func (s *Settler) markUnnumbered() {
+	for d := range s.pending() {
+		d.Unnumbered = len(d.Arrivals) > 0
+	}
+}
+
+// fenced reports whether payments in ranges must wait for the sender's first part.
 func (s *Settler) fenced() bool {
 	return s.state.Fence && s.PaysRanges() && s.state.Ranges.Cursor == nil
 }
 
-func (s *Settler) fenceFull() bool {
-	return s.fenced() && len(s.state.Ranges.Open.Verdicts) >= maxFencedVerdicts
-}
-
-// closeFence makes an empty range, which ends at the start of the log, if the open range waits for one.
-func (s *Settler) closeFence() {
-	if r := s.state.Ranges; s.fenced() && r.Closed == nil && r.Open.Jobs > 0 {
-		r.Closed = &ledgerv1.PendingRange{End: &ledgerv1.RangeEnd{Mark: markOf(nil)}}
+// completes reports whether the ledger's set will be complete after the open range.
+func (s *Settler) completes() bool {
+	if s.state.Behind || s.fenced() || slices.ContainsFunc(s.state.Pipelines, paymentsDue) {
+		return false
 	}
+	return s.findPending((*ledgerv1.Deed).GetUnnumbered) == nil
 }
 
-// removeSettled removes the jobs from the open range that the ledger has settled alone since they were added.
-func (s *Settler) removeSettled() {
-	open := s.state.Ranges.Open
-	open.Verdicts = slices.DeleteFunc(open.Verdicts, func(v *ledgerv1.Verdict) bool {
-		if v.PartlyPaid || !s.settled(v.Job) {
-			return false
-		}
-		if s.settlementAcrossRestore(v.Job, v.RestoredUs) != nil { // It may be for other results.
-			s.state.Uncertain++
-			return false
-		}
-		s.deduct(v)
-		open.Jobs--
-		s.state.Paid++
-		return true
-	})
-}
+// Complete reports whether the ledger's set of resolved results shows every payment, however old it is.
+func (s *Settler) Complete() bool { return s.state.Ranges.GetCursor().GetComplete() }

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -38,9 +37,10 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 	case *eventv1.PipelineResumed:
 		// The fact does not say whether the pipeline has a bound. Without one, nothing will be held.
 		p = s.trackPipeline(id)
+		if s.PaysRanges() && paymentsDue(p) {
+			s.detachPayments(p)
+		}
 		p.Ended = false
-		p.Run = s.newRun()
-		p.ResumedResults = s.openFingerprints(id)
 	case *eventv1.WorkersDistrusted:
 		if p != nil {
 			distrust(p, f.Workers)
@@ -49,10 +49,19 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 		s.trackSinceRestore(id, false)
 		if p != nil {
 			p.Ended = true
-			p.ResumedResults = nil
 			s.forgetPipelines()
 		}
 	}
+}
+
+// detachPayments moves the payments of p to an entry of their own, so that they stay due while p runs again.
+func (s *Settler) detachPayments(p *ledgerv1.HeldPipeline) {
+	ended := s.trackPipeline(fmt.Sprint(p.Id, " at ", s.state.Position))
+	ended.Distrusted = slices.Clone(p.Distrusted)
+	ended.Pages = append(ended.Pages, p.Pages...)
+	ended.Payments = append(ended.Payments, p.Payments...)
+	p.Pages = nil
+	p.Payments = nil
 }
 
 // trackPipeline returns the state of a pipeline. An unknown pipeline has ended and was forgotten.
@@ -93,7 +102,11 @@ func distrust(p *ledgerv1.HeldPipeline, workers [][]byte) {
 	}
 }
 
-func holdsPayments(p *ledgerv1.HeldPipeline) bool { return len(p.Pages) > 0 || len(p.Payments) > 0 }
+func heldPayments(p *ledgerv1.HeldPipeline) int {
+	return len(p.GetPages())*pagePayments + len(p.GetPayments())
+}
+
+func holdsPayments(p *ledgerv1.HeldPipeline) bool { return heldPayments(p) > 0 }
 
 // hold keeps a payment until its pipeline has ended. Its slash, if any, is in pay.Then and has not
 // been scheduled.
@@ -118,12 +131,8 @@ func (s *Settler) noteCorrection(job string) {
 func (s *Settler) Spill(write func(name [32]byte, page []byte) error) error {
 	for _, p := range s.state.Pipelines {
 		for len(p.Payments) >= pagePayments {
-			page, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.PaymentPage{Payments: p.Payments[:pagePayments]})
+			name, err := s.writePage(p.Payments[:pagePayments], write)
 			if err != nil {
-				return fmt.Errorf("encoding the held payments of pipeline %s: %w", p.Id, err)
-			}
-			name := sha256.Sum256(page)
-			if err := write(name, page); err != nil {
 				return fmt.Errorf("storing the held payments of pipeline %s: %w", p.Id, err)
 			}
 			p.Pages = append(p.Pages, name[:])
@@ -131,6 +140,33 @@ func (s *Settler) Spill(write func(name [32]byte, page []byte) error) error {
 		}
 	}
 	return nil
+}
+
+// writePage stores payments as a page, and returns its name.
+func (s *Settler) writePage(payments []*ledgerv1.Deed, write func([32]byte, []byte) error) ([32]byte, error) {
+	page, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.PaymentPage{Payments: payments, Number: s.state.Pages})
+	if err != nil {
+		return [32]byte{}, err
+	}
+	name := sha256.Sum256(page)
+	if err := write(name, page); err != nil {
+		return name, err
+	}
+	s.state.Pages++
+	return name, nil
+}
+
+// readPage returns the payments in a page.
+func readPage(name [32]byte, read func([32]byte) ([]byte, error)) ([]*ledgerv1.Deed, error) {
+	encoded, err := read(name)
+	if err != nil {
+		return nil, err
+	}
+	page := new(ledgerv1.PaymentPage)
+	if sha256.Sum256(encoded) != name || proto.Unmarshal(encoded, page) != nil {
+		return nil, fmt.Errorf("%w: page %x has changed", ErrCheckpoint, name)
+	}
+	return page.Payments, nil
 }
 
 // Pages returns the names of the pages that the Settler's state refers to.
@@ -143,13 +179,13 @@ func (s *Settler) Pages() (names [][32]byte) {
 	return names
 }
 
-// Held returns the number of payments that Release has yet to queue, and the number of results that
-// it has left unpaid because their workers were distrusted.
+// Held returns the number of the pipelines' payments that Release has yet to queue, and the number of
+// results that it has left unpaid because their workers were distrusted.
 func (s *Settler) Held() (held int, forfeited uint64) {
 	for _, p := range s.state.Pipelines {
-		held += len(p.Pages)*pagePayments + len(p.Payments)
+		held += heldPayments(p)
 	}
-	return held, s.state.Forfeited
+	return held - s.Backlog(), s.state.Forfeited
 }
 
 // validPipeline reports whether a decoded pipeline has well-formed page names, and a decision in each
@@ -157,6 +193,5 @@ func (s *Settler) Held() (held int, forfeited uint64) {
 func validPipeline(p *ledgerv1.HeldPipeline) bool {
 	badName := func(name []byte) bool { return len(name) != sha256.Size }
 	undecided := func(d *ledgerv1.Deed) bool { return d.Decision == nil || d.Then != nil && d.Then.Decision == nil }
-	return len(p.ResumedResults)%ledger.FingerprintBytes == 0 &&
-		!slices.ContainsFunc(p.Pages, badName) && !slices.ContainsFunc(p.Payments, undecided)
+	return !slices.ContainsFunc(p.Pages, badName) && !slices.ContainsFunc(p.Payments, undecided)
 }

@@ -36,6 +36,7 @@ func (s *Settler) escrowAmount(price uint64, replicas int) uint64 {
 func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	if j.Pipeline != "" && len(f.Agreeing) == 0 { // The referee has refuted all results before they were accepted.
 		s.state.Forfeited += uint64(len(f.Contradicted))
+		s.dropResults(j)
 		return
 	}
 	d := &ledgerv1.Decision{
@@ -44,24 +45,23 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	}
 	d.Agreeing = attestedResults(j, f.Agreeing, func(sum [32]byte) bool { return bytes.Equal(sum[:], f.Checksum) })
 	if len(d.Agreeing) == 0 || j.Pipeline == "" && !payable(d) {
+		s.dropResults(j)
 		s.markUnpaid(j)
 		return
 	}
 	slash := slashFor(j, f, d)
 	d.Agreeing = withOutrankedResults(j, f, d.Agreeing)
 	offer.SetRestoredUs(d, s.state.RestoredUs)
-	partlyPaid := removePaid(j, d)
-	if partlyPaid {
-		slash = nil // It would need a settlement of the job alone, with all agreeing results.
-	}
-	if len(d.Agreeing) == 0 {
-		s.state.Paid++
-		return
-	}
 	pay := &ledgerv1.Deed{
 		Kind: ledgerv1.DeedKind_DEED_KIND_PAY, Job: j.Id, Round: j.Round, Decision: d, Price: s.config.Prices.Price(f.Fuel),
-		Interrupted: j.Interrupted, PartlyPaid: partlyPaid,
+		Interrupted: j.Interrupted, VerdictUs: f.AtUs,
 	}
+	for _, slot := range j.Slots {
+		if slot.Arrival != nil {
+			pay.Arrivals = append(pay.Arrivals, slot.Arrival)
+		}
+	}
+	s.voidOmitted(pay)
 	if j.Pipeline != "" {
 		pay.Then = slash
 		s.hold(j.Pipeline, pay)
@@ -73,35 +73,40 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	s.pay(pay, slash)
 }
 
-// pay makes a payment that has become due, and schedules its slash, which may be nil.
+// pay makes a payment that has become due, and schedules its slash, which may be nil. It leaves out the
+// results that the ledger has paid.
 func (s *Settler) pay(pay, slash *ledgerv1.Deed) {
-	escrowed := pay.Escrow == 0
+	settled := s.removePaid(pay)
+	alone := !pay.PartlyPaid && (slash != nil || s.paysAlone(pay))
+	if !alone && !settled && (pay.Escrow == 0 || s.escrowed(pay.Job)) {
+		s.requestRefund(&ledgerv1.PendingJob{Id: pay.Job, Round: pay.Round, Escrowed: true}, noVerdict)
+	}
 	switch {
-	case s.payRecomputed(pay):
-	case s.covered() && !escrowed:
+	case len(pay.Decision.Agreeing) == 0:
 		s.state.Paid++
-		if !s.settled(pay.Job) {
-			return // The ledger would refuse the slash.
-		}
-	case s.PaysRanges() && !escrowed && slash == nil && !s.settled(pay.Job) && !s.mayBeEscrowed(pay):
-		s.addVerdict(pay)
-	default:
+	case alone:
 		// A worker may hold a receipt for a result that a restore has lost. Earlier releases do not
 		// know the time of the restore, but accuse nobody if the payment has this flag.
 		if pay.Interrupted {
 			offer.Forfeit.Set(pay.Decision)
 		}
 		s.queue(pay)
+	case !s.PaysRanges():
+		s.queueTransfers(pay)
+	case s.rangeHasRoom():
+		s.addVerdict(pay)
+	default:
+		s.hold(backlog, pay)
 	}
-	if slash != nil {
+	if slash != nil && (alone || settled) { // The ledger accepts a slash only for a job that was paid alone.
 		s.scheduleSlash(slash)
 	}
 }
 
-// mayBeEscrowed reports whether another state may have an escrow and a payment for the job in flight.
-// Only a settlement of the job alone excludes that payment.
-func (s *Settler) mayBeEscrowed(pay *ledgerv1.Deed) bool {
-	return s.config.Ahead && !pay.Released && !pay.PartlyPaid
+// paysAlone reports whether a payment without a slash needs a settlement of its own. With Config.Ahead,
+// another state may have an escrow for the job in flight, which only that settlement would use or exclude.
+func (s *Settler) paysAlone(pay *ledgerv1.Deed) bool {
+	return !s.PaysRanges() || pay.Escrow == 0 || pay.Alone || s.config.Ahead && !pay.Released
 }
 
 // payable reports whether the ledger accepts the basis of a decision that has agreeing results.
@@ -156,6 +161,7 @@ func (s *Settler) onCorrection(job string) {
 
 // markWithdrawn accounts for an operation that is dropped because its verdict was corrected.
 func (s *Settler) markWithdrawn(d *ledgerv1.Deed) {
+	s.voidAll(d)
 	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
 		s.markUnpaid(&ledgerv1.PendingJob{Id: d.Job, Round: d.Round, Escrowed: d.Escrow == 0})
 	}
@@ -328,10 +334,9 @@ func (s *Settler) Ping() {
 
 // actions returns the ledger actions that carry out an operation.
 func (s *Settler) actions(d *ledgerv1.Deed) []*ledgerv1.Action {
-	lock := &ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: d.Escrow}}}
+	lock := &ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: d.Escrow, Listed: s.PaysRanges()}}}
 	switch d.Kind {
 	case ledgerv1.DeedKind_DEED_KIND_ESCROW:
-		lock.GetJobEscrow().Listed = s.PaysRanges()
 		return []*ledgerv1.Action{lock}
 	case ledgerv1.DeedKind_DEED_KIND_RANGE:
 		return []*ledgerv1.Action{{Kind: &ledgerv1.Action_RangeSettlement{RangeSettlement: d.Part}}}
@@ -343,7 +348,7 @@ func (s *Settler) actions(d *ledgerv1.Deed) []*ledgerv1.Action {
 		return transferActions(d)
 	case ledgerv1.DeedKind_DEED_KIND_PAY:
 		pay := &ledgerv1.Action{Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{
-			Decision: d.Decision, Price: d.Price, Sequence: s.state.Ranges.GetCursor().GetSequence(),
+			Decision: d.Decision, Price: d.Price, Results: s.resolutionsOf(d),
 		}}}
 		if d.Escrow > 0 {
 			return []*ledgerv1.Action{lock, pay}

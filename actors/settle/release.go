@@ -2,11 +2,8 @@ package settle
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"fmt"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -20,15 +17,17 @@ const maxReleased = 2 * pagePayments
 func paymentsDue(p *ledgerv1.HeldPipeline) bool { return p.Ended && holdsPayments(p) }
 
 // Releasable reports whether Release has work to do.
-func (s *Settler) Releasable() bool {
-	return slices.ContainsFunc(s.state.Pipelines, paymentsDue) && s.queuedReleased() < maxReleased && !s.fenceFull()
-}
+func (s *Settler) Releasable() bool { return slices.ContainsFunc(s.state.Pipelines, s.releasable) }
 
-// Releasing reports whether payments have to be released before the next fact. A cursor says that all
-// payments up to a fact were made, so with ranges they must become due with the same fact whenever
-// the log is read.
-func (s *Settler) Releasing() bool {
-	return s.PaysRanges() && slices.ContainsFunc(s.state.Pipelines, paymentsDue)
+// releasable reports whether p has payments that are due, and whether there is room for a page of them.
+func (s *Settler) releasable(p *ledgerv1.HeldPipeline) bool {
+	if !paymentsDue(p) || s.PaysRanges() && !s.rangeHasRoom() {
+		return false
+	}
+	if p.Id == backlog && s.queuedUnfunded() >= maxReleased {
+		return false // The payments would return to the backlog.
+	}
+	return s.queuedReleased() < maxReleased
 }
 
 func (s *Settler) queuedReleased() (n int) {
@@ -44,35 +43,30 @@ func (s *Settler) queuedReleased() (n int) {
 // take turns if the queue has no capacity for all. The function read returns a page that Spill wrote.
 //
 // Release returns the names of the pages that it has used up. The caller MUST keep them until it has
-// stored a later result of Encode. An error concerns one pipeline. With ranges it keeps Releasing true,
-// so the caller SHOULD replace the Settler if the page is lost.
+// stored a later result of Encode. An error concerns one pipeline and leaves the Settler usable.
 func (s *Settler) Release(read func(name [32]byte) ([]byte, error)) (used [][32]byte, failure error) {
 	corrected := map[string]bool{}
 	for _, job := range s.state.Corrected {
 		corrected[job] = true
 	}
-	var waiting, served []*ledgerv1.HeldPipeline
-	queued := s.queuedReleased()
-	for _, p := range s.state.Pipelines {
-		if !paymentsDue(p) || queued >= maxReleased {
-			waiting = append(waiting, p)
+	served := map[*ledgerv1.HeldPipeline]int{} // 1 for a pipeline that has had its turn
+	for _, p := range slices.Clone(s.state.Pipelines) {
+		if !s.releasable(p) {
 			continue
 		}
-		served = append(served, p)
+		served[p] = 1
 		payments, pages, err := takePayments(p, read)
 		if err != nil {
 			failure = fmt.Errorf("reading the held payments of pipeline %s: %w", p.Id, err)
 			continue
 		}
 		used = append(used, pages...)
-		queued += len(payments)
 		for _, pay := range payments {
 			s.releasePayment(p, pay, corrected[pay.Job])
 		}
 	}
-	s.state.Pipelines = append(waiting, served...)
+	slices.SortStableFunc(s.state.Pipelines, func(a, b *ledgerv1.HeldPipeline) int { return served[a] - served[b] })
 	s.forgetPipelines()
-	s.advanceReplay(s.state.Position)
 	return used, failure
 }
 
@@ -86,16 +80,12 @@ func takePayments(p *ledgerv1.HeldPipeline, read func([32]byte) ([]byte, error))
 		return payments, nil, nil
 	}
 	name := [32]byte(p.Pages[0])
-	encoded, err := read(name)
+	payments, err := readPage(name, read)
 	if err != nil {
 		return nil, nil, err
 	}
-	page := new(ledgerv1.PaymentPage)
-	if sha256.Sum256(encoded) != name || proto.Unmarshal(encoded, page) != nil {
-		return nil, nil, fmt.Errorf("%w: page %x has changed", ErrCheckpoint, name)
-	}
 	p.Pages = p.Pages[1:]
-	return page.Payments, [][32]byte{name}, nil
+	return payments, [][32]byte{name}, nil
 }
 
 // releasePayment queues a held payment for those of its workers that p still trusts, and schedules its slash.
@@ -104,12 +94,14 @@ func (s *Settler) releasePayment(p *ledgerv1.HeldPipeline, pay *ledgerv1.Deed, c
 	if n := removeDistrusted(p, d); n > 0 {
 		s.state.Forfeited += uint64(n)
 		offer.Forfeit.Set(d)
+		s.voidOmitted(pay)
 	}
 	if len(d.Agreeing) == 0 {
 		return
 	}
 	if corrected {
 		s.state.Unpaid++
+		s.voidAll(pay)
 		return
 	}
 	if !payable(d) {

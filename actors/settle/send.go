@@ -31,12 +31,16 @@ func (s *Settler) Seal() [][]byte {
 		s.state.Predecessor = ""
 		s.state.Checkpoint = nil
 	}
+	s.replaceTransfers()
 	undecided := s.planEscrows()
 	s.queuePart()
 	var bodies [][]byte
 	// A payment returns the surplus of its escrow, which may be the only source of funds. It must not
 	// share a transaction with a payment that waits for them.
 	short := !s.affordable(s.unfunded(), nil)
+	if short {
+		s.deferUnfunded()
+	}
 	fundedFirst := short
 	for len(s.state.Sent) < MaxSent {
 		ops, acts := s.nextBatch(fundedFirst || short && len(s.state.Sent) >= maxUnfundedSent, undecided)
@@ -46,6 +50,9 @@ func (s *Settler) Seal() [][]byte {
 		}
 		if len(ops) == 0 {
 			break
+		}
+		if s.PaysRanges() {
+			s.numbering().noteSent()
 		}
 		until := s.validUntil()
 		body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.Transaction{
@@ -101,16 +108,10 @@ func (s *Settler) validUntil() uint64 {
 // nextBatch removes from the queue as many ready operations as fit into one transaction. If
 // fundedOnly is set, it leaves the payments that open an escrow. It always leaves the jobs in undecided.
 //
-// The payment of a job states the cursor's sequence number, so it must not follow a part of a range
-// before that part is known to be executed. A part that waits for funds is an exception, and has a
-// transaction of its own so that nothing else waits with it.
+// A part of a range has a transaction of its own, so that nothing else waits for funds with it.
 func (s *Settler) nextBatch(fundedOnly bool, undecided map[string]bool) (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	var paid []*ledgerv1.Deed
-	isPart := func(d *ledgerv1.Deed) bool {
-		return d.Part != nil && s.affordable(0, d.Part)
-	}
-	afterPart := slices.ContainsFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool { return slices.ContainsFunc(t.Deeds, isPart) })
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if full || d.NotBefore > s.state.Height || undecided[d.Job] {
 			return false
@@ -119,7 +120,7 @@ func (s *Settler) nextBatch(fundedOnly bool, undecided map[string]bool) (ops []*
 			paid = append(paid, d)
 			return true
 		}
-		if afterPart && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || fundedOnly && opensEscrow(d) {
+		if fundedOnly && opensEscrow(d) {
 			return false
 		}
 		more := s.actions(d)
@@ -142,10 +143,15 @@ func (s *Settler) nextBatch(fundedOnly bool, undecided map[string]bool) (ops []*
 	return ops, acts
 }
 
-// isSettled reports whether an operation is the payment or the escrow of a job that the ledger has paid.
+// isSettled reports whether an operation is the payment or the escrow of a job that the ledger has paid,
+// perhaps only in part, or a transfer that it has executed.
 func (s *Settler) isSettled(d *ledgerv1.Deed) bool {
+	if d.Kind == ledgerv1.DeedKind_DEED_KIND_TRANSFER {
+		return s.transferred(d)
+	}
 	funds := d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW
-	return funds && s.settled(d.Job)
+	resolved := func(a *ledgerv1.Arrival) bool { return s.resolved(a.Number) }
+	return funds && (s.settled(d.Job) || slices.ContainsFunc(d.Arrivals, resolved))
 }
 
 // salt derives a transaction's salt from its operations, so that the same operations produce the
@@ -259,10 +265,12 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 			s.markDone(d)
 			continue
-		case d.Part != nil:
+		case d.Part != nil && s.PaysRanges():
 			// A range is never given up. The caller compares its cost with the balance before it is sent
 			// again, and Observe explains a wrong sequence number.
-			if failed && !slices.Contains(passingFailures, r.Code) {
+			if r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED {
+				s.state.Ranges.Conflict = true
+			} else if failed && !slices.Contains(passingFailures, r.Code) {
 				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
 				s.backOff(d)
 			}
@@ -275,8 +283,7 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 				continue // Drop the escrow operation; the job's payment will open its own escrow.
 			}
 			if failed && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow == 0 && d.Tries > maxTries {
-				s.state.Refused++ // The existing escrow is too small and cannot grow.
-				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
+				refused = append(refused, s.giveUp(d, r.Code, r.Detail)) // The existing escrow is too small and cannot grow.
 				continue
 			}
 			s.backOff(d)
@@ -285,8 +292,7 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 			case obsolete:
 				continue
 			case permanent:
-				s.state.Refused++
-				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
+				refused = append(refused, s.giveUp(d, r.Code, r.Detail))
 				continue
 			}
 		}
@@ -308,25 +314,33 @@ func (s *Settler) backOff(d *ledgerv1.Deed) {
 	d.NotBefore = s.state.Height + min(uint64(1)<<min(d.Tries, 10), maxDelay)
 }
 
+// giveUp accounts for an operation that the ledger has rejected permanently.
+func (s *Settler) giveUp(d *ledgerv1.Deed, code ledgerv1.ReceiptCode, detail string) Refusal {
+	s.state.Refused++
+	s.voidAll(d)
+	return Refusal{Kind: d.Kind, Job: d.Job, Code: code, Detail: detail}
+}
+
 func (s *Settler) markDone(d *ledgerv1.Deed) {
-	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_TRANSFER {
+	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
 		s.state.Paid++
 	}
+	s.voidAll(d) // The transaction may have lacked the numbers.
 	if d.Then != nil {
 		s.queue(d.Then)
 	}
 }
 
-// markSettled completes an operation whose job the ledger has paid in an earlier transaction.
+// markSettled completes an operation whose job the ledger has paid in an earlier transaction. That may
+// have left some of its results unpaid.
 func (s *Settler) markSettled(d *ledgerv1.Deed) {
+	if d.Kind != ledgerv1.DeedKind_DEED_KIND_PAY || !s.isSettled(d) {
+		s.markDone(d)
+		return
+	}
 	slash := d.Then
 	d.Then = nil
-	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && !s.payRecomputed(d) {
-		s.state.Paid++
-	}
-	if slash != nil {
-		s.queue(slash)
-	}
+	s.pay(d, slash)
 }
 
 // failureOutcome is the way to handle an operation that the ledger rejected.
@@ -358,6 +372,7 @@ func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) f
 			d.Escrow = 0
 			return retry
 		}
+		s.voidAll(d) // It is a transfer that was made before, or has no results.
 		return obsolete
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW:
 		if d.Kind == pay {
@@ -369,7 +384,7 @@ func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) f
 		}
 		return obsolete
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_WRONG_VERSION:
-		return retry // A part of a range has overtaken the payment.
+		return retry // The first part of a range has overtaken a transaction from before the switch.
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN:
 		if d.Kind == slash {
 			return obsolete
@@ -399,8 +414,7 @@ func (s *Settler) Broken(body []byte) (refused []Refusal) {
 	var retries []*ledgerv1.Deed
 	for _, d := range t.Deeds {
 		if len(t.Deeds) == 1 || !attestationsValid(d.Decision) {
-			s.state.Refused++
-			refused = append(refused, Refusal{d.Kind, d.Job, ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE, "the operation is malformed or has an invalid signature"})
+			refused = append(refused, s.giveUp(d, ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE, "the operation is malformed or has an invalid signature"))
 			continue
 		}
 		retries = append(retries, d)

@@ -1,28 +1,31 @@
 // Package settle turns the job events in an orchestrator's log into ledger transactions: escrows,
 // payments, slashes and refunds. Each such operation is a ledgerv1.Deed.
 //
-// It guarantees that each verdict is paid once. The same facts and blocks, applied to the same
+// It guarantees that each result is paid once. The same facts and blocks, applied to the same
 // saved state (a checkpoint made by Encode), produce the same transactions; a transaction is
 // replaced only when the old one can no longer be executed; and a payment that the ledger reports
-// as already made counts as made. If the ledger's rules allow it, jobs are paid in ranges of the log,
-// except those that have an escrow or a slash. The package does not compute verdicts, sign or send. It trusts
+// as already made counts as made. The package does not compute verdicts, sign or send. It trusts
 // the workers' signatures (attestations) in the log, which the worker gateway has verified, unless
 // ledger.Check rejects them.
+//
+// If the ledger's rules allow it, jobs are paid in ranges of the log, except those that have an escrow
+// or a slash. Every result then has a number, and the ledger has the set of those that are resolved. One
+// rule covers lost states, old states and restored backups: a result is paid unless that set has it.
 //
 // The caller MUST follow this order:
 //
 //   - To send, call Seal, store the result of Encode, and only then sign and submit.
-//   - Call Release before Seal, and Spill regularly, if any pipeline has a bound.
+//   - Call Release before Seal, and Spill regularly.
 //   - Call StartRanges when the ledger's rules allow it. From then on, call Observe and StoreVerdicts
-//     before Seal, and call Release instead of Hear for as long as Releasing is true.
+//     before Seal.
 //   - Pass every block to Committed in order.
 //   - After a restart, call Decode, resume the log after Position, and resubmit the transactions
 //     that Sent returns.
-//   - Call Fence if the log has facts after Position when the Settler is created or decoded.
+//   - Call Fence after New or Decode unless the log is empty, and CaughtUp when the log is read.
 //   - Give a new Settler the chain's height with Committed(height, nil) before the first Seal.
 //
 // A checkpoint older than the chain's evidence_blocks must not be used, because the ledger has by
-// then deleted the records that prevent a second payment.
+// then deleted the records of the jobs that were paid alone.
 package settle
 
 import (
@@ -101,11 +104,14 @@ type Config struct {
 	// log again, as after a restore, then skips that payment. Otherwise it learns of each one from a
 	// failed transaction, which costs a fee.
 	Settled func(job string) bool
-	// Settlement, if set, returns the decision with which the ledger has paid a job of this sender alone,
-	// or nil. Results that are computed again after a restore are paid only if it is not nil. An empty
-	// decision says that the paid results are unknown, so a job that the restore has interrupted is paid
-	// in full and counts as uncertain.
-	Settlement func(job string) *ledgerv1.Decision
+	// Settlement, if set, describes the payment of a job for which Settled is true, and otherwise returns nil.
+	// Without it, results that are computed again after a restore are not paid.
+	Settlement func(job string) *Settlement
+	// Transferred, if set, reports whether this sender has opened an escrow with the given name, in a block
+	// that follows the given time. The name begins with LockPrefix.
+	Transferred func(lock string, afterUs int64) bool
+	// Resolved returns the ledger's current set of this sender's resolved results. StartRanges needs it.
+	Resolved func() *ledger.Resolved
 	// Escrow, if set, returns the amount of this sender's escrow for a job on the ledger, or 0.
 	Escrow func(job string) uint64
 	// Affordable, if set, reports whether the sender's balance covers some escrows and a part of a range,
@@ -135,7 +141,7 @@ type Settler struct {
 	state  *ledgerv1.SettlerState // everything except the open jobs
 
 	pipelines map[string]*ledgerv1.HeldPipeline // an index of state.Pipelines
-	payees    map[string]*ledgerv1.Payee        // an index of state.Ranges.Open.Payees
+	payees    map[string]*ledgerv1.PendingPayee // an index of state.Ranges.Open.Payees
 }
 
 // New returns an empty Settler, positioned at the start of the log.
@@ -149,9 +155,9 @@ func New(c Config) (*Settler, error) {
 	return &Settler{
 		config:    c,
 		jobs:      map[string]*ledgerv1.PendingJob{},
-		state:     &ledgerv1.SettlerState{Progress: new(ledgerv1.LogProgress)},
+		state:     new(ledgerv1.SettlerState),
 		pipelines: map[string]*ledgerv1.HeldPipeline{},
-		payees:    map[string]*ledgerv1.Payee{},
+		payees:    map[string]*ledgerv1.PendingPayee{},
 	}, nil
 }
 
@@ -188,13 +194,8 @@ func validState(state *ledgerv1.SettlerState) bool {
 		return dec == nil || len(dec.Module) == sha256.Size && len(dec.Input) == sha256.Size && len(dec.Checksum) == sha256.Size &&
 			!slices.ContainsFunc(slices.Concat(dec.Agreeing, dec.Contradicted), func(r *ledgerv1.Result) bool { return len(r.GetOutput()) != sha256.Size })
 	}
-	if len(state.DroppedResults)%ledger.FingerprintBytes != 0 {
+	if len(state.DroppedResults)%len(resultKey{}) != 0 {
 		return false
-	}
-	for _, d := range state.Ranges.GetReplay().GetDivergences() {
-		if d.End != nil && !ledger.ValidRangeEnd(d.End) {
-			return false
-		}
 	}
 	ops := slices.Concat(state.Queue, state.Doubts)
 	for _, t := range state.Sent {

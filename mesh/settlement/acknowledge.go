@@ -2,7 +2,6 @@ package settlement
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"iter"
@@ -83,8 +82,7 @@ func (s *Settlement) Acknowledge(ctx context.Context, worker []byte, jobs []stri
 	}
 	r := request{job: job, since: s.now(), at: s.now()}
 	r.latest, r.latestAt = s.firstComputed(ctx, worker, slices.Backward(jobs))
-	cursor := state.Cursor(s.settlerConfig.Sender)
-	r.private = r.latestAt.UnixMicro() > cmp.Or(cursor.GetPartial(), cursor.GetPaid()).GetMark().GetTimeUs()
+	r.private = r.latestAt.UnixMicro() > state.Cursor(s.settlerConfig.Sender).GetTimeUs()
 	if !r.private && !s.mayAcknowledge(state, worker, job) {
 		return
 	}

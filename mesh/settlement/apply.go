@@ -52,7 +52,7 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 	if err := s.updateHorizon(ctx, batch); err != nil {
 		return err
 	}
-	if err := s.locateCursor(ctx); err != nil {
+	if err := s.startRanges(ctx); err != nil {
 		return err
 	}
 	end := s.pace.startWork()
@@ -61,44 +61,34 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 	if err != nil {
 		return err
 	}
-	for done := false; !done; {
-		if err := s.finishRelease(ctx); err != nil {
-			return err
-		}
-		if err := s.spill(); err != nil {
-			return err
-		}
-		var n int
-		n, done = s.applyRecords(batch, facts, upTo)
-		batch, facts = batch[n:], facts[n:]
+	if err := s.spill(); err != nil {
+		return err
+	}
+	s.applyRecords(batch, facts, upTo)
+	if err := s.noteCaughtUp(ctx, batch); err != nil {
+		return err
 	}
 	s.pace.throttle(ctx)
 	return nil
 }
 
-// applyRecords applies records until held payments have to be released, and returns their number. It
-// reports whether it has reached upTo.
-func (s *Settlement) applyRecords(batch []events.Record, facts []events.Fact, upTo events.Position) (n int, done bool) {
+func (s *Settlement) applyRecords(batch []events.Record, facts []events.Fact, upTo events.Position) {
 	defer s.pace.startWork()()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ; n < len(batch) && !s.settler.Releasing(); n++ {
-		s.applyRecord(&batch[n], facts[n])
+	for i := range batch {
+		s.applyRecord(&batch[i], facts[i])
 	}
-	if n > 0 {
-		s.lag = s.now().Sub(batch[n-1].Time)
+	if len(batch) > 0 {
+		s.lag = s.now().Sub(batch[len(batch)-1].Time)
 		s.dirty = true
 		signal(s.wakeSender)
 	}
-	done = !s.settler.Releasing()
-	if done {
-		s.settler.Skip(upTo)
-	}
+	s.settler.Skip(upTo)
 	s.updateQueueState()
 	if len(s.settler.Doubts(1)) > 0 {
 		signal(s.wakeReferee)
 	}
-	return n, done
 }
 
 // applyRecord applies one record, or skips it if it is too old to be paid. s.mu must be held.
@@ -110,10 +100,8 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 		s.inHistory = false // All further records are newer than the state file.
 	}
 	s.header.logMark = logMark{before: s.header.logMark.last, last: r.Pos, id: r.ID}
-	// The cursor shows what ranges have paid for, however old it is. With Ahead, most jobs are settled
-	// alone and do not move it.
 	forgotten := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
-	old := forgotten && (s.config.Ahead || !s.settler.HasPaidRange())
+	old := forgotten && !s.settler.Complete()
 	// A pipeline's facts and a restore are never too old, because they determine who is paid for later jobs.
 	_, restored := fact.(*eventv1.DeploymentRestored)
 	if old && !restored && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
@@ -124,9 +112,6 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	if fact != nil {
 		s.settler.Hear(r.Pos, r.Stream, fact)
 	}
-	if _, verdict := fact.(*eventv1.TaskVerified); verdict && forgotten {
-		s.settler.NoteForgotten()
-	}
 }
 
 // Reset always returns ErrRebuild.
@@ -134,12 +119,8 @@ func (s *Settlement) Reset(context.Context) error { return ErrRebuild }
 
 // full reports whether too much is waiting to be sent. s.mu must be held.
 func (s *Settlement) full() bool {
-	if s.settler.Releasing() {
-		// The open range cannot be closed before the release has ended, so its size must not block it.
-		return !s.settler.Releasable()
-	}
 	_, waiting, _ := s.settler.Open()
-	return waiting >= maxWaiting || s.settler.Ranges().Full
+	return waiting >= maxWaiting || s.settler.Congested()
 }
 
 // awaitCapacity blocks until the Settlement is not full, Run fails or ctx is done.

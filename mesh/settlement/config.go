@@ -50,8 +50,8 @@ type Config struct {
 	// Life is the number of blocks for which a transaction is valid. It must not exceed the chain's
 	// window_blocks. The default is 100, or window_blocks if that is less.
 	Life uint64
-	// Since is a cutoff: events recorded before it are not settled, unless the ledger's cursor shows that
-	// no range has paid for them and Ahead is not set.
+	// Since is a cutoff: events recorded before it are not settled, unless the ledger's set of resolved
+	// results is complete.
 	Since time.Time
 
 	// AwaitsBlock, if set, reports whether the node needs a new block before it can vote. Settlement then

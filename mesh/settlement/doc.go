@@ -26,7 +26,8 @@
 //
 // The payments of a pipeline with a bound are held until it ends. Most of them are in immutable pages
 // in the directory Config.File + ".held". A page is durable before the state file refers to it, and
-// is removed after the file has ceased to. Open removes the pages that a crash has left behind.
+// is removed after the file has ceased to. Open removes the pages that a crash has left behind. While
+// open jobs have an escrow, the payments that wait for funds go there too, so that the log is read on.
 //
 // Open returns ErrDamaged for a corrupt file and ErrForeign for a file that belongs to another
 // chain, key or log; it never replaces either with empty state. It returns ErrForgotten for a file
@@ -35,15 +36,15 @@
 //
 // # Starting without a state file
 //
-// Without a file, the log is processed from the start. The ledger's cursor says how far it has been
-// paid in ranges, whichever backup the log comes from. A state that does not account for the cursor,
-// such as an old copy, can pay nothing, and Recover replaces it. The verdicts after the cursor are paid.
-// They may have been paid alone before; those count as paid once the local ledger shows them, or rejects
-// them with ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. If no
-// range has been paid, or with Config.Ahead, log records that predate the state file are therefore
-// skipped if they are older than the ledger's settlement records. Records older than Config.Since are
-// skipped then too. Status.Passed counts both. Work that is paid although the ledger cannot show that it
-// is unpaid is counted in Status.Uncertain.
+// Without a file, the log is processed from the start. Under version 2 of the rules, the ledger has the
+// set of the results that are paid, whichever backup the log comes from. A state that is about to pay one of
+// them in a range, such as an old copy, is refused, and Recover replaces it.
+//
+// A job that was paid under version 1 counts as paid once the local ledger shows that, or rejects it with
+// ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. Until a range has
+// added those payments to the set, log records that predate the state file are therefore skipped if they
+// are older than the ledger's settlement records. Records older than Config.Since are skipped then too.
+// Status.Passed counts both.
 //
 // How far back the ledger's records reach is known only once the local chain has a block from about
 // the time when the state file was created, because the chain may have been lost together with the

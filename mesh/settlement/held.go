@@ -1,7 +1,6 @@
 package settlement
 
 import (
-	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -34,15 +33,13 @@ func (s *Settlement) releaseHeld() error {
 	s.dirty = true
 	s.updateQueueState()
 	s.pageErr = nil
+	signal(s.wakeReferee)
 	if err == nil {
 		return nil
 	}
-	// Ranges cannot pass the end of the pipeline, so a lost page would stop all payments.
-	if s.settler.PaysRanges() && (errors.Is(err, settle.ErrCheckpoint) || errors.Is(err, os.ErrNotExist)) {
+	// With ranges, the ledger shows which of the payments were made, so reading the log again loses none.
+	if s.settler.PaysRanges() && s.recoverIfDamaged(err) {
 		s.pageErr = err
-		if s.requestRecovery() {
-			s.config.Logger.Warn("a page of held payments is damaged, so the log is read again", "error", err)
-		}
 		return err
 	}
 	s.pageErr = fmt.Errorf("%w; to rebuild them from the log, remove %s while the process is stopped", err, s.config.File)
@@ -52,28 +49,16 @@ func (s *Settlement) releaseHeld() error {
 	return s.pageErr
 }
 
-// finishRelease releases held payments for as long as the Settler needs that before the next record.
-func (s *Settlement) finishRelease(ctx context.Context) error {
-	for {
-		s.mu.Lock()
-		releasing := s.settler.Releasing()
-		s.mu.Unlock()
-		if !releasing {
-			return nil
-		}
-		if err := s.releaseHeld(); err != nil {
-			return err
-		}
-		if err := s.spill(); err != nil {
-			return err
-		}
-		signal(s.wakeSender)
-		signal(s.wakeReferee)
-		s.pace.throttle(ctx)
-		if err := s.awaitCapacity(ctx); err != nil {
-			return err
-		}
+// recoverIfDamaged asks for a call of Recover if err says that a page or the state is damaged, and reports
+// whether it does. s.mu must be held.
+func (s *Settlement) recoverIfDamaged(err error) bool {
+	if !errors.Is(err, settle.ErrCheckpoint) && !errors.Is(err, os.ErrNotExist) {
+		return false
 	}
+	if s.requestRecovery() {
+		s.config.Logger.Warn("held payments are damaged, so the log is read again", "error", err)
+	}
+	return true
 }
 
 // removeUsedPages removes the first n of s.usedPages. s.mu must be held.

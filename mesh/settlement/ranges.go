@@ -2,8 +2,8 @@ package settlement
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"math"
 	"runtime"
 	"time"
 
@@ -56,75 +56,106 @@ func (t *rangeTimer) closeTime(linger time.Duration) time.Time {
 	return full
 }
 
-// locateCursor lets a new Settler continue after the ranges that the ledger has executed. It reads the
-// whole log if there are any. For a state of an earlier release, it reads the log up to that state.
-func (s *Settlement) locateCursor(ctx context.Context) error {
+// startRanges lets the Settler pay for ranges once the ledger's rules allow it. It reads the log again up to
+// the Settler's position, to number the results.
+func (s *Settlement) startRanges(ctx context.Context) error {
 	state := s.config.Ledger.State()
 	s.mu.Lock()
 	s.observe(state)
-	started, known, position := s.settler.PaysRanges(), s.settler.KnowsProgress(), s.settler.Position()
-	s.mu.Unlock()
-	if started || state.Rules() < ledger.RulesPerWorker {
-		return nil
-	}
-	if !known {
-		read, err := s.readMarks(ctx, nil, position)
-		if err != nil {
-			return err
-		}
-		s.mu.Lock()
-		s.settler.SetProgress(read)
-		s.observe(state)
+	if s.settler.PaysRanges() || state.Rules() < ledger.RulesPerWorker {
 		s.mu.Unlock()
-	}
-	cursor := state.Cursor(s.settlerConfig.Sender)
-	if cursor == nil || position > 0 {
 		return nil
 	}
-	found, err := s.readMarks(ctx, cursor, math.MaxUint64)
-	if err != nil {
-		return err
-	}
-	if !found.Exact() {
-		s.config.Logger.Warn("the log lacks paid verdicts but records no restore, so the verdicts' times decide which are paid")
+	position := s.settler.Position()
+	census, err := s.settler.NewCensus(state.Resolved(s.settlerConfig.Sender), s.pages.read)
+	s.mu.Unlock()
+	if err == nil {
+		err = s.takeCensus(ctx, census, position)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.settler.StartRanges(found)
-	s.dirty = true
-	s.setPace()
+	if err == nil {
+		err = s.finishCensus(census)
+	}
+	if err != nil {
+		s.recoverIfDamaged(err)
+		return fmt.Errorf("settlement: numbering the results: %w", err)
+	}
+	s.observe(s.config.Ledger.State())
 	return nil
 }
 
-// readMarks returns a Locator that has read the log up to a position.
-func (s *Settlement) readMarks(ctx context.Context, cursor *ledgerv1.Cursor, upTo events.Position) (*settle.Locator, error) {
-	found := settle.NewLocator(cursor)
-	for r, err := range s.config.Log.ReadAll(ctx, 0, events.Filter{Types: settle.MarkTypes}) {
-		if err != nil {
-			return nil, fmt.Errorf("settlement: looking for the end of the paid ranges: %w", err)
-		}
-		if r.Pos > upTo {
-			break
+// takeCensus passes the log up to a position to a Census.
+func (s *Settlement) takeCensus(ctx context.Context, census *settle.Census, upTo events.Position) error {
+	for r, err := range s.config.Log.ReadAll(ctx, 0, events.Filter{Types: settle.NumberedTypes}) {
+		if err != nil || r.Pos > upTo {
+			return err
 		}
 		facts, err := projections.Facts([]events.Record{r})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		found.Hear(r.Pos, r.Stream, facts[0])
-	}
-	return found, nil
-}
-
-// fenceIfBehind calls Settler.Fence if the log has records that another state may have paid for.
-func (s *Settlement) fenceIfBehind(ctx context.Context) error {
-	for _, err := range s.config.Log.ReadAll(ctx, s.settler.Position(), filter()) {
-		if err != nil {
-			return fmt.Errorf("settlement: reading the log: %w", err)
-		}
-		s.settler.Fence()
-		break
+		census.Hear(r.Stream, facts[0])
 	}
 	return nil
+}
+
+// finishCensus calls Settler.StartRanges. s.mu must be held.
+func (s *Settlement) finishCensus(census *settle.Census) error {
+	used, err := s.settler.StartRanges(census, s.pages.read, s.pages.write)
+	s.usedPages = append(s.usedPages, used...)
+	s.dirty = true
+	s.setPace()
+	return err
+}
+
+// resolvedResults implements settle.Config.Resolved. s.mu must be held.
+func (s *Settlement) resolvedResults() *ledger.Resolved {
+	if state := s.config.Ledger.State(); s.resolved == nil || s.resolved.Height() != state.Height() {
+		s.resolved = state.Resolved(s.settlerConfig.Sender)
+	}
+	return s.resolved
+}
+
+// fence calls Settler.Fence, unless the log is empty.
+func (s *Settlement) fence(ctx context.Context) error {
+	more, err := s.hasRecords(ctx, 0)
+	if err != nil || !more {
+		return err
+	}
+	s.settler.Fence()
+	return s.noteCaughtUp(ctx, nil)
+}
+
+// noteCaughtUp calls Settler.CaughtUp if the batch that was applied last, or the log's end, shows that it is due.
+func (s *Settlement) noteCaughtUp(ctx context.Context, batch []events.Record) error {
+	s.mu.Lock()
+	behind, position, opened := s.settler.Behind(), s.settler.Position(), s.opened
+	s.mu.Unlock()
+	if !behind {
+		return nil
+	}
+	if len(batch) == 0 || batch[0].Time.Before(opened.Add(freshMargin)) {
+		if more, err := s.hasRecords(ctx, position); more || err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.settler.CaughtUp()
+	signal(s.wakeSender)
+	return nil
+}
+
+// hasRecords reports whether the log has a record for the Settler after a position.
+func (s *Settlement) hasRecords(ctx context.Context, after events.Position) (bool, error) {
+	for _, err := range s.config.Log.ReadAll(ctx, after, filter()) {
+		if err != nil {
+			return false, fmt.Errorf("settlement: reading the log: %w", err)
+		}
+		return true, nil
+	}
+	return false, nil
 }
 
 // affordable implements settle.Config.Affordable.
@@ -134,38 +165,36 @@ func (s *Settlement) affordable(escrows uint64, part *ledgerv1.RangeSettlement) 
 	return account.GetBalance() >= escrows+state.Cost(part)+state.Params().GetFee()
 }
 
-// reportUncertain logs that the Settler may pay twice. s.mu must be held.
-func (s *Settlement) reportUncertain() {
+// reportGuesses logs where the Settler has lacked the facts for an exact answer. s.mu must be held.
+func (s *Settlement) reportGuesses() {
 	n := s.settler.Uncertain()
 	if n > s.uncertain && s.shouldLog("uncertain") {
 		s.uncertain = n
-		s.config.Logger.Warn("the ledger does not show whether some results were paid before, so they may be paid twice", "results", n)
+		s.config.Logger.Warn("this node lacks the blocks that settled some recomputed jobs, so their new results may be unpaid", "jobs", n)
+	}
+	if s.settler.LostResults() && !s.lostResults {
+		s.lostResults = true
+		s.config.Logger.Warn("the log lacks paid results but records no restore, so the times of its events decide which are new")
 	}
 }
 
-// observe passes the ledger's rules and cursor to the Settler. If the Settler has missed a range, observe
+// observe passes the ledger's rules and cursor to the Settler. If the Settler has missed a payment, observe
 // asks for a call of Recover and returns false. s.mu must be held.
 func (s *Settlement) observe(state ledger.State) bool {
 	if state.Rules() < ledger.RulesPerWorker {
 		return true
 	}
 	cursor := state.Cursor(s.settlerConfig.Sender)
-	if !s.settler.PaysRanges() {
-		switch {
-		case cursor == nil && !s.settler.KnowsProgress():
-			return true // The next Apply completes the state.
-		case cursor == nil:
-			s.settler.StartRanges(nil)
-			s.setPace()
-		case s.settler.Position() == 0:
-			return true // The first Apply locates the cursor.
-		}
+	if !s.settler.PaysRanges() && s.settler.Position() == 0 { // There is nothing to number, so this cannot fail.
+		census, _ := s.settler.NewCensus(nil, nil)
+		_ = s.finishCensus(census)
 	}
-	if s.observeCursor(cursor) {
+	// Without ranges, the next Apply numbers the results. Until then, a cursor would stop all payments.
+	if s.settler.PaysRanges() && s.observeCursor(cursor) || !s.settler.PaysRanges() && cursor == nil {
 		return true
 	}
 	if s.requestRecovery() {
-		s.config.Logger.Warn("the ledger has a range that the settlement state lacks, so the log is read again", "sequence", cursor.Sequence)
+		s.config.Logger.Warn("the ledger has payments that the settlement state lacks, so the log is read again")
 	}
 	return false
 }
@@ -194,9 +223,9 @@ func (s *Settlement) setPace() {
 	s.pace.setCores(share * float64(runtime.GOMAXPROCS(0)))
 }
 
-// Lost returns a channel that is closed when the ledger has executed a range that the state does not
+// Lost returns a channel that is closed when the ledger has executed a payment that the state does not
 // account for. That happens if the state file is an old copy, or if the chain was still catching up when
-// the state was created. It is also closed when a range needs a page of held payments that is damaged.
+// the state was created. With ranges, it is also closed when a page of held payments is damaged.
 func (s *Settlement) Lost() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,14 +253,15 @@ func (s *Settlement) Recover(context.Context) error {
 // prepareRange closes the open range if that is due, and stores its verdicts. s.mu must be held.
 func (s *Settlement) prepareRange() {
 	r := s.settler.Ranges()
-	if r.Closable && (r.Large || r.Full || !s.now().Before(s.timer.closeTime(s.config.Linger))) {
+	releasing := s.pageErr == nil && s.settler.Releasable() // The payments of a pipeline should share a range.
+	if r.Closable && (r.Full || !releasing && !s.now().Before(s.timer.closeTime(s.config.Linger))) {
 		s.settler.CloseRange()
 		s.dirty = true
 	}
-	s.reportUncertain()
-	s.verdictErr = s.settler.StoreVerdicts(s.verdicts.write)
+	s.reportGuesses()
+	s.verdictErr = errors.Join(s.settler.StoreVerdicts(s.verdicts.write), s.settler.Spill(s.pages.write))
 	if s.verdictErr != nil && s.shouldLog("verdicts") {
-		s.config.Logger.Error("cannot store the verdicts of a range", "error", s.verdictErr)
+		s.config.Logger.Error("cannot store verdicts or held payments", "error", s.verdictErr)
 	}
 	s.updateQueueState()
 }

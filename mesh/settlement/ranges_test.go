@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/claim"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -35,11 +36,12 @@ type result struct{ job, worker string }
 type history struct {
 	*scene
 	entries []entry
-	ticks   int64               // the number of verdicts and restores
+	ticks   int64               // the number of calls of tick
 	skew    int64               // the error of the clock, in microseconds
 	open    map[string][]string // the workers that have returned a result, by open job
 	due     map[result]bool     // the results of the log's verdicts
 	paid    map[result]int
+	locks   map[string]result // by the name of the escrow that marks a transfer for the result
 }
 
 // entry is a fact in the log.
@@ -49,7 +51,7 @@ type entry struct {
 }
 
 func newHistory(t fatal, dir string, ahead bool) *history {
-	h := &history{open: map[string][]string{}, due: map[result]bool{}, paid: map[result]int{}}
+	h := &history{open: map[string][]string{}, due: map[result]bool{}, paid: map[result]int{}, locks: map[string]result{}}
 	h.scene = newScene(t, 100_000_000, func(c *Config) {
 		c.File = filepath.Join(dir, "settlement")
 		c.Ahead = ahead
@@ -63,6 +65,9 @@ func (h *history) count(a *ledgerv1.Action) {
 	d := a.GetTaskVerified().GetDecision()
 	for _, r := range d.GetAgreeing() {
 		h.paid[result{d.Job, string(r.Worker)}]++
+	}
+	if r, ok := h.locks[a.GetJobEscrow().GetJob()]; ok {
+		h.paid[r]++
 	}
 	part := a.GetRangeSettlement()
 	if part == nil {
@@ -104,6 +109,8 @@ func (h *history) add(stream string, facts ...events.Fact) {
 			h.open[job] = nil
 		case *eventv1.AssignmentDispatched:
 			h.open[job] = append(h.open[job], string(f.Worker))
+			lock := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(job+string(f.Worker)), f.Token))
+			h.locks[fmt.Sprintf("%s%.16x", settle.LockPrefix, lock)] = result{job, string(f.Worker)}
 		case *eventv1.TaskVerified:
 			for _, slot := range f.Agreeing {
 				h.due[result{job, h.open[job][slot]}] = isJob
@@ -136,10 +143,12 @@ func (h *history) submit(job, pipeline string) {
 
 func (h *history) work(job string, worker int, fuel uint64) {
 	slot := uint32(len(h.open[job]))
-	h.add(actors.SlotAddress(job, slot).Stream(), worked(job, slot, worker, fuel)...)
+	facts := worked(job, slot, worker, fuel)
+	facts[0].(*eventv1.AssignmentDispatched).AckDeadlineUs = h.tick()
+	h.add(actors.SlotAddress(job, slot).Stream(), facts...)
 }
 
-// tick returns the time of a new verdict or restore.
+// tick returns the time of a new dispatch, verdict or restore.
 func (h *history) tick() int64 {
 	h.ticks++
 	return h.ticks + h.skew
@@ -237,16 +246,25 @@ func (h *history) recoverIfLost() {
 	}
 }
 
+// applyUnlessFull is like applyLog, but returns false instead of blocking.
+func (h *history) applyUnlessFull(n int) bool {
+	if h.s.full() {
+		return false
+	}
+	h.applyLog(n)
+	return true
+}
+
 // settleAll runs until nothing is pending.
 func (h *history) settleAll() {
 	h.t.Helper()
 	for quiet, round := 0, 0; quiet < 3; round++ {
 		h.recoverIfLost()
-		h.applyLog(1 << 20)
+		read := h.applyUnlessFull(1 << 20)
 		must(h.t, h.s.recoverEscrows(context.Background()))
 		h.step()
 		quiet++
-		if st := h.s.Status(); st.Waiting+st.Sent > 0 {
+		if st := h.s.Status(); !read || st.Waiting+st.Sent > 0 || h.s.settler.Releasable() {
 			quiet = 0
 		}
 		if round == 200 {
@@ -270,6 +288,25 @@ func (h *history) expectPaidOnce() {
 	}
 	if st := h.s.Status(); st.Refused != 0 {
 		h.t.Fatalf("the ledger refused %+v", st.LastRefusal)
+	}
+}
+
+// expectAccounted checks that no result stays open for good, which would keep a bitmap on the ledger. No job
+// may be open.
+func (h *history) expectAccounted() {
+	h.t.Helper()
+	encoded, err := h.s.settler.Encode()
+	must(h.t, err)
+	state := new(ledgerv1.SettlerState)
+	must(h.t, proto.Unmarshal(encoded, state))
+	set := h.chain.State().Resolved(pub(0))
+	for _, b := range state.Ranges.GetNumbering().GetBranches() {
+		for index := range b.End.Results {
+			bounds, _ := slices.BinarySearch(state.Ranges.Open.Void, b.First+index+1)
+			if !set.Has(b.Id, index) && bounds%2 == 0 && !slices.Contains(state.Ranges.Dropped, b.First+index) {
+				h.t.Fatalf("result %d is neither resolved nor about to be", b.First+index)
+			}
+		}
 	}
 }
 
@@ -377,7 +414,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 		var late []ledger.Checked
 		backups := [][]entry{nil}
 		switched, worker := false, 2
-		switchAt := rapid.SampledFrom([]int{0, 0, 8, 20}).Draw(t, "switch")
+		switchAt := rapid.SampledFrom([]int{0, 0, 8, 20, 40}).Draw(t, "switch")
 		for step := range rapid.IntRange(30, 100).Draw(t, "steps") {
 			if step == switchAt {
 				late = append(late, h.sendLate()...)
@@ -388,7 +425,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 				switched = true
 			}
 			// The product spreads rapid's numbers, which are mostly small, over all steps.
-			switch rapid.Uint64().Draw(t, "step") * 0x9e3779b97f4a7c15 >> 32 % 22 {
+			switch rapid.Uint64().Draw(t, "step") * 0x9e3779b97f4a7c15 >> 32 % 23 {
 			case 0, 1, 2, 3, 4:
 				h.randomWork(t, worker)
 			case 5, 6:
@@ -418,11 +455,10 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 				h.rewriteLog(len(h.entries))
 				h.replaceFile(nil)
 				files = nil
-			case 17:
-				// Without ranges, recomputed results are paid by transfers, which name no job.
-				if switched && worker < 14 {
-					// With Ahead, so many escrows would block Apply.
-					if !h.conf.Ahead && rapid.IntRange(0, 20).Draw(t, "many open") == 13 {
+			case 17, 22:
+				if worker < 14 {
+					// Without ranges or with Ahead, so many operations would block Apply.
+					if switched && !h.conf.Ahead && rapid.IntRange(0, 20).Draw(t, "many open") == 13 {
 						backups = [][]entry{h.backUpBeforeManyOpen(fmt.Sprint("last", step), worker)}
 					}
 					h.restoreFrom(rapid.SampledFrom(backups).Draw(t, "backup"))
@@ -449,6 +485,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 		}
 		h.settleAll()
 		h.expectPaidOnce()
+		h.expectAccounted()
 		for range 5 {
 			h.chain.block()
 		}
@@ -489,11 +526,11 @@ func TestRangeOfManyWorkersSurvivesLossBetweenParts(t *testing.T) {
 	for part := range uint64(2) {
 		h.applyLog(1 << 20)
 		h.step()
-		if c := h.chain.State().Cursor(pub(0)); c.GetSequence() != part+1 || c.Partial == nil {
+		if c := h.chain.State().Cursor(pub(0)); c.GetSequence() != part+1 || h.s.Status().Waiting == 0 {
 			t.Fatalf("after part %d, the cursor is at part %d", part+1, c.GetSequence())
 		}
 		h.complete(fmt.Sprint("later", part), "", 2, 3)
-		h.conf.Prices.PerMegafuel += 1000 // The remaining parts have another root.
+		h.conf.Prices.PerMegafuel += 1000
 		h.replaceFile(nil)
 	}
 	h.settleAll()
@@ -594,8 +631,7 @@ func TestRestoreRecoversEscrowsAndPaysRecomputedResults(t *testing.T) {
 			// A worker of an earlier release may have a receipt for a lost result of this job.
 			h.s.mu.Lock()
 			defer h.s.mu.Unlock()
-			h.s.inHistory = false
-			if d := h.s.settlementOf("unpaid"); offer.RestoredUs(d) == 0 || !offer.Forfeit.In(d) {
+			if d := h.s.decisionsIn(h.chain.State().Settled(pub(0), "unpaid").Height)["unpaid"]; offer.RestoredUs(d) == 0 || !offer.Forfeit.In(d) {
 				t.Errorf("the payment after the restore is %v", d)
 			}
 		})

@@ -46,8 +46,8 @@ func (s *Settlement) recoverEscrows(ctx context.Context) error {
 		return nil
 	}
 	if inHistory {
-		for _, err := range s.config.Log.ReadAll(ctx, position, filter()) {
-			return err // The log has more records, or cannot be read.
+		if more, err := s.hasRecords(ctx, position); more || err != nil {
+			return err
 		}
 	}
 	jobs, err := s.escrowedJobs(ctx, state)
@@ -124,43 +124,4 @@ func (s *Settlement) ownActions(b chain.Committed) iter.Seq2[int, *ledgerv1.Acti
 			}
 		}
 	}
-}
-
-// blockDecisions holds this orchestrator's settlements of single jobs in one block.
-type blockDecisions struct {
-	height uint64
-	byJob  map[string]*ledgerv1.Decision
-}
-
-// settlementOf implements settle.Config.Settlement. s.mu must be held.
-func (s *Settlement) settlementOf(job string) *ledgerv1.Decision {
-	// Without ranges, the ledger soon forgets that a recomputed result was paid, so a verdict that an
-	// earlier state may have seen is not paid again.
-	if s.inHistory && !s.settler.PaysRanges() {
-		return nil
-	}
-	settled := s.config.Ledger.State().Settled(s.settlerConfig.Sender, job)
-	if settled == nil {
-		return nil
-	}
-	if s.decisions.height == settled.Height {
-		return s.decisions.byJob[job]
-	}
-	b, err := s.config.Ledger.Follow(settled.Height).Next(context.Background()) // The block is committed, so Next does not wait.
-	if err != nil {
-		// The node has pruned the block, or has skipped it with a snapshot. If an earlier state may have
-		// seen the verdict, the settlement is most likely its payment.
-		if s.inHistory {
-			return nil
-		}
-		return new(ledgerv1.Decision)
-	}
-	s.decisions = blockDecisions{height: settled.Height, byJob: map[string]*ledgerv1.Decision{}}
-	for i, a := range s.ownActions(b) {
-		d := a.GetTaskVerified().GetDecision()
-		if d != nil && i < len(b.Receipts) && b.Receipts[i].Code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
-			s.decisions.byJob[d.Job] = d
-		}
-	}
-	return s.decisions.byJob[job]
 }

@@ -34,23 +34,6 @@ func (h *history) expectExact() {
 	}
 }
 
-// expectReported settles the log, and checks that no result is unpaid and that the status counts want
-// results, which include those that were paid twice.
-func (h *history) expectReported(want uint64) {
-	h.t.Helper()
-	h.settleAll()
-	var twice uint64
-	for r := range h.due {
-		if h.paid[r] == 0 {
-			h.t.Fatalf("job %s: worker %.4x was not paid", r.job, r.worker)
-		}
-		twice += uint64(h.paid[r] - 1)
-	}
-	if got := h.s.Status().Uncertain; got != want || twice > want {
-		h.t.Fatalf("%d results were paid twice and %d are reported, want %d", twice, got, want)
-	}
-}
-
 func TestNewerBackupIsRestoredAfterOlder(t *testing.T) {
 	h := newRangeHistory(t)
 	h.complete("a", "", 3, 4)
@@ -89,20 +72,91 @@ func TestJobWasSettledAloneInAnotherBranch(t *testing.T) {
 
 // A node that is far behind skips blocks with a snapshot, and so cannot read which results a settlement paid.
 func TestRecomputedJobIsPaidWithoutTheBlockOfItsSettlement(t *testing.T) {
-	h := newHistory(t, t.TempDir(), true)
-	h.switchRules()
+	for _, ranges := range []bool{false, true} {
+		for _, kept := range []int{0, 1, 3} { // nothing, the submission, and a result
+			h := newHistory(t, t.TempDir(), true)
+			if ranges {
+				h.switchRules()
+			}
+			h.submit("j", "")
+			h.work("j", 3, honest)
+			h.finishJob("j", 3)
+			h.settleAll()
+			h.chain.block()
+			h.chain.low = h.chain.State().Height()
+			h.skew = h.clock.UnixMicro()
+			h.restore(kept)
+			h.settleAll()
+			if kept == 0 {
+				h.submit("j", "")
+			}
+			h.work("j", 7, honest)
+			h.finishJob("j", 7)
+			h.expectExact()
+			h.replaceFile(nil)
+			h.expectExact()
+		}
+	}
+}
+
+// The members of a restored cluster verify results before the one with the ledger starts.
+func TestResultsAreRecomputedBeforeSettlementStarts(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
 	h.submit("j", "")
+	h.work("j", 3, honest)
+	backup := len(h.entries)
+	h.finishJob("j", 3)
+	h.settleAll()
+	h.restore(backup)
+	h.finishJob("j", 6)
+	second := h.backup()
+	for _, restart := range []func(){func() { h.replaceFile(nil) }, func() { h.replaceFile(nil) }, func() { h.restoreFrom(second[:len(second)-1]); h.verify("j", 0) }} {
+		h.clock = h.clock.Add(time.Minute)
+		restart()
+		h.expectExact()
+		for range 5 { // The escrow that marks the transfer is refunded.
+			h.chain.block()
+		}
+	}
+}
+
+func TestTransferIsInFlightAtSwitch(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		h := newHistory(t, t.TempDir(), false)
+		h.complete("j", "", 3, 4)
+		h.settleAll()
+		h.restore(0)
+		h.complete("j", "", 7, 8)
+		late := h.sendLate()
+		h.switchRules()
+		h.complete("other", "", 3, 4)
+		if lost {
+			h.replaceFile(nil)
+		}
+		for range 5 {
+			h.applyLog(99)
+			h.step()
+		}
+		h.chain.pool = append(late, h.chain.pool...)
+		h.expectExact()
+	}
+}
+
+func TestUnknownSettlementIsReportedAndNotRepeated(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.submit("j", "")
+	h.restore(1)
 	h.work("j", 3, honest)
 	h.finishJob("j", 3)
 	h.settleAll()
 	h.chain.block()
 	h.chain.low = h.chain.State().Height()
-	h.clock = time.Now() // The log has the real time, and the new verdict is later than the new state.
-	h.restore(1)
+	h.replaceFile(nil)
 	h.settleAll()
-	h.work("j", 7, honest)
-	h.finishJob("j", 7)
-	h.expectReported(1)
+	h.expectPaidOnce()
+	if n := h.s.Status().Uncertain; n != 1 {
+		t.Errorf("%d jobs are reported, want 1", n)
+	}
 }
 
 // The old state is that of a cluster's member, which returns with a snapshot after another has settled.
@@ -193,9 +247,9 @@ func TestLogLosesItsEndWithoutRestore(t *testing.T) {
 	h.expectExact()
 }
 
-// openMany logs jobs with more open results than the end of a range can list, and returns their number.
+// openMany logs jobs whose open results fill several buckets, and returns their number.
 func (h *history) openMany() (jobs int) {
-	jobs = ledger.MaxFingerprintsBytes/ledger.FingerprintBytes/2 + 2
+	jobs = ledger.BucketResults + 2
 	for n := range jobs {
 		h.submit(fmt.Sprint("o", n), "")
 		h.unsignedResults(fmt.Sprint("o", n), 0)
@@ -221,16 +275,17 @@ func TestManyResultsOpenInBackup(t *testing.T) {
 	jobs := h.openMany()
 	backup := h.backup()
 	h.verify("o0", 0)
+	h.verify(fmt.Sprint("o", jobs-1), 0)
 	h.settleAll()
 	h.restoreFrom(backup)
 	for n := range jobs {
 		h.verify(fmt.Sprint("o", n), 0)
 	}
-	h.expectReported(2) // The list omits the last job.
+	h.expectExact()
 }
 
 func TestRestoreReopensJobsWithoutVerdict(t *testing.T) {
-	for cancelled, uncertain := range map[int]uint64{0: 0, ledger.MaxDroppedBytes / ledger.FingerprintBytes: 3} {
+	for _, cancelled := range []int{0, 2000} {
 		h := newRangeHistory(t)
 		jobs := []string{"cancelled", "dead", "paid"}
 		for _, job := range jobs {
@@ -252,7 +307,201 @@ func TestRestoreReopensJobsWithoutVerdict(t *testing.T) {
 		for _, job := range jobs {
 			h.finishJob(job, 7)
 		}
-		h.expectReported(uncertain)
+		h.expectExact()
+	}
+}
+
+// The lost branch has given up the results, so their workers lose nothing through the restore.
+func TestLongDroppedResultsAreNotPaidAndOthersOnce(t *testing.T) {
+	h := newRangeHistory(t)
+	for _, job := range []string{"cancelled", "paid", "open"} {
+		h.submit(job, "")
+		h.work(job, 3, honest)
+	}
+	backup := h.backup()
+	h.add("job-cancelled", &eventv1.JobCancelled{})
+	for n := range h.openMany() {
+		h.add(fmt.Sprint("job-o", n), &eventv1.JobCancelled{})
+	}
+	h.finishJob("paid", 4)
+	h.settleAll()
+	h.restoreFrom(backup)
+	for _, job := range []string{"cancelled", "paid", "open"} {
+		h.finishJob(job, 7)
+	}
+	h.settleAll()
+	dropped := result{"cancelled", string(pub(3))}
+	if h.paid[dropped] != 0 {
+		t.Error("a result that the ledger had resolved was paid")
+	}
+	delete(h.due, dropped)
+	h.expectExact()
+}
+
+// TestRestoreInterruptsRangeOfSeveralParts has open, held and verified work in the backup, of which the first
+// parts pay only some workers.
+func TestRestoreInterruptsRangeOfSeveralParts(t *testing.T) {
+	h := newRangeHistory(t)
+	const jobs = 3600
+	h.beginPipeline("p")
+	for n := range jobs {
+		job := fmt.Sprint("j", n)
+		h.submit(job, []string{"", "", "p"}[n%3])
+		h.unsignedResults(job, n)
+		if n%3 > 0 {
+			h.verify(job, 0)
+		}
+	}
+	backup := h.backup()
+	for range 2 {
+		for n := 0; n < jobs; n += 3 {
+			h.verify(fmt.Sprint("j", n), 0)
+		}
+		h.add("pipeline-p", &eventv1.PipelineCompleted{})
+		h.applyLog(1 << 20)
+		for paid := len(h.paid); len(h.paid) == paid; {
+			h.step()
+		}
+		if len(h.paid) == 2*jobs {
+			t.Fatal("the range was not interrupted")
+		}
+		h.restoreFrom(backup)
+		h.applyLog(1 << 20)
+		h.step()
+		h.replaceFile(nil)
+	}
+	h.settleAll()
+	for n := 0; n < jobs; n += 3 {
+		h.verify(fmt.Sprint("j", n), 0)
+	}
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.replaceFile(nil)
+	h.expectExact()
+	h.expectAccounted()
+}
+
+func TestManyRunningPipelinesInBackup(t *testing.T) {
+	h := newRangeHistory(t)
+	const pipelines = 4200
+	for n := range pipelines {
+		h.beginPipeline(fmt.Sprint("p", n))
+	}
+	h.complete("ended", "p0", 3, 4)
+	h.complete("held", "p1", 3, 4)
+	backup := h.backup()
+	h.add("pipeline-p0", &eventv1.PipelineCompleted{})
+	h.settleAll()
+	h.restoreFrom(backup)
+	h.add("pipeline-p0", &eventv1.PipelineCompleted{})
+	h.add("pipeline-p1", &eventv1.PipelineCompleted{})
+	h.expectExact()
+}
+
+func TestFirstBranchIsRestoredAfterManyOthers(t *testing.T) {
+	h := newRangeHistory(t)
+	for _, job := range []string{"paid", "open"} {
+		h.submit(job, "")
+		h.work(job, 3, honest)
+	}
+	first := h.backup()
+	h.finishJob("paid", 4)
+	for n := range 70 {
+		h.complete(fmt.Sprint("j", n), "", 5, 6)
+		h.settleAll()
+		h.restore(len(h.entries))
+	}
+	h.restoreFrom(first)
+	h.finishJob("paid", 7)
+	h.finishJob("open", 7)
+	h.expectExact()
+}
+
+// With Ahead, the payments of single jobs must outlast the ledger's records of those jobs.
+func TestOldJobsWithEscrowsArePaidOnce(t *testing.T) {
+	h := newHistory(t, t.TempDir(), true)
+	h.complete("before the switch", "", 3, 4)
+	h.settleAll()
+	h.switchRules()
+	h.complete("after the switch", "", 3, 4)
+	h.settleAll()
+	h.complete("last", "", 3, 4)
+	h.settleAll()
+	h.complete("unpaid", "", 3, 4)
+	h.clock = h.clock.Add(time.Second)
+	for range h.chain.State().Params().EvidenceBlocks + 2 {
+		h.chain.block()
+	}
+	h.replaceFile(nil)
+	h.expectExact()
+}
+
+func TestSwitchNumbersHeldPages(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.beginPipeline("p")
+	for n := range 600 {
+		h.submit(fmt.Sprint("j", n), "p")
+		h.unsignedResults(fmt.Sprint("j", n), n%7)
+		h.verify(fmt.Sprint("j", n), 0)
+	}
+	h.settleAll()
+	h.switchRules()
+	h.complete("other", "", 3, 4)
+	h.settleAll()
+	h.start()
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.expectExact()
+	h.expectAccounted()
+	h.replaceFile(nil)
+	h.expectExact()
+}
+
+// A few workers compute all jobs, so the results of one would not fit into a transaction.
+func TestRangeIsLimitedByTheResultsOfOneWorker(t *testing.T) {
+	h := newRangeHistory(t)
+	h.conf.Prices.PerMegafuel = 1
+	h.start()
+	h.beginPipeline("p")
+	for n := range 27_000 {
+		job := fmt.Sprint("j", n)
+		h.submit(job, "p")
+		h.unsignedResults(job, 0)
+		h.verify(job, 0)
+	}
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.expectExact()
+	h.expectAccounted()
+	if n := h.chain.State().Cursor(pub(0)).Sequence; n != 2 {
+		t.Errorf("%d parts, want 2", n)
+	}
+}
+
+// More payments wait for funds than the queue holds, and the verdict of the job with an escrow follows them.
+func TestJobWithEscrowIsPaidBehindManyUnfundedOnes(t *testing.T) {
+	for _, ranges := range []bool{false, true} {
+		h := newHistory(t, t.TempDir(), true)
+		if ranges {
+			h.switchRules()
+		}
+		h.lockBalance()
+		for n := range 2*maxWaiting + 300 {
+			h.complete(fmt.Sprint("j", n), "", 3, 4)
+		}
+		h.finishJob("z", 3)
+		for round := 0; h.chain.State().Escrow(pub(0), "z") != nil; round++ {
+			if round == 100 {
+				t.Fatalf("the job with an escrow was not paid: %+v", h.s.Status())
+			}
+			h.applyUnlessFull(1024)
+			h.clock = h.clock.Add(time.Minute)
+			h.sendOnce()
+			if len(h.chain.pool) > 0 { // An idle chain makes no blocks.
+				h.chain.block()
+				h.follow()
+			}
+		}
+		h.start()
+		h.fund(0, 100_000_000)
+		h.expectExact()
 	}
 }
 
@@ -282,7 +531,6 @@ func TestUpgradedStateFindsItsBranch(t *testing.T) {
 	must(t, err)
 	state := new(ledgerv1.SettlerState)
 	must(t, proto.Unmarshal(encoded, state))
-	state.Progress = nil
 	state.RestoredUs = 0
 	encoded, err = proto.Marshal(state)
 	must(t, err)
@@ -312,8 +560,7 @@ func TestOldVerdictsAfterCursorArePaid(t *testing.T) {
 		h.chain.block()
 	}
 	h.replaceFile(nil)
-	h.expectReported(1)
-	h.expectPaidOnce()
+	h.expectExact()
 }
 
 func TestVerdictsBetweenCursorAndSinceArePaid(t *testing.T) {
@@ -323,8 +570,7 @@ func TestVerdictsBetweenCursorAndSinceArePaid(t *testing.T) {
 	h.complete("unpaid", "", 3, 4)
 	h.conf.Since = time.Now().Add(time.Hour)
 	h.replaceFile(nil)
-	h.expectReported(1)
-	h.expectPaidOnce()
+	h.expectExact()
 }
 
 func TestDamagedHeldPageIsRebuilt(t *testing.T) {
@@ -340,8 +586,10 @@ func TestDamagedHeldPageIsRebuilt(t *testing.T) {
 	must(t, os.WriteFile(h.s.pages.path(h.s.settler.Pages()[0]), []byte("damaged"), 0o600))
 	h.add("pipeline-p", &eventv1.PipelineCompleted{})
 	h.complete("later", "", 3, 4)
-	if err := h.apply(99); !errors.Is(err, settle.ErrCheckpoint) {
-		t.Fatalf("Apply returned %v, want %v", err, settle.ErrCheckpoint)
+	h.applyLog(99)
+	h.sendOnce()
+	if err := h.s.Status().Err; !errors.Is(err, settle.ErrCheckpoint) {
+		t.Fatalf("the status has the error %v, want %v", err, settle.ErrCheckpoint)
 	}
 	h.expectExact()
 }
@@ -362,6 +610,7 @@ func TestEscrowedJobsFundWaitingRange(t *testing.T) {
 	}
 	h.add("pipeline-p", &eventv1.PipelineCompleted{})
 	h.applyLog(1 << 20)
+	h.sendOnce() // It releases the payments, which then wait for others.
 	h.step()
 	if h.s.Status().Poor == nil {
 		t.Fatal("the balance covers the range")

@@ -163,7 +163,7 @@ func (s *Settlement) sealTime() time.Time {
 		return s.stored.at.Add(10 * s.stored.took)
 	}
 	linger := s.config.Linger
-	if s.shortfall != nil {
+	if s.shortfall != nil && waiting < maxWaiting { // Seal may make room in a full queue.
 		linger *= lowFundsLingerFactor
 	}
 	return s.waitingSince.Add(linger)

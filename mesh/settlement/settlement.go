@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -57,13 +58,17 @@ type Settlement struct {
 	failed       error         // the error that ended Run
 	pageErr      error         // why the last attempt to release held payments failed
 	usedPages    [][32]byte    // pages that are removed once the state file no longer refers to them
-	verdictErr   error         // why the last attempt to store verdicts failed
+	verdictErr   error         // why the last attempt to store verdicts or held payments failed
 	timer        rangeTimer
 	acknowledged acknowledgements
 	decisions    blockDecisions // the block that settlementOf has read last
-	lost         chan struct{}  // see Lost
-	uncertain    uint64         // the value of Settler.Uncertain that was logged last
-	nextPing     time.Time      // the earliest time of the next call of Settler.Ping
+	transfers    transferIndex
+	resolved     *ledger.Resolved // the last result of resolvedResults
+	opened       time.Time        // since then, no other state has sent payments
+	lostResults  bool             // Settler.LostResults has been logged
+	lost         chan struct{}    // see Lost
+	uncertain    uint64           // the value of Settler.Uncertain that was logged last
+	nextPing     time.Time        // the earliest time of the next call of Settler.Ping
 	resubmits    uint64
 	lastLogged   map[string]time.Time // last log time per topic, for rate limiting
 }
@@ -104,6 +109,9 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 		lastLogged: map[string]time.Time{},
 	}
 	s.settlerConfig.Settlement = s.settlementOf
+	s.settlerConfig.Transferred = s.transferred
+	s.settlerConfig.Resolved = s.resolvedResults
+	s.opened = now()
 	s.settlerConfig.Affordable = s.affordable
 	s.anchor.next = now() // Verify the anchor at once, because the log may have been restored from a backup.
 	switch b, err := store.read(); {
@@ -119,7 +127,7 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 			return nil, err
 		}
 	}
-	if err := s.fenceIfBehind(ctx); err != nil {
+	if err := s.fence(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.pages.removeExcept(s.settler.Pages()); err != nil {
@@ -156,6 +164,7 @@ func (s *Settlement) resetState() error {
 	settler.Committed(s.config.Ledger.State().Height(), nil)
 	s.settler = settler
 	s.header = fileHeader{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.settlerConfig.Sender), created: s.now()}
+	s.opened = s.now()
 	s.inHistory = true
 	s.dirty = true
 	s.horizon = horizon{}

@@ -33,14 +33,14 @@ type Status struct {
 	Refused uint64 // operations rejected permanently
 	Unpaid  uint64 // verified jobs that could not be paid, such as those without enough attestations
 	Passed  uint64 // records skipped as older than the ledger's settlement records or Config.Since
-	// results and jobs that count as unpaid although the ledger may have paid them, as after some restores
+	// jobs that a restore has interrupted, and that count as paid although the node lacks the block of the payment
 	Uncertain uint64
 
 	Held      int    // payments for pipelines with a bound that are not yet queued
 	Forfeited uint64 // results in such pipelines that were not paid because their workers were distrusted
 
 	Open    int // undecided jobs
-	Waiting int // queued operations that are not yet in a transaction, and jobs in unpaid ranges
+	Waiting int // queued operations that are not yet in a transaction, and jobs in unpaid ranges or in the backlog
 	Sent    int // transactions that are not yet in a block
 	Doubts  int // slashes that await the referee
 
@@ -76,7 +76,7 @@ func (s *Settlement) Status() Status {
 	out.Held, out.Forfeited = s.settler.Held()
 	out.Open, out.Waiting, out.Sent = s.settler.Open()
 	ranges := s.settler.Ranges()
-	out.Waiting += int(ranges.Open + ranges.Closed)
+	out.Waiting += int(ranges.Open+ranges.Closed) + s.settler.Backlog()
 	if h := state.Height(); h > out.Height {
 		out.Behind = h - out.Height
 	}

@@ -205,7 +205,7 @@ func (c *ReceiptResult) setSettlement(outcome claim.Fate, b *verifiedBlock, at a
 	c.Checksum = hex.EncodeToString(checksum)
 	c.Detail = ""
 	if outcome == claim.Restored {
-		c.Detail = "the orchestrator states that it was restored from a backup between the result and this settlement"
+		c.Detail = "the orchestrator states that it was restored from a backup after the result, or has paid for it in another transaction"
 	}
 }
 

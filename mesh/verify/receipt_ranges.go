@@ -2,7 +2,6 @@ package verify
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -46,8 +45,6 @@ type settledPart struct {
 	*ledgerv1.RangeSettlement
 	block *verifiedBlock
 	at    actionPlace
-	// lastVerdictUs is the time of the range's latest verdict, or 0 if that is unknown. It is set by listParts.
-	lastVerdictUs int64
 }
 
 // rangeHistory is what the ledger shows of one orchestrator's ranges for one worker.
@@ -73,7 +70,7 @@ func (p settledPart) mayHavePaid(r *ReceiptRow) bool {
 	late := p.block.header.TimeUs >= r.AtUs-usualClockSkew.Microseconds()
 	switch r.Check.Verdict {
 	case verdictOpen:
-		return late && precedes(r, p.lastVerdictUs)
+		return late && precedes(r, p.TimeUs)
 	case VerdictRestored:
 		payee, _ := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker)
 		return late && payee != nil
@@ -120,7 +117,7 @@ func (x *receiptChecker) searchRangesOf(ctx context.Context, rows []*ReceiptRow)
 		}
 		// The earlier ranges matter only if a clock was wrong. A running worker always has new results that
 		// wait for the next range, and those are no reason to read an hour of verdicts.
-		if i == early && i > 0 && !anyOlder(wanted, h.parts[0].lastVerdictUs-usualClockSkew.Microseconds()) {
+		if i == early && i > 0 && !anyOlder(wanted, h.parts[0].TimeUs-usualClockSkew.Microseconds()) {
 			h.complete = false
 			break
 		}
@@ -183,7 +180,7 @@ func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs i
 	}
 	cursor, _ := entry.Value.(*ledgerv1.Cursor)
 	height, sequence := cursor.GetHeight(), cursor.GetSequence()
-	end := cmp.Or(cursor.GetPartial(), cursor.GetPaid()).GetMark() // of the range that has the part in the block at height
+	timeUs := cursor.GetTimeUs() // of the part in the block at height
 	for height > 0 {
 		b, err := x.fetchBlock(ctx, height)
 		if err != nil {
@@ -191,7 +188,7 @@ func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs i
 		}
 		if b == nil {
 			h.pruned = height
-			h.prunedUs = end.GetTimeUs()
+			h.prunedUs = timeUs
 			return h, nil
 		}
 		p, ok := b.parts[partKey{string(r.receipt.Orchestrator), sequence}]
@@ -202,13 +199,10 @@ func (x *receiptChecker) listParts(ctx context.Context, r *ReceiptRow, sinceUs i
 			h.complete = true
 			return h, nil
 		}
-		p.lastVerdictUs = end.GetTimeUs()
 		if _, covered := claim.PayeeOf(p.RangeSettlement, r.receipt.Worker); covered {
 			h.parts = append(h.parts, p)
 		}
-		if p.End != nil { // This is the range's first part.
-			end = p.Start
-		}
+		timeUs = p.PreviousTimeUs
 		height, sequence = p.PreviousHeight, sequence-1
 	}
 	h.complete = sequence == 0 // The other parts are on an earlier chain.

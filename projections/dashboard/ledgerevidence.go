@@ -335,7 +335,7 @@ func (lr *ledgerReader) penalties(ctx context.Context, t *operatorv1.Transaction
 // addRange adds the details of one part of a range.
 func (t actionDescriber) addRange(v *actionView, r *ledgerv1.RangeSettlement, p *ledgerv1.Params) {
 	sequence := textCell(formatCount(r.GetSequence()))
-	if r.GetEnd() == nil || !r.GetLast() {
+	if len(r.GetAfterWorker()) > 0 || !r.GetLast() {
 		sequence = sequence.withDetail("one of several parts of a range")
 	}
 	v.Properties = []property{{"Sequence number", sequence}, {"Root of the verdicts", hexCell(r.GetRoot(), "")}}

@@ -40,7 +40,7 @@ func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job
 	}
 	cursor := &ledgerv1.Cursor{}
 	request := &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Cursor{Cursor: ref.Orchestrator}}
-	if lr.readValue(ctx, request, cursor) && j.Verdict.GetAtUs() <= cursor.GetPaid().GetMark().GetTimeUs() {
+	if lr.readValue(ctx, request, cursor) && j.Verdict.GetAtUs() <= cursor.GetTimeUs() {
 		c := linkCell("settled in a range", linkAccount(ref.Orchestrator))
 		return &property{"Ledger", c.withDetail("unless the job earns nothing, or its payment is held or forfeited")}
 	}

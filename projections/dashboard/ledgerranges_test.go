@@ -25,7 +25,7 @@ func TestRangeShowsItsWorkers(t *testing.T) {
 	worker := public(all.slashedWorker)
 	id = m.mustCommit(m.keys[0], &ledgerv1.Action{Kind: &ledgerv1.Action_RangeSettlement{RangeSettlement: &ledgerv1.RangeSettlement{
 		Sequence: 1, Root: make([]byte, 32), Pages: 1, Last: true, Payees: []*ledgerv1.Payee{{Worker: worker, Amount: 900, Results: 3}},
-		End: &ledgerv1.RangeEnd{Mark: &ledgerv1.LogMark{Verdict: make([]byte, ledger.MarkBytes), TimeUs: math.MaxInt64}},
+		TimeUs: math.MaxInt64,
 	}}})
 	s.expectPage(linkTransaction(id, m.Height()), "Pays 1 worker for 3 results", "Paid workers", linkAccount(worker))
 	s.expectPage(linkJob(all.unpaidJob), "settled in a range")

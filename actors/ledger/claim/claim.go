@@ -64,7 +64,8 @@ const (
 	// job's pipeline, and gets no pay for it.
 	Forfeited
 	// Restored means that, according to the orchestrator, its log was restored from a backup between the
-	// result and the verdict. The result may have been lost, or paid by another transaction.
+	// result and the verdict, or another transaction has paid a part of the job. The result may have been
+	// lost, or paid by that transaction.
 	Restored
 )
 

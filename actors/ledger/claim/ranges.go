@@ -109,7 +109,7 @@ func judgeRange(c *ledgerv1.Claim, part *ledgerv1.RangeSettlement, receipt *work
 // worker, so the caller MUST also compare Owed with the range's payee.
 func JudgeVerdict(receipt *workerv1.ReceiptsBody, r *workerv1.RecordedResult, v *ledgerv1.Verdict) Fate {
 	outcome := JudgeReceipt(receipt, r, decisionOf(v))
-	if outcome == LeftOut && v.PartlyPaid && v.RestoredUs != 0 {
+	if outcome == LeftOut && v.PartlyPaid {
 		return Restored
 	}
 	return outcome

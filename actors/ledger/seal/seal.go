@@ -176,8 +176,19 @@ func EscrowKey(owner []byte, job string) trie.Hash { return trie.Key("escrow", j
 // AnchorKey returns the trie key of an orchestrator's latest log checkpoint.
 func AnchorKey(orchestrator []byte) trie.Hash { return trie.Key("anchor", orchestrator) }
 
-// CursorKey returns the trie key of the record of how far an orchestrator has paid for its log.
+// CursorKey returns the trie key of the record of an orchestrator's last range settlement.
 func CursorKey(orchestrator []byte) trie.Hash { return trie.Key("ranges", orchestrator) }
+
+// BranchKey returns the trie key of the end of a branch of an orchestrator's log.
+func BranchKey(orchestrator []byte, branch uint64) trie.Hash {
+	return trie.Key("branch", binary.BigEndian.AppendUint64(joinKey(orchestrator, ""), branch))
+}
+
+// ResultsKey returns the trie key of a bitmap in an orchestrator's set of resolved results.
+func ResultsKey(orchestrator []byte, branch uint64, level uint8, index uint64) trie.Hash {
+	b := append(binary.BigEndian.AppendUint64(joinKey(orchestrator, ""), branch), level)
+	return trie.Key("results", binary.BigEndian.AppendUint64(b, index))
+}
 
 // EarningsKey returns the trie key of the sum of an orchestrator's range settlements for a worker.
 func EarningsKey(orchestrator, worker []byte) trie.Hash {

@@ -69,8 +69,7 @@ func (c *receiptsFixture) settleRange(amount uint64, verdicts ...*ledgerv1.Verdi
 	c.ledger.Make(func(m *chaintest.Maker) {
 		cursor := m.State.Cursor(chaintest.Public(chaintest.Key(0)))
 		part := &ledgerv1.RangeSettlement{
-			Sequence: cursor.GetSequence() + 1, PreviousHeight: cursor.GetHeight(), Start: cursor.GetPaid().GetMark(),
-			End:  &ledgerv1.RangeEnd{Mark: &ledgerv1.LogMark{Verdict: root[:ledger.MarkBytes], TimeUs: c.at}},
+			Sequence: cursor.GetSequence() + 1, PreviousHeight: cursor.GetHeight(), PreviousTimeUs: cursor.GetTimeUs(), TimeUs: c.at,
 			Root: root[:], Pages: uint32(len(hashes)), Last: true,
 		}
 		if amount > 0 {

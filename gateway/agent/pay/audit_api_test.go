@@ -46,10 +46,7 @@ func TestAuditReadsTheOperatorAPI(t *testing.T) {
 			change.Approvals = append(change.Approvals, &ledgerv1.ValidatorSignature{Validator: chaintest.Public(key), Signature: signature})
 		}
 		m.Next(m.Transaction(chaintest.Key(0), &ledgerv1.Action{Kind: &ledgerv1.Action_RulesChange{RulesChange: change}}))
-		part := &ledgerv1.RangeSettlement{
-			Sequence: 1, Root: root[:], Pages: 1, Last: true,
-			End: &ledgerv1.RangeEnd{Mark: &ledgerv1.LogMark{Verdict: root[:ledger.MarkBytes]}},
-		}
+		part := &ledgerv1.RangeSettlement{Sequence: 1, Root: root[:], Pages: 1, Last: true}
 		m.Next(m.Transaction(chaintest.Key(0), &ledgerv1.Action{Kind: &ledgerv1.Action_RangeSettlement{RangeSettlement: part}}))
 	})
 	parsed, err := offer.ParseGenesis(genesis)

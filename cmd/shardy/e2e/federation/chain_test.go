@@ -237,7 +237,7 @@ func (r *chainSummary) add(height uint64, encoded []byte, receipt *ledgerv1.Rece
 		if s := a.GetTaskVerified(); s != nil {
 			r.paid[jobKey(body.Sender, s.Decision.Job)]++
 		}
-		if a.GetRangeSettlement().GetEnd() != nil {
+		if a.GetRangeSettlement().GetLast() {
 			r.ranges = append(r.ranges, body)
 		}
 		if a.GetEquivocation() != nil {

@@ -25,19 +25,21 @@ const (
 
 // RangeSettlement pays the workers for a range of the sender's event log, from the sender's balance.
 // A range with more workers than fit into a transaction has several parts, in the order of the
-// workers' keys. Each part continues the sender's Cursor, so none can be executed twice.
+// workers' keys. Each part continues the sender's Cursor, and names the results that it pays.
 type RangeSettlement struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Sequence       uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`                                   // Cursor.sequence plus one.
-	PreviousHeight uint64                 `protobuf:"varint,2,opt,name=previous_height,json=previousHeight,proto3" json:"previous_height,omitempty"` // Cursor.height, by which a reader finds the previous part.
-	Start          *LogMark               `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`                                          // Cursor.paid.mark. The range begins after it.
-	End            *RangeEnd              `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`                                              // Set only in the first part of a range.
+	Sequence       uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`                                     // Cursor.sequence plus one.
+	PreviousHeight uint64                 `protobuf:"varint,2,opt,name=previous_height,json=previousHeight,proto3" json:"previous_height,omitempty"`   // Cursor.height, by which a reader finds the previous part.
+	PreviousTimeUs int64                  `protobuf:"varint,3,opt,name=previous_time_us,json=previousTimeUs,proto3" json:"previous_time_us,omitempty"` // Cursor.time_us.
+	TimeUs         int64                  `protobuf:"varint,4,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`                           // No verdict of the range is later.
 	// RFC 6962 Merkle root of the range's verdicts. Each leaf is the SHA-256 of an encoded VerdictPage.
-	Root          []byte   `protobuf:"bytes,5,opt,name=root,proto3" json:"root,omitempty"`
-	Pages         uint32   `protobuf:"varint,6,opt,name=pages,proto3" json:"pages,omitempty"`                               // Number of leaves.
-	AfterWorker   []byte   `protobuf:"bytes,7,opt,name=after_worker,json=afterWorker,proto3" json:"after_worker,omitempty"` // Cursor.last_worker. This part covers the keys above it.
-	Payees        []*Payee `protobuf:"bytes,8,rep,name=payees,proto3" json:"payees,omitempty"`                              // Ordered by key.
-	Last          bool     `protobuf:"varint,9,opt,name=last,proto3" json:"last,omitempty"`                                 // This part covers all remaining keys. Otherwise it ends with its last payee.
+	Root          []byte        `protobuf:"bytes,5,opt,name=root,proto3" json:"root,omitempty"`
+	Pages         uint32        `protobuf:"varint,6,opt,name=pages,proto3" json:"pages,omitempty"`                               // Number of leaves.
+	AfterWorker   []byte        `protobuf:"bytes,7,opt,name=after_worker,json=afterWorker,proto3" json:"after_worker,omitempty"` // The last payee of the range's earlier parts. This part covers the keys above it.
+	Payees        []*Payee      `protobuf:"bytes,8,rep,name=payees,proto3" json:"payees,omitempty"`                              // Ordered by key.
+	Last          bool          `protobuf:"varint,9,opt,name=last,proto3" json:"last,omitempty"`                                 // This part covers all remaining keys. Otherwise it ends with its last payee.
+	Results       []*Resolution `protobuf:"bytes,10,rep,name=results,proto3" json:"results,omitempty"`                           // The results of this part's payees, and results that earn nothing.
+	Complete      bool          `protobuf:"varint,11,opt,name=complete,proto3" json:"complete,omitempty"`                        // Sets Cursor.complete.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -86,18 +88,18 @@ func (x *RangeSettlement) GetPreviousHeight() uint64 {
 	return 0
 }
 
-func (x *RangeSettlement) GetStart() *LogMark {
+func (x *RangeSettlement) GetPreviousTimeUs() int64 {
 	if x != nil {
-		return x.Start
+		return x.PreviousTimeUs
 	}
-	return nil
+	return 0
 }
 
-func (x *RangeSettlement) GetEnd() *RangeEnd {
+func (x *RangeSettlement) GetTimeUs() int64 {
 	if x != nil {
-		return x.End
+		return x.TimeUs
 	}
-	return nil
+	return 0
 }
 
 func (x *RangeSettlement) GetRoot() []byte {
@@ -131,6 +133,20 @@ func (x *RangeSettlement) GetPayees() []*Payee {
 func (x *RangeSettlement) GetLast() bool {
 	if x != nil {
 		return x.Last
+	}
+	return false
+}
+
+func (x *RangeSettlement) GetResults() []*Resolution {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *RangeSettlement) GetComplete() bool {
+	if x != nil {
+		return x.Complete
 	}
 	return false
 }
@@ -196,31 +212,34 @@ func (x *Payee) GetResults() uint64 {
 	return 0
 }
 
-// LogMark identifies a record of an event log. Unlike a position, it stays valid in a copy of the log,
-// and matches no other record after a restore.
-type LogMark struct {
+// Resolution adds results to the sender's set of resolved results, which have been paid or earn nothing.
+//
+// A result is named by its branch and by its index among the results of that branch. A branch is a
+// part of a log: the first begins with the log, and another begins after each restore from a backup.
+// A result therefore has the same name in every copy and backup of the log.
+type Resolution struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Verdict       []byte                 `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`              // 16 bytes that identify the latest verdict or restore up to the record.
-	Facts         uint32                 `protobuf:"varint,2,opt,name=facts,proto3" json:"facts,omitempty"`                 // Number of results and changes of pipelines after that verdict.
-	TimeUs        int64                  `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // The latest time of the recent verdicts.
+	Branch        uint64                 `protobuf:"fixed64,1,opt,name=branch,proto3" json:"branch,omitempty"` // A hash of the branch's first result.
+	End           *BranchEnd             `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`         // The ledger keeps the end with the most results.
+	Buckets       []*ResultBucket        `protobuf:"bytes,3,rep,name=buckets,proto3" json:"buckets,omitempty"` // Ordered by index.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *LogMark) Reset() {
-	*x = LogMark{}
+func (x *Resolution) Reset() {
+	*x = Resolution{}
 	mi := &file_shardy_ledger_v1_range_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *LogMark) String() string {
+func (x *Resolution) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*LogMark) ProtoMessage() {}
+func (*Resolution) ProtoMessage() {}
 
-func (x *LogMark) ProtoReflect() protoreflect.Message {
+func (x *Resolution) ProtoReflect() protoreflect.Message {
 	mi := &file_shardy_ledger_v1_range_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -232,154 +251,130 @@ func (x *LogMark) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use LogMark.ProtoReflect.Descriptor instead.
-func (*LogMark) Descriptor() ([]byte, []int) {
+// Deprecated: Use Resolution.ProtoReflect.Descriptor instead.
+func (*Resolution) Descriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{2}
 }
 
-func (x *LogMark) GetVerdict() []byte {
+func (x *Resolution) GetBranch() uint64 {
 	if x != nil {
-		return x.Verdict
-	}
-	return nil
-}
-
-func (x *LogMark) GetFacts() uint32 {
-	if x != nil {
-		return x.Facts
+		return x.Branch
 	}
 	return 0
 }
 
-func (x *LogMark) GetTimeUs() int64 {
+func (x *Resolution) GetEnd() *BranchEnd {
 	if x != nil {
-		return x.TimeUs
-	}
-	return 0
-}
-
-// RangeEnd is the end of a range. It describes the log up to that point and lists the work that was
-// unpaid there, so that a sender that is restored from a backup can tell what has been paid.
-//
-// Each restore starts a branch of the log, which is named by the time of that restore. The first
-// branch is 0. The lists hold fingerprints of 4 bytes each, and have at most 16 KiB.
-type RangeEnd struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Mark        *LogMark               `protobuf:"bytes,1,opt,name=mark,proto3" json:"mark,omitempty"`
-	OpenResults []byte                 `protobuf:"bytes,2,opt,name=open_results,json=openResults,proto3" json:"open_results,omitempty"` // Results that await a verdict, oldest first.
-	// Pipelines whose payments are held, and the results that were open when they were resumed. Absent if
-	// they are too many.
-	HeldPipelines  []byte  `protobuf:"bytes,3,opt,name=held_pipelines,json=heldPipelines,proto3,oneof" json:"held_pipelines,omitempty"`
-	RestoredUs     int64   `protobuf:"varint,4,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`            // The branch that has the mark.
-	Forks          []*Fork `protobuf:"bytes,5,rep,name=forks,proto3" json:"forks,omitempty"`                                         // The log's last 64 restores, oldest first.
-	MoreResults    bool    `protobuf:"varint,6,opt,name=more_results,json=moreResults,proto3" json:"more_results,omitempty"`         // open_results omits the newest results.
-	DroppedResults []byte  `protobuf:"bytes,7,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"` // The last 256 results whose jobs ended without a verdict, oldest first.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
-}
-
-func (x *RangeEnd) Reset() {
-	*x = RangeEnd{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RangeEnd) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RangeEnd) ProtoMessage() {}
-
-func (x *RangeEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RangeEnd.ProtoReflect.Descriptor instead.
-func (*RangeEnd) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *RangeEnd) GetMark() *LogMark {
-	if x != nil {
-		return x.Mark
+		return x.End
 	}
 	return nil
 }
 
-func (x *RangeEnd) GetOpenResults() []byte {
+func (x *Resolution) GetBuckets() []*ResultBucket {
 	if x != nil {
-		return x.OpenResults
+		return x.Buckets
 	}
 	return nil
 }
 
-func (x *RangeEnd) GetHeldPipelines() []byte {
-	if x != nil {
-		return x.HeldPipelines
-	}
-	return nil
-}
-
-func (x *RangeEnd) GetRestoredUs() int64 {
-	if x != nil {
-		return x.RestoredUs
-	}
-	return 0
-}
-
-func (x *RangeEnd) GetForks() []*Fork {
-	if x != nil {
-		return x.Forks
-	}
-	return nil
-}
-
-func (x *RangeEnd) GetMoreResults() bool {
-	if x != nil {
-		return x.MoreResults
-	}
-	return false
-}
-
-func (x *RangeEnd) GetDroppedResults() []byte {
-	if x != nil {
-		return x.DroppedResults
-	}
-	return nil
-}
-
-// Fork is the point at which a restore has left a branch of the log.
-type Fork struct {
+// BranchEnd describes the last result that the sender has seen in a branch. By it, a sender notices that
+// its log has lost results without recording a restore.
+type BranchEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	RestoredUs    int64                  `protobuf:"varint,1,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // The branch that was left.
-	Mark          *LogMark               `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`                                // The last record that the backup had.
+	Results       uint64                 `protobuf:"varint,1,opt,name=results,proto3" json:"results,omitempty"`                         // The number of results up to that one.
+	Last          uint64                 `protobuf:"fixed64,2,opt,name=last,proto3" json:"last,omitempty"`                              // A hash of that result.
+	VerdictUs     int64                  `protobuf:"varint,3,opt,name=verdict_us,json=verdictUs,proto3" json:"verdict_us,omitempty"`    // The latest time of the verdicts that precede it in the branch.
+	DeadlineUs    int64                  `protobuf:"varint,4,opt,name=deadline_us,json=deadlineUs,proto3" json:"deadline_us,omitempty"` // The same for the deadlines of dispatches.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Fork) Reset() {
-	*x = Fork{}
+func (x *BranchEnd) Reset() {
+	*x = BranchEnd{}
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BranchEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BranchEnd) ProtoMessage() {}
+
+func (x *BranchEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BranchEnd.ProtoReflect.Descriptor instead.
+func (*BranchEnd) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BranchEnd) GetResults() uint64 {
+	if x != nil {
+		return x.Results
+	}
+	return 0
+}
+
+func (x *BranchEnd) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *BranchEnd) GetVerdictUs() int64 {
+	if x != nil {
+		return x.VerdictUs
+	}
+	return 0
+}
+
+func (x *BranchEnd) GetDeadlineUs() int64 {
+	if x != nil {
+		return x.DeadlineUs
+	}
+	return 0
+}
+
+// ResultBucket names some of 2,048 consecutive results.
+//
+// Both lists hold ascending runs. The first value of a run is twice the number of results between the
+// previous run and this one. If the run has several results, that value is larger by one, and the next
+// is their number.
+type ResultBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`      // The index of the bucket's first result, divided by 2,048.
+	Paid          []uint32               `protobuf:"varint,2,rep,packed,name=paid,proto3" json:"paid,omitempty"` // Results that the action pays. It is refused if one is already resolved.
+	Void          []uint32               `protobuf:"varint,3,rep,packed,name=void,proto3" json:"void,omitempty"` // Results that need no payment.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultBucket) Reset() {
+	*x = ResultBucket{}
 	mi := &file_shardy_ledger_v1_range_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Fork) String() string {
+func (x *ResultBucket) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Fork) ProtoMessage() {}
+func (*ResultBucket) ProtoMessage() {}
 
-func (x *Fork) ProtoReflect() protoreflect.Message {
+func (x *ResultBucket) ProtoReflect() protoreflect.Message {
 	mi := &file_shardy_ledger_v1_range_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -391,45 +386,95 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Fork.ProtoReflect.Descriptor instead.
-func (*Fork) Descriptor() ([]byte, []int) {
+// Deprecated: Use ResultBucket.ProtoReflect.Descriptor instead.
+func (*ResultBucket) Descriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *Fork) GetRestoredUs() int64 {
+func (x *ResultBucket) GetIndex() uint64 {
 	if x != nil {
-		return x.RestoredUs
+		return x.Index
 	}
 	return 0
 }
 
-func (x *Fork) GetMark() *LogMark {
+func (x *ResultBucket) GetPaid() []uint32 {
 	if x != nil {
-		return x.Mark
+		return x.Paid
 	}
 	return nil
 }
 
-// Cursor records how far an orchestrator has paid for its log.
+func (x *ResultBucket) GetVoid() []uint32 {
+	if x != nil {
+		return x.Void
+	}
+	return nil
+}
+
+// ResultBitmap is a state entry that holds a part of a set of resolved results.
+type ResultBitmap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bits          []byte                 `protobuf:"bytes,15,opt,name=bits,proto3" json:"bits,omitempty"` // A big-endian integer of at most 2,048 bits.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultBitmap) Reset() {
+	*x = ResultBitmap{}
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResultBitmap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResultBitmap) ProtoMessage() {}
+
+func (x *ResultBitmap) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResultBitmap.ProtoReflect.Descriptor instead.
+func (*ResultBitmap) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ResultBitmap) GetBits() []byte {
+	if x != nil {
+		return x.Bits
+	}
+	return nil
+}
+
+// Cursor records an orchestrator's last range settlement.
 type Cursor struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`               // The orchestrator's public key.
-	Sequence     uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`                      // Number of executed parts.
-	Height       uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`                          // Height of the block with the last part, or 0 if that is on an earlier chain.
-	Paid         *RangeEnd              `protobuf:"bytes,4,opt,name=paid,proto3" json:"paid,omitempty"`                               // End of the last complete range, if any.
-	Partial      *RangeEnd              `protobuf:"bytes,5,opt,name=partial,proto3" json:"partial,omitempty"`                         // End of the next range, if only some of its parts were executed.
-	LastWorker   []byte                 `protobuf:"bytes,6,opt,name=last_worker,json=lastWorker,proto3" json:"last_worker,omitempty"` // The last payee of those parts.
-	Part         []byte                 `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`                               // SHA-256 of the last part, in its deterministic encoding.
-	// The last complete end in each other branch of the log, oldest first. They have at most 48 KiB.
-	Abandoned     []*RangeEnd `protobuf:"bytes,8,rep,name=abandoned,proto3" json:"abandoned,omitempty"`
-	Forgotten     bool        `protobuf:"varint,9,opt,name=forgotten,proto3" json:"forgotten,omitempty"` // An end was removed from abandoned to keep that limit.
+	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`    // The orchestrator's public key.
+	Sequence     uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`           // Number of executed parts.
+	Height       uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`               // Height of the block with the last part, or 0 if that is on an earlier chain.
+	TimeUs       int64                  `protobuf:"varint,4,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // As in the last part.
+	Part         []byte                 `protobuf:"bytes,5,opt,name=part,proto3" json:"part,omitempty"`                    // SHA-256 of the last part, in its deterministic encoding.
+	// The set of resolved results also has those that were paid under version 1 of the rules. A result of
+	// any age is then unpaid if the set lacks it.
+	Complete      bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +486,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +499,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Cursor) GetOrchestrator() []byte {
@@ -478,25 +523,11 @@ func (x *Cursor) GetHeight() uint64 {
 	return 0
 }
 
-func (x *Cursor) GetPaid() *RangeEnd {
+func (x *Cursor) GetTimeUs() int64 {
 	if x != nil {
-		return x.Paid
+		return x.TimeUs
 	}
-	return nil
-}
-
-func (x *Cursor) GetPartial() *RangeEnd {
-	if x != nil {
-		return x.Partial
-	}
-	return nil
-}
-
-func (x *Cursor) GetLastWorker() []byte {
-	if x != nil {
-		return x.LastWorker
-	}
-	return nil
+	return 0
 }
 
 func (x *Cursor) GetPart() []byte {
@@ -506,16 +537,9 @@ func (x *Cursor) GetPart() []byte {
 	return nil
 }
 
-func (x *Cursor) GetAbandoned() []*RangeEnd {
+func (x *Cursor) GetComplete() bool {
 	if x != nil {
-		return x.Abandoned
-	}
-	return nil
-}
-
-func (x *Cursor) GetForgotten() bool {
-	if x != nil {
-		return x.Forgotten
+		return x.Complete
 	}
 	return false
 }
@@ -532,7 +556,7 @@ type Earnings struct {
 
 func (x *Earnings) Reset() {
 	*x = Earnings{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +568,7 @@ func (x *Earnings) String() string {
 func (*Earnings) ProtoMessage() {}
 
 func (x *Earnings) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +581,7 @@ func (x *Earnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Earnings.ProtoReflect.Descriptor instead.
 func (*Earnings) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Earnings) GetEarned() uint64 {
@@ -594,7 +618,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +630,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +643,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{7}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Acknowledgement) GetJobs() []*AcknowledgedJob {
@@ -639,7 +663,7 @@ type AcknowledgedJob struct {
 
 func (x *AcknowledgedJob) Reset() {
 	*x = AcknowledgedJob{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +675,7 @@ func (x *AcknowledgedJob) String() string {
 func (*AcknowledgedJob) ProtoMessage() {}
 
 func (x *AcknowledgedJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +688,7 @@ func (x *AcknowledgedJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgedJob.ProtoReflect.Descriptor instead.
 func (*AcknowledgedJob) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{8}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AcknowledgedJob) GetWorker() []byte {
@@ -692,7 +716,7 @@ type VerdictPage struct {
 
 func (x *VerdictPage) Reset() {
 	*x = VerdictPage{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +728,7 @@ func (x *VerdictPage) String() string {
 func (*VerdictPage) ProtoMessage() {}
 
 func (x *VerdictPage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +741,7 @@ func (x *VerdictPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerdictPage.ProtoReflect.Descriptor instead.
 func (*VerdictPage) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{9}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *VerdictPage) GetVerdicts() []*Verdict {
@@ -737,14 +761,14 @@ type Verdict struct {
 	Workers       [][]byte               `protobuf:"bytes,5,rep,name=workers,proto3" json:"workers,omitempty"`                          // Public keys.
 	Forfeit       bool                   `protobuf:"varint,6,opt,name=forfeit,proto3" json:"forfeit,omitempty"`                         // Workers that were caught or banned are omitted.
 	RestoredUs    int64                  `protobuf:"varint,7,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // Time of the log's last restore before the verdict, or 0.
-	PartlyPaid    bool                   `protobuf:"varint,8,opt,name=partly_paid,json=partlyPaid,proto3" json:"partly_paid,omitempty"` // Workers that were paid for the job before that restore are omitted.
+	PartlyPaid    bool                   `protobuf:"varint,8,opt,name=partly_paid,json=partlyPaid,proto3" json:"partly_paid,omitempty"` // Workers that an earlier transaction has paid for the job are omitted.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +780,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_range_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_range_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +793,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{10}
+	return file_shardy_ledger_v1_range_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Verdict) GetJob() string {
@@ -832,50 +856,49 @@ var File_shardy_ledger_v1_range_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/ledger/v1/range.proto\x12\x10shardy.ledger.v1\"\xc7\x02\n" +
+	"\x1cshardy/ledger/v1/range.proto\x12\x10shardy.ledger.v1\"\xff\x02\n" +
 	"\x0fRangeSettlement\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12'\n" +
-	"\x0fprevious_height\x18\x02 \x01(\x04R\x0epreviousHeight\x12/\n" +
-	"\x05start\x18\x03 \x01(\v2\x19.shardy.ledger.v1.LogMarkR\x05start\x12,\n" +
-	"\x03end\x18\x04 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\x12\x12\n" +
+	"\x0fprevious_height\x18\x02 \x01(\x04R\x0epreviousHeight\x12(\n" +
+	"\x10previous_time_us\x18\x03 \x01(\x03R\x0epreviousTimeUs\x12\x17\n" +
+	"\atime_us\x18\x04 \x01(\x03R\x06timeUs\x12\x12\n" +
 	"\x04root\x18\x05 \x01(\fR\x04root\x12\x14\n" +
 	"\x05pages\x18\x06 \x01(\rR\x05pages\x12!\n" +
 	"\fafter_worker\x18\a \x01(\fR\vafterWorker\x12/\n" +
 	"\x06payees\x18\b \x03(\v2\x17.shardy.ledger.v1.PayeeR\x06payees\x12\x12\n" +
-	"\x04last\x18\t \x01(\bR\x04last\"Q\n" +
+	"\x04last\x18\t \x01(\bR\x04last\x126\n" +
+	"\aresults\x18\n" +
+	" \x03(\v2\x1c.shardy.ledger.v1.ResolutionR\aresults\x12\x1a\n" +
+	"\bcomplete\x18\v \x01(\bR\bcomplete\"Q\n" +
 	"\x05Payee\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\x04R\x06amount\x12\x18\n" +
-	"\aresults\x18\x03 \x01(\x04R\aresults\"R\n" +
-	"\aLogMark\x12\x18\n" +
-	"\averdict\x18\x01 \x01(\fR\averdict\x12\x14\n" +
-	"\x05facts\x18\x02 \x01(\rR\x05facts\x12\x17\n" +
-	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\"\xb6\x02\n" +
-	"\bRangeEnd\x12-\n" +
-	"\x04mark\x18\x01 \x01(\v2\x19.shardy.ledger.v1.LogMarkR\x04mark\x12!\n" +
-	"\fopen_results\x18\x02 \x01(\fR\vopenResults\x12*\n" +
-	"\x0eheld_pipelines\x18\x03 \x01(\fH\x00R\rheldPipelines\x88\x01\x01\x12\x1f\n" +
-	"\vrestored_us\x18\x04 \x01(\x03R\n" +
-	"restoredUs\x12,\n" +
-	"\x05forks\x18\x05 \x03(\v2\x16.shardy.ledger.v1.ForkR\x05forks\x12!\n" +
-	"\fmore_results\x18\x06 \x01(\bR\vmoreResults\x12'\n" +
-	"\x0fdropped_results\x18\a \x01(\fR\x0edroppedResultsB\x11\n" +
-	"\x0f_held_pipelines\"V\n" +
-	"\x04Fork\x12\x1f\n" +
-	"\vrestored_us\x18\x01 \x01(\x03R\n" +
-	"restoredUs\x12-\n" +
-	"\x04mark\x18\x02 \x01(\v2\x19.shardy.ledger.v1.LogMarkR\x04mark\"\xd3\x02\n" +
+	"\aresults\x18\x03 \x01(\x04R\aresults\"\x8d\x01\n" +
+	"\n" +
+	"Resolution\x12\x16\n" +
+	"\x06branch\x18\x01 \x01(\x06R\x06branch\x12-\n" +
+	"\x03end\x18\x02 \x01(\v2\x1b.shardy.ledger.v1.BranchEndR\x03end\x128\n" +
+	"\abuckets\x18\x03 \x03(\v2\x1e.shardy.ledger.v1.ResultBucketR\abuckets\"y\n" +
+	"\tBranchEnd\x12\x18\n" +
+	"\aresults\x18\x01 \x01(\x04R\aresults\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x06R\x04last\x12\x1d\n" +
+	"\n" +
+	"verdict_us\x18\x03 \x01(\x03R\tverdictUs\x12\x1f\n" +
+	"\vdeadline_us\x18\x04 \x01(\x03R\n" +
+	"deadlineUs\"L\n" +
+	"\fResultBucket\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04paid\x18\x02 \x03(\rR\x04paid\x12\x12\n" +
+	"\x04void\x18\x03 \x03(\rR\x04void\"\"\n" +
+	"\fResultBitmap\x12\x12\n" +
+	"\x04bits\x18\x0f \x01(\fR\x04bits\"\xa9\x01\n" +
 	"\x06Cursor\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x16\n" +
-	"\x06height\x18\x03 \x01(\x04R\x06height\x12.\n" +
-	"\x04paid\x18\x04 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x04paid\x124\n" +
-	"\apartial\x18\x05 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\apartial\x12\x1f\n" +
-	"\vlast_worker\x18\x06 \x01(\fR\n" +
-	"lastWorker\x12\x12\n" +
-	"\x04part\x18\a \x01(\fR\x04part\x128\n" +
-	"\tabandoned\x18\b \x03(\v2\x1a.shardy.ledger.v1.RangeEndR\tabandoned\x12\x1c\n" +
-	"\tforgotten\x18\t \x01(\bR\tforgotten\"~\n" +
+	"\x06height\x18\x03 \x01(\x04R\x06height\x12\x17\n" +
+	"\atime_us\x18\x04 \x01(\x03R\x06timeUs\x12\x12\n" +
+	"\x04part\x18\x05 \x01(\fR\x04part\x12\x1a\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete\"~\n" +
 	"\bEarnings\x12\x16\n" +
 	"\x06earned\x18\x01 \x01(\x04R\x06earned\x12)\n" +
 	"\x10acknowledged_job\x18\x02 \x01(\tR\x0facknowledgedJob\x12/\n" +
@@ -912,37 +935,33 @@ func file_shardy_ledger_v1_range_proto_rawDescGZIP() []byte {
 	return file_shardy_ledger_v1_range_proto_rawDescData
 }
 
-var file_shardy_ledger_v1_range_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_shardy_ledger_v1_range_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_shardy_ledger_v1_range_proto_goTypes = []any{
 	(*RangeSettlement)(nil), // 0: shardy.ledger.v1.RangeSettlement
 	(*Payee)(nil),           // 1: shardy.ledger.v1.Payee
-	(*LogMark)(nil),         // 2: shardy.ledger.v1.LogMark
-	(*RangeEnd)(nil),        // 3: shardy.ledger.v1.RangeEnd
-	(*Fork)(nil),            // 4: shardy.ledger.v1.Fork
-	(*Cursor)(nil),          // 5: shardy.ledger.v1.Cursor
-	(*Earnings)(nil),        // 6: shardy.ledger.v1.Earnings
-	(*Acknowledgement)(nil), // 7: shardy.ledger.v1.Acknowledgement
-	(*AcknowledgedJob)(nil), // 8: shardy.ledger.v1.AcknowledgedJob
-	(*VerdictPage)(nil),     // 9: shardy.ledger.v1.VerdictPage
-	(*Verdict)(nil),         // 10: shardy.ledger.v1.Verdict
+	(*Resolution)(nil),      // 2: shardy.ledger.v1.Resolution
+	(*BranchEnd)(nil),       // 3: shardy.ledger.v1.BranchEnd
+	(*ResultBucket)(nil),    // 4: shardy.ledger.v1.ResultBucket
+	(*ResultBitmap)(nil),    // 5: shardy.ledger.v1.ResultBitmap
+	(*Cursor)(nil),          // 6: shardy.ledger.v1.Cursor
+	(*Earnings)(nil),        // 7: shardy.ledger.v1.Earnings
+	(*Acknowledgement)(nil), // 8: shardy.ledger.v1.Acknowledgement
+	(*AcknowledgedJob)(nil), // 9: shardy.ledger.v1.AcknowledgedJob
+	(*VerdictPage)(nil),     // 10: shardy.ledger.v1.VerdictPage
+	(*Verdict)(nil),         // 11: shardy.ledger.v1.Verdict
 }
 var file_shardy_ledger_v1_range_proto_depIdxs = []int32{
-	2,  // 0: shardy.ledger.v1.RangeSettlement.start:type_name -> shardy.ledger.v1.LogMark
-	3,  // 1: shardy.ledger.v1.RangeSettlement.end:type_name -> shardy.ledger.v1.RangeEnd
-	1,  // 2: shardy.ledger.v1.RangeSettlement.payees:type_name -> shardy.ledger.v1.Payee
-	2,  // 3: shardy.ledger.v1.RangeEnd.mark:type_name -> shardy.ledger.v1.LogMark
-	4,  // 4: shardy.ledger.v1.RangeEnd.forks:type_name -> shardy.ledger.v1.Fork
-	2,  // 5: shardy.ledger.v1.Fork.mark:type_name -> shardy.ledger.v1.LogMark
-	3,  // 6: shardy.ledger.v1.Cursor.paid:type_name -> shardy.ledger.v1.RangeEnd
-	3,  // 7: shardy.ledger.v1.Cursor.partial:type_name -> shardy.ledger.v1.RangeEnd
-	3,  // 8: shardy.ledger.v1.Cursor.abandoned:type_name -> shardy.ledger.v1.RangeEnd
-	8,  // 9: shardy.ledger.v1.Acknowledgement.jobs:type_name -> shardy.ledger.v1.AcknowledgedJob
-	10, // 10: shardy.ledger.v1.VerdictPage.verdicts:type_name -> shardy.ledger.v1.Verdict
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	1,  // 0: shardy.ledger.v1.RangeSettlement.payees:type_name -> shardy.ledger.v1.Payee
+	2,  // 1: shardy.ledger.v1.RangeSettlement.results:type_name -> shardy.ledger.v1.Resolution
+	3,  // 2: shardy.ledger.v1.Resolution.end:type_name -> shardy.ledger.v1.BranchEnd
+	4,  // 3: shardy.ledger.v1.Resolution.buckets:type_name -> shardy.ledger.v1.ResultBucket
+	9,  // 4: shardy.ledger.v1.Acknowledgement.jobs:type_name -> shardy.ledger.v1.AcknowledgedJob
+	11, // 5: shardy.ledger.v1.VerdictPage.verdicts:type_name -> shardy.ledger.v1.Verdict
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_range_proto_init() }
@@ -950,14 +969,13 @@ func file_shardy_ledger_v1_range_proto_init() {
 	if File_shardy_ledger_v1_range_proto != nil {
 		return
 	}
-	file_shardy_ledger_v1_range_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_range_proto_rawDesc), len(file_shardy_ledger_v1_range_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -37,7 +37,7 @@ const (
 	DeedKind_DEED_KIND_ANCHOR      DeedKind = 5
 	DeedKind_DEED_KIND_RANGE       DeedKind = 6
 	DeedKind_DEED_KIND_ACKNOWLEDGE DeedKind = 7
-	DeedKind_DEED_KIND_TRANSFER    DeedKind = 8 // Pays for results that were computed again after a restore, without ranges.
+	DeedKind_DEED_KIND_TRANSFER    DeedKind = 8 // Pays for a result that was computed again after a restore, without ranges.
 	DeedKind_DEED_KIND_PING        DeedKind = 9 // Causes a block, and has no other effect.
 )
 
@@ -113,16 +113,17 @@ type SettlerState struct {
 	Pipelines        []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`                                                                        // In the order in which they may release payments.
 	Corrected        []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`                                                                        // Jobs whose verdicts were corrected while payments were held, oldest first.
 	Forfeited        uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"`                                                                       // Number of results that were not paid because their workers were distrusted.
-	Progress         *LogProgress           `protobuf:"bytes,14,opt,name=progress,proto3" json:"progress,omitempty"`                                                                          // Unset in a state that an earlier release has saved.
+	VerdictUs        int64                  `protobuf:"varint,14,opt,name=verdict_us,json=verdictUs,proto3" json:"verdict_us,omitempty"`                                                      // The latest time of the recent verdicts, or that of a restore that follows them.
 	Ranges           *Ranges                `protobuf:"bytes,15,opt,name=ranges,proto3" json:"ranges,omitempty"`                                                                              // Unset while the ledger's rules have no range settlements.
 	RestoredUs       int64                  `protobuf:"varint,16,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`                                                   // Time of the last restore in the log, or 0.
 	SinceRestore     []string               `protobuf:"bytes,17,rep,name=since_restore,json=sinceRestore,proto3" json:"since_restore,omitempty"`                                              // Running pipelines that were submitted after that restore, sorted.
 	EscrowsRecovered bool                   `protobuf:"varint,18,opt,name=escrows_recovered,json=escrowsRecovered,proto3" json:"escrows_recovered,omitempty"`                                 // The escrows of jobs that the log lacks have been looked for.
-	Results          uint64                 `protobuf:"varint,19,opt,name=results,proto3" json:"results,omitempty"`                                                                           // Number of results that have arrived.
-	DroppedResults   []byte                 `protobuf:"bytes,20,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`                                        // As in RangeEnd.
-	Uncertain        uint64                 `protobuf:"varint,21,opt,name=uncertain,proto3" json:"uncertain,omitempty"`                                                                       // Number of results and jobs that count as unpaid, although they may have been paid.
-	Fence            bool                   `protobuf:"varint,22,opt,name=fence,proto3" json:"fence,omitempty"`                                                                               // A payment by another state may be in flight. Only the first part of a range excludes that.
+	Behind           bool                   `protobuf:"varint,19,opt,name=behind,proto3" json:"behind,omitempty"`                                                                             // Another state may have read further in the log.
+	DroppedResults   []byte                 `protobuf:"bytes,20,opt,name=dropped_results,json=droppedResults,proto3" json:"dropped_results,omitempty"`                                        // Until the state has Ranges, it has hashes of 16 bytes here in place of Ranges.dropped.
+	Uncertain        uint64                 `protobuf:"varint,21,opt,name=uncertain,proto3" json:"uncertain,omitempty"`                                                                       // Number of jobs that count as paid, although their recomputed results may be unpaid.
+	Fence            bool                   `protobuf:"varint,22,opt,name=fence,proto3" json:"fence,omitempty"`                                                                               // A payment without result numbers may be in flight from another state.
 	Escrows          map[string]uint64      `protobuf:"bytes,23,rep,name=escrows,proto3" json:"escrows,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By job, the amounts of the escrows that were sent ahead and may still be locked.
+	Pages            uint64                 `protobuf:"varint,24,opt,name=pages,proto3" json:"pages,omitempty"`                                                                               // Number of PaymentPages that were written.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -255,11 +256,11 @@ func (x *SettlerState) GetForfeited() uint64 {
 	return 0
 }
 
-func (x *SettlerState) GetProgress() *LogProgress {
+func (x *SettlerState) GetVerdictUs() int64 {
 	if x != nil {
-		return x.Progress
+		return x.VerdictUs
 	}
-	return nil
+	return 0
 }
 
 func (x *SettlerState) GetRanges() *Ranges {
@@ -290,11 +291,11 @@ func (x *SettlerState) GetEscrowsRecovered() bool {
 	return false
 }
 
-func (x *SettlerState) GetResults() uint64 {
+func (x *SettlerState) GetBehind() bool {
 	if x != nil {
-		return x.Results
+		return x.Behind
 	}
-	return 0
+	return false
 }
 
 func (x *SettlerState) GetDroppedResults() []byte {
@@ -325,89 +326,11 @@ func (x *SettlerState) GetEscrows() map[string]uint64 {
 	return nil
 }
 
-// LogProgress holds the values from which a LogMark is computed.
-type LogProgress struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`                            // The stream of the last verdict.
-	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`                   // The time of that verdict.
-	Facts         uint32                 `protobuf:"varint,3,opt,name=facts,proto3" json:"facts,omitempty"`                             // As in LogMark.
-	LatestUs      int64                  `protobuf:"varint,4,opt,name=latest_us,json=latestUs,proto3" json:"latest_us,omitempty"`       // As LogMark.time_us.
-	RestoredUs    int64                  `protobuf:"varint,5,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // As in RangeEnd.
-	Forks         []*Fork                `protobuf:"bytes,6,rep,name=forks,proto3" json:"forks,omitempty"`                              // As in RangeEnd.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *LogProgress) Reset() {
-	*x = LogProgress{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *LogProgress) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*LogProgress) ProtoMessage() {}
-
-func (x *LogProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+func (x *SettlerState) GetPages() uint64 {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use LogProgress.ProtoReflect.Descriptor instead.
-func (*LogProgress) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
-}
-
-func (x *LogProgress) GetStream() string {
-	if x != nil {
-		return x.Stream
-	}
-	return ""
-}
-
-func (x *LogProgress) GetAtUs() int64 {
-	if x != nil {
-		return x.AtUs
+		return x.Pages
 	}
 	return 0
-}
-
-func (x *LogProgress) GetFacts() uint32 {
-	if x != nil {
-		return x.Facts
-	}
-	return 0
-}
-
-func (x *LogProgress) GetLatestUs() int64 {
-	if x != nil {
-		return x.LatestUs
-	}
-	return 0
-}
-
-func (x *LogProgress) GetRestoredUs() int64 {
-	if x != nil {
-		return x.RestoredUs
-	}
-	return 0
-}
-
-func (x *LogProgress) GetForks() []*Fork {
-	if x != nil {
-		return x.Forks
-	}
-	return nil
 }
 
 // Ranges is the state of range settlement.
@@ -416,14 +339,16 @@ type Ranges struct {
 	Cursor        *Cursor                `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"` // The ledger's cursor, as far as this state accounts for it.
 	Open          *PendingRange          `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`     // Receives new verdicts.
 	Closed        *PendingRange          `protobuf:"bytes,3,opt,name=closed,proto3" json:"closed,omitempty"` // Is being paid. Unset if there is none.
-	Replay        *Replay                `protobuf:"bytes,4,opt,name=replay,proto3" json:"replay,omitempty"` // Unset unless the cursor is ahead of the position in the log.
+	Numbering     *Numbering             `protobuf:"bytes,4,opt,name=numbering,proto3" json:"numbering,omitempty"`
+	Dropped       []uint64               `protobuf:"varint,5,rep,packed,name=dropped,proto3" json:"dropped,omitempty"` // The numbers of the last results whose jobs ended without a verdict, oldest first.
+	Conflict      bool                   `protobuf:"varint,6,opt,name=conflict,proto3" json:"conflict,omitempty"`      // The ledger has refused a part, because another state has paid one of its results.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ranges) Reset() {
 	*x = Ranges{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +360,7 @@ func (x *Ranges) String() string {
 func (*Ranges) ProtoMessage() {}
 
 func (x *Ranges) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +373,7 @@ func (x *Ranges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ranges.ProtoReflect.Descriptor instead.
 func (*Ranges) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Ranges) GetCursor() *Cursor {
@@ -472,37 +397,137 @@ func (x *Ranges) GetClosed() *PendingRange {
 	return nil
 }
 
-func (x *Ranges) GetReplay() *Replay {
+func (x *Ranges) GetNumbering() *Numbering {
 	if x != nil {
-		return x.Replay
+		return x.Numbering
 	}
 	return nil
 }
 
-// Replay locates the cursor in a log that is read again.
-type Replay struct {
+func (x *Ranges) GetDropped() []uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
+func (x *Ranges) GetConflict() bool {
+	if x != nil {
+		return x.Conflict
+	}
+	return false
+}
+
+// Numbering counts the results of a log. The first has the number 1.
+type Numbering struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Paid          uint64                 `protobuf:"varint,1,opt,name=paid,proto3" json:"paid,omitempty"`              // The position up to which complete ranges have paid.
-	Partial       uint64                 `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"`        // The same, including Cursor.partial.
-	Divergences   []*Divergence          `protobuf:"bytes,3,rep,name=divergences,proto3" json:"divergences,omitempty"` // Those that are still ahead, ordered by position.
+	Branches      []*Branch              `protobuf:"bytes,1,rep,name=branches,proto3" json:"branches,omitempty"`                        // In the order of the log.
+	RestoredUs    int64                  `protobuf:"varint,2,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // The time of a restore that no result has followed yet, or 0.
+	VerdictUs     int64                  `protobuf:"varint,3,opt,name=verdict_us,json=verdictUs,proto3" json:"verdict_us,omitempty"`    // As in BranchEnd, for the next result.
+	DeadlineUs    int64                  `protobuf:"varint,4,opt,name=deadline_us,json=deadlineUs,proto3" json:"deadline_us,omitempty"` // As in BranchEnd, for the next result.
+	Checked       uint64                 `protobuf:"varint,5,opt,name=checked,proto3" json:"checked,omitempty"`                         // BranchEnd.results of the ledger's last end that is known to match the last branch.
+	Sent          []*BranchEnd           `protobuf:"bytes,6,rep,name=sent,proto3" json:"sent,omitempty"`                                // The later ends of that branch that this state has sent, oldest first.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Replay) Reset() {
-	*x = Replay{}
+func (x *Numbering) Reset() {
+	*x = Numbering{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Numbering) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Numbering) ProtoMessage() {}
+
+func (x *Numbering) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Numbering.ProtoReflect.Descriptor instead.
+func (*Numbering) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Numbering) GetBranches() []*Branch {
+	if x != nil {
+		return x.Branches
+	}
+	return nil
+}
+
+func (x *Numbering) GetRestoredUs() int64 {
+	if x != nil {
+		return x.RestoredUs
+	}
+	return 0
+}
+
+func (x *Numbering) GetVerdictUs() int64 {
+	if x != nil {
+		return x.VerdictUs
+	}
+	return 0
+}
+
+func (x *Numbering) GetDeadlineUs() int64 {
+	if x != nil {
+		return x.DeadlineUs
+	}
+	return 0
+}
+
+func (x *Numbering) GetChecked() uint64 {
+	if x != nil {
+		return x.Checked
+	}
+	return 0
+}
+
+func (x *Numbering) GetSent() []*BranchEnd {
+	if x != nil {
+		return x.Sent
+	}
+	return nil
+}
+
+// Branch is a part of the log, as in Resolution.
+type Branch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	First         uint64                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"` // The number of its first result.
+	End           *BranchEnd             `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	Unrecorded    bool                   `protobuf:"varint,4,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"` // The branch follows a loss of results that the log does not record.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Branch) Reset() {
+	*x = Branch{}
 	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Replay) String() string {
+func (x *Branch) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Replay) ProtoMessage() {}
+func (*Branch) ProtoMessage() {}
 
-func (x *Replay) ProtoReflect() protoreflect.Message {
+func (x *Branch) ProtoReflect() protoreflect.Message {
 	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -514,101 +539,64 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Replay.ProtoReflect.Descriptor instead.
-func (*Replay) Descriptor() ([]byte, []int) {
+// Deprecated: Use Branch.ProtoReflect.Descriptor instead.
+func (*Branch) Descriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
 }
 
-func (x *Replay) GetPaid() uint64 {
+func (x *Branch) GetId() uint64 {
 	if x != nil {
-		return x.Paid
+		return x.Id
 	}
 	return 0
 }
 
-func (x *Replay) GetPartial() uint64 {
+func (x *Branch) GetFirst() uint64 {
 	if x != nil {
-		return x.Partial
+		return x.First
 	}
 	return 0
 }
 
-func (x *Replay) GetDivergences() []*Divergence {
-	if x != nil {
-		return x.Divergences
-	}
-	return nil
-}
-
-// Divergence is the last position that this log shares with another, for which ranges were paid.
-type Divergence struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
-	End           *RangeEnd              `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"` // The last end in the other log. Unset if it is unknown what was paid there.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Divergence) Reset() {
-	*x = Divergence{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Divergence) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Divergence) ProtoMessage() {}
-
-func (x *Divergence) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Divergence.ProtoReflect.Descriptor instead.
-func (*Divergence) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *Divergence) GetPosition() uint64 {
-	if x != nil {
-		return x.Position
-	}
-	return 0
-}
-
-func (x *Divergence) GetEnd() *RangeEnd {
+func (x *Branch) GetEnd() *BranchEnd {
 	if x != nil {
 		return x.End
 	}
 	return nil
 }
 
+func (x *Branch) GetUnrecorded() bool {
+	if x != nil {
+		return x.Unrecorded
+	}
+	return false
+}
+
 // PendingRange is a range that is not completely paid.
 type PendingRange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pages         [][]byte               `protobuf:"bytes,1,rep,name=pages,proto3" json:"pages,omitempty"`       // The SHA-256 of each stored VerdictPage.
-	Verdicts      []*Verdict             `protobuf:"bytes,2,rep,name=verdicts,proto3" json:"verdicts,omitempty"` // Verdicts that are not in a page yet.
-	Payees        []*Payee               `protobuf:"bytes,3,rep,name=payees,proto3" json:"payees,omitempty"`     // In a closed range, those that are still unpaid, ordered by key.
-	Jobs          uint64                 `protobuf:"varint,4,opt,name=jobs,proto3" json:"jobs,omitempty"`        // Number of verdicts.
-	End           *RangeEnd              `protobuf:"bytes,5,opt,name=end,proto3" json:"end,omitempty"`           // Set in a closed range.
-	Root          []byte                 `protobuf:"bytes,6,opt,name=root,proto3" json:"root,omitempty"`         // Set once all pages of a closed range are stored.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Pages    [][]byte               `protobuf:"bytes,1,rep,name=pages,proto3" json:"pages,omitempty"`       // The SHA-256 of each stored VerdictPage.
+	Verdicts []*Verdict             `protobuf:"bytes,2,rep,name=verdicts,proto3" json:"verdicts,omitempty"` // Verdicts that are not in a page yet.
+	Payees   []*PendingPayee        `protobuf:"bytes,3,rep,name=payees,proto3" json:"payees,omitempty"`     // In a closed range, those that are still unpaid, ordered by key.
+	Jobs     uint64                 `protobuf:"varint,4,opt,name=jobs,proto3" json:"jobs,omitempty"`        // Number of verdicts.
+	// The results that need no payment. Each run has two elements: its first number, and the number after its
+	// last. The runs are ascending, and do not touch.
+	Void []uint64 `protobuf:"varint,5,rep,packed,name=void,proto3" json:"void,omitempty"`
+	Root []byte   `protobuf:"bytes,6,opt,name=root,proto3" json:"root,omitempty"`  // Set once all pages of a closed range are stored.
+	Full bool     `protobuf:"varint,7,opt,name=full,proto3" json:"full,omitempty"` // The results of one payee may fill a transaction.
+	// The remaining fields are set in a closed range. The first three are as in RangeSettlement.
+	TimeUs        int64            `protobuf:"varint,8,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	Complete      bool             `protobuf:"varint,9,opt,name=complete,proto3" json:"complete,omitempty"`
+	AfterWorker   []byte           `protobuf:"bytes,10,opt,name=after_worker,json=afterWorker,proto3" json:"after_worker,omitempty"`
+	Part          *RangeSettlement `protobuf:"bytes,11,opt,name=part,proto3" json:"part,omitempty"`                       // The part that continues the cursor, once it is built.
+	VoidEnd       uint64           `protobuf:"varint,12,opt,name=void_end,json=voidEnd,proto3" json:"void_end,omitempty"` // That part has the void results with lower numbers.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PendingRange) Reset() {
 	*x = PendingRange{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +608,7 @@ func (x *PendingRange) String() string {
 func (*PendingRange) ProtoMessage() {}
 
 func (x *PendingRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +621,7 @@ func (x *PendingRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRange.ProtoReflect.Descriptor instead.
 func (*PendingRange) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PendingRange) GetPages() [][]byte {
@@ -650,7 +638,7 @@ func (x *PendingRange) GetVerdicts() []*Verdict {
 	return nil
 }
 
-func (x *PendingRange) GetPayees() []*Payee {
+func (x *PendingRange) GetPayees() []*PendingPayee {
 	if x != nil {
 		return x.Payees
 	}
@@ -664,9 +652,9 @@ func (x *PendingRange) GetJobs() uint64 {
 	return 0
 }
 
-func (x *PendingRange) GetEnd() *RangeEnd {
+func (x *PendingRange) GetVoid() []uint64 {
 	if x != nil {
-		return x.End
+		return x.Void
 	}
 	return nil
 }
@@ -678,18 +666,120 @@ func (x *PendingRange) GetRoot() []byte {
 	return nil
 }
 
-// HeldPipeline is a pipeline with a bound, whose payments are held until it ends.
+func (x *PendingRange) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *PendingRange) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *PendingRange) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *PendingRange) GetAfterWorker() []byte {
+	if x != nil {
+		return x.AfterWorker
+	}
+	return nil
+}
+
+func (x *PendingRange) GetPart() *RangeSettlement {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *PendingRange) GetVoidEnd() uint64 {
+	if x != nil {
+		return x.VoidEnd
+	}
+	return 0
+}
+
+// PendingPayee is a Payee with the numbers of its results.
+type PendingPayee struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Payee         *Payee                 `protobuf:"bytes,1,opt,name=payee,proto3" json:"payee,omitempty"`
+	Numbers       []uint64               `protobuf:"varint,2,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	Bytes         uint32                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // The most that these results add to the size of a part.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingPayee) Reset() {
+	*x = PendingPayee{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingPayee) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingPayee) ProtoMessage() {}
+
+func (x *PendingPayee) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingPayee.ProtoReflect.Descriptor instead.
+func (*PendingPayee) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PendingPayee) GetPayee() *Payee {
+	if x != nil {
+		return x.Payee
+	}
+	return nil
+}
+
+func (x *PendingPayee) GetNumbers() []uint64 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
+func (x *PendingPayee) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// HeldPipeline is a pipeline with a bound, whose payments are held until it ends. The entry with an empty id
+// is the backlog, which holds the payments that are due but have no place in the queue or the open range.
 type HeldPipeline struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Ended          bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
-	Distrusted     [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"`                               // The keys of the workers that forfeit their pay, sorted.
-	Pages          [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`                                         // The SHA-256 of each PaymentPage with held payments, oldest first.
-	Payments       []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`                                   // Held payments that are not in a page.
-	Run            uint32                 `protobuf:"varint,6,opt,name=run,proto3" json:"run,omitempty"`                                            // 0 before the first resumption, and then a hash of the log's mark at the last one.
-	ResumedResults []byte                 `protobuf:"bytes,7,opt,name=resumed_results,json=resumedResults,proto3" json:"resumed_results,omitempty"` // The fingerprints of the results that were open at the last resumption.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ended         bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
+	Distrusted    [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
+	Pages         [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
+	Payments      []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeldPipeline) Reset() {
@@ -757,24 +847,11 @@ func (x *HeldPipeline) GetPayments() []*Deed {
 	return nil
 }
 
-func (x *HeldPipeline) GetRun() uint32 {
-	if x != nil {
-		return x.Run
-	}
-	return 0
-}
-
-func (x *HeldPipeline) GetResumedResults() []byte {
-	if x != nil {
-		return x.ResumedResults
-	}
-	return nil
-}
-
 // PaymentPage is a fixed number of held payments, stored outside the SettlerState.
 type PaymentPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Payments      []*Deed                `protobuf:"bytes,1,rep,name=payments,proto3" json:"payments,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // Gives the page another name than an earlier one with the same payments.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +891,13 @@ func (x *PaymentPage) GetPayments() []*Deed {
 		return x.Payments
 	}
 	return nil
+}
+
+func (x *PaymentPage) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
 }
 
 // PendingJob is a job that is undecided, or is a dead letter that has not been discarded.
@@ -944,9 +1028,8 @@ func (x *PendingJob) GetInterrupted() bool {
 type PendingSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`    // Has no attestation until the result has arrived.
-	Paid          bool                   `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`       // The result was paid in a part of the log that is lost.
-	Arrival       uint64                 `protobuf:"varint,4,opt,name=arrival,proto3" json:"arrival,omitempty"` // SettlerState.results after the result arrived, or 0 if an earlier release saw that.
+	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`   // Has no attestation until the result has arrived.
+	Arrival       *Arrival               `protobuf:"bytes,3,opt,name=arrival,proto3" json:"arrival,omitempty"` // Set with the result, unless an earlier release saw that.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -995,18 +1078,80 @@ func (x *PendingSlot) GetResult() *Result {
 	return nil
 }
 
-func (x *PendingSlot) GetPaid() bool {
-	if x != nil {
-		return x.Paid
-	}
-	return false
-}
-
-func (x *PendingSlot) GetArrival() uint64 {
+func (x *PendingSlot) GetArrival() *Arrival {
 	if x != nil {
 		return x.Arrival
 	}
+	return nil
+}
+
+// Arrival places a result in the log.
+type Arrival struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                     // As in Numbering. It is 0 until the state has Ranges.
+	AfterUs       int64                  `protobuf:"varint,3,opt,name=after_us,json=afterUs,proto3" json:"after_us,omitempty"`    // SettlerState.verdict_us when the result arrived.
+	InBackup      bool                   `protobuf:"varint,4,opt,name=in_backup,json=inBackup,proto3" json:"in_backup,omitempty"` // The log was restored between the result and its verdict.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Arrival) Reset() {
+	*x = Arrival{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Arrival) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Arrival) ProtoMessage() {}
+
+func (x *Arrival) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
+func (*Arrival) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Arrival) GetSlot() uint32 {
+	if x != nil {
+		return x.Slot
+	}
 	return 0
+}
+
+func (x *Arrival) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Arrival) GetAfterUs() int64 {
+	if x != nil {
+		return x.AfterUs
+	}
+	return 0
+}
+
+func (x *Arrival) GetInBackup() bool {
+	if x != nil {
+		return x.InBackup
+	}
+	return false
 }
 
 // Deed is a ledger operation, such as the escrow, payment, slash or refund of one job.
@@ -1026,7 +1171,10 @@ type Deed struct {
 	Then            *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                                           // For PAY, a slash that the ledger accepts only after the payment.
 	Released        bool                   `protobuf:"varint,12,opt,name=released,proto3" json:"released,omitempty"`                                  // The payment was held until its pipeline ended.
 	Withdrawn       bool                   `protobuf:"varint,13,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`                                // The verdict was corrected while the operation was in flight, so it is not sent again.
-	BeforeRange     bool                   `protobuf:"varint,20,opt,name=before_range,json=beforeRange,proto3" json:"before_range,omitempty"`         // For PAY: the closed range waits for it, because the range passes its verdict.
+	Arrivals        []*Arrival             `protobuf:"bytes,14,rep,name=arrivals,proto3" json:"arrivals,omitempty"`                                   // For PAY and TRANSFER, those of the agreeing results.
+	VerdictUs       int64                  `protobuf:"varint,15,opt,name=verdict_us,json=verdictUs,proto3" json:"verdict_us,omitempty"`               // For PAY, the time of the verdict.
+	Alone           bool                   `protobuf:"varint,16,opt,name=alone,proto3" json:"alone,omitempty"`                                        // For PAY: it was moved from the queue to the backlog, and returns to the queue.
+	Unnumbered      bool                   `protobuf:"varint,20,opt,name=unnumbered,proto3" json:"unnumbered,omitempty"`                              // For PAY and TRANSFER: a transaction without result numbers may make this payment.
 	Interrupted     bool                   `protobuf:"varint,23,opt,name=interrupted,proto3" json:"interrupted,omitempty"`                            // For PAY, as in PendingJob.
 	PartlyPaid      bool                   `protobuf:"varint,24,opt,name=partly_paid,json=partlyPaid,proto3" json:"partly_paid,omitempty"`            // For PAY, as in Verdict.
 	Part            *RangeSettlement       `protobuf:"bytes,21,opt,name=part,proto3" json:"part,omitempty"`                                           // For RANGE.
@@ -1037,7 +1185,7 @@ type Deed struct {
 
 func (x *Deed) Reset() {
 	*x = Deed{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1197,7 @@ func (x *Deed) String() string {
 func (*Deed) ProtoMessage() {}
 
 func (x *Deed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1210,7 @@ func (x *Deed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deed.ProtoReflect.Descriptor instead.
 func (*Deed) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Deed) GetKind() DeedKind {
@@ -1163,9 +1311,30 @@ func (x *Deed) GetWithdrawn() bool {
 	return false
 }
 
-func (x *Deed) GetBeforeRange() bool {
+func (x *Deed) GetArrivals() []*Arrival {
 	if x != nil {
-		return x.BeforeRange
+		return x.Arrivals
+	}
+	return nil
+}
+
+func (x *Deed) GetVerdictUs() int64 {
+	if x != nil {
+		return x.VerdictUs
+	}
+	return 0
+}
+
+func (x *Deed) GetAlone() bool {
+	if x != nil {
+		return x.Alone
+	}
+	return false
+}
+
+func (x *Deed) GetUnnumbered() bool {
+	if x != nil {
+		return x.Unnumbered
 	}
 	return false
 }
@@ -1210,7 +1379,7 @@ type SentDeeds struct {
 
 func (x *SentDeeds) Reset() {
 	*x = SentDeeds{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1391,7 @@ func (x *SentDeeds) String() string {
 func (*SentDeeds) ProtoMessage() {}
 
 func (x *SentDeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1404,7 @@ func (x *SentDeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentDeeds.ProtoReflect.Descriptor instead.
 func (*SentDeeds) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{11}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SentDeeds) GetBody() []byte {
@@ -1263,7 +1432,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xdf\a\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xd7\a\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -1281,49 +1450,65 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	" \x01(\x04R\x06unpaid\x12<\n" +
 	"\tpipelines\x18\v \x03(\v2\x1e.shardy.ledger.v1.HeldPipelineR\tpipelines\x12\x1c\n" +
 	"\tcorrected\x18\f \x03(\tR\tcorrected\x12\x1c\n" +
-	"\tforfeited\x18\r \x01(\x04R\tforfeited\x129\n" +
-	"\bprogress\x18\x0e \x01(\v2\x1d.shardy.ledger.v1.LogProgressR\bprogress\x120\n" +
+	"\tforfeited\x18\r \x01(\x04R\tforfeited\x12\x1d\n" +
+	"\n" +
+	"verdict_us\x18\x0e \x01(\x03R\tverdictUs\x120\n" +
 	"\x06ranges\x18\x0f \x01(\v2\x18.shardy.ledger.v1.RangesR\x06ranges\x12\x1f\n" +
 	"\vrestored_us\x18\x10 \x01(\x03R\n" +
 	"restoredUs\x12#\n" +
 	"\rsince_restore\x18\x11 \x03(\tR\fsinceRestore\x12+\n" +
-	"\x11escrows_recovered\x18\x12 \x01(\bR\x10escrowsRecovered\x12\x18\n" +
-	"\aresults\x18\x13 \x01(\x04R\aresults\x12'\n" +
+	"\x11escrows_recovered\x18\x12 \x01(\bR\x10escrowsRecovered\x12\x16\n" +
+	"\x06behind\x18\x13 \x01(\bR\x06behind\x12'\n" +
 	"\x0fdropped_results\x18\x14 \x01(\fR\x0edroppedResults\x12\x1c\n" +
 	"\tuncertain\x18\x15 \x01(\x04R\tuncertain\x12\x14\n" +
 	"\x05fence\x18\x16 \x01(\bR\x05fence\x12E\n" +
-	"\aescrows\x18\x17 \x03(\v2+.shardy.ledger.v1.SettlerState.EscrowsEntryR\aescrows\x1a:\n" +
+	"\aescrows\x18\x17 \x03(\v2+.shardy.ledger.v1.SettlerState.EscrowsEntryR\aescrows\x12\x14\n" +
+	"\x05pages\x18\x18 \x01(\x04R\x05pages\x1a:\n" +
 	"\fEscrowsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbc\x01\n" +
-	"\vLogProgress\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x13\n" +
-	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x14\n" +
-	"\x05facts\x18\x03 \x01(\rR\x05facts\x12\x1b\n" +
-	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\x12\x1f\n" +
-	"\vrestored_us\x18\x05 \x01(\x03R\n" +
-	"restoredUs\x12,\n" +
-	"\x05forks\x18\x06 \x03(\v2\x16.shardy.ledger.v1.ForkR\x05forks\"\xd8\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x97\x02\n" +
 	"\x06Ranges\x120\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x18.shardy.ledger.v1.CursorR\x06cursor\x122\n" +
 	"\x04open\x18\x02 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x04open\x126\n" +
-	"\x06closed\x18\x03 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x06closed\x120\n" +
-	"\x06replay\x18\x04 \x01(\v2\x18.shardy.ledger.v1.ReplayR\x06replay\"v\n" +
-	"\x06Replay\x12\x12\n" +
-	"\x04paid\x18\x01 \x01(\x04R\x04paid\x12\x18\n" +
-	"\apartial\x18\x02 \x01(\x04R\apartial\x12>\n" +
-	"\vdivergences\x18\x03 \x03(\v2\x1c.shardy.ledger.v1.DivergenceR\vdivergences\"V\n" +
+	"\x06closed\x18\x03 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x06closed\x129\n" +
+	"\tnumbering\x18\x04 \x01(\v2\x1b.shardy.ledger.v1.NumberingR\tnumbering\x12\x18\n" +
+	"\adropped\x18\x05 \x03(\x04R\adropped\x12\x1a\n" +
+	"\bconflict\x18\x06 \x01(\bR\bconflict\"\xed\x01\n" +
+	"\tNumbering\x124\n" +
+	"\bbranches\x18\x01 \x03(\v2\x18.shardy.ledger.v1.BranchR\bbranches\x12\x1f\n" +
+	"\vrestored_us\x18\x02 \x01(\x03R\n" +
+	"restoredUs\x12\x1d\n" +
 	"\n" +
-	"Divergence\x12\x1a\n" +
-	"\bposition\x18\x01 \x01(\x04R\bposition\x12,\n" +
-	"\x03end\x18\x02 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\"\xe2\x01\n" +
+	"verdict_us\x18\x03 \x01(\x03R\tverdictUs\x12\x1f\n" +
+	"\vdeadline_us\x18\x04 \x01(\x03R\n" +
+	"deadlineUs\x12\x18\n" +
+	"\achecked\x18\x05 \x01(\x04R\achecked\x12/\n" +
+	"\x04sent\x18\x06 \x03(\v2\x1b.shardy.ledger.v1.BranchEndR\x04sent\"}\n" +
+	"\x06Branch\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\x04R\x05first\x12-\n" +
+	"\x03end\x18\x03 \x01(\v2\x1b.shardy.ledger.v1.BranchEndR\x03end\x12\x1e\n" +
+	"\n" +
+	"unrecorded\x18\x04 \x01(\bR\n" +
+	"unrecorded\"\x8d\x03\n" +
 	"\fPendingRange\x12\x14\n" +
 	"\x05pages\x18\x01 \x03(\fR\x05pages\x125\n" +
-	"\bverdicts\x18\x02 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\x12/\n" +
-	"\x06payees\x18\x03 \x03(\v2\x17.shardy.ledger.v1.PayeeR\x06payees\x12\x12\n" +
-	"\x04jobs\x18\x04 \x01(\x04R\x04jobs\x12,\n" +
-	"\x03end\x18\x05 \x01(\v2\x1a.shardy.ledger.v1.RangeEndR\x03end\x12\x12\n" +
-	"\x04root\x18\x06 \x01(\fR\x04root\"\xd9\x01\n" +
+	"\bverdicts\x18\x02 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\x126\n" +
+	"\x06payees\x18\x03 \x03(\v2\x1e.shardy.ledger.v1.PendingPayeeR\x06payees\x12\x12\n" +
+	"\x04jobs\x18\x04 \x01(\x04R\x04jobs\x12\x12\n" +
+	"\x04void\x18\x05 \x03(\x04R\x04void\x12\x12\n" +
+	"\x04root\x18\x06 \x01(\fR\x04root\x12\x12\n" +
+	"\x04full\x18\a \x01(\bR\x04full\x12\x17\n" +
+	"\atime_us\x18\b \x01(\x03R\x06timeUs\x12\x1a\n" +
+	"\bcomplete\x18\t \x01(\bR\bcomplete\x12!\n" +
+	"\fafter_worker\x18\n" +
+	" \x01(\fR\vafterWorker\x125\n" +
+	"\x04part\x18\v \x01(\v2!.shardy.ledger.v1.RangeSettlementR\x04part\x12\x19\n" +
+	"\bvoid_end\x18\f \x01(\x04R\avoidEnd\"m\n" +
+	"\fPendingPayee\x12-\n" +
+	"\x05payee\x18\x01 \x01(\v2\x17.shardy.ledger.v1.PayeeR\x05payee\x12\x18\n" +
+	"\anumbers\x18\x02 \x03(\x04R\anumbers\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\rR\x05bytes\"\x9e\x01\n" +
 	"\fHeldPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1e\n" +
@@ -1331,11 +1516,10 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"distrusted\x18\x03 \x03(\fR\n" +
 	"distrusted\x12\x14\n" +
 	"\x05pages\x18\x04 \x03(\fR\x05pages\x122\n" +
-	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12\x10\n" +
-	"\x03run\x18\x06 \x01(\rR\x03run\x12'\n" +
-	"\x0fresumed_results\x18\a \x01(\fR\x0eresumedResults\"A\n" +
+	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"Y\n" +
 	"\vPaymentPage\x122\n" +
-	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\xcf\x02\n" +
+	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xcf\x02\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1350,12 +1534,16 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bpipeline\x18\t \x01(\tR\bpipeline\x12\x12\n" +
 	"\x04dead\x18\n" +
 	" \x01(\bR\x04dead\x12 \n" +
-	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"\x87\x01\n" +
+	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"\x8e\x01\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
-	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x12\x12\n" +
-	"\x04paid\x18\x03 \x01(\bR\x04paid\x12\x18\n" +
-	"\aarrival\x18\x04 \x01(\x04R\aarrival\"\xc6\x05\n" +
+	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x123\n" +
+	"\aarrival\x18\x03 \x01(\v2\x19.shardy.ledger.v1.ArrivalR\aarrival\"m\n" +
+	"\aArrival\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x19\n" +
+	"\bafter_us\x18\x03 \x01(\x03R\aafterUs\x12\x1b\n" +
+	"\tin_backup\x18\x04 \x01(\bR\binBackup\"\xaf\x06\n" +
 	"\x04Deed\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.shardy.ledger.v1.DeedKindR\x04kind\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
@@ -1374,8 +1562,14 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	" \x01(\x04R\tnotBefore\x12*\n" +
 	"\x04then\x18\v \x01(\v2\x16.shardy.ledger.v1.DeedR\x04then\x12\x1a\n" +
 	"\breleased\x18\f \x01(\bR\breleased\x12\x1c\n" +
-	"\twithdrawn\x18\r \x01(\bR\twithdrawn\x12!\n" +
-	"\fbefore_range\x18\x14 \x01(\bR\vbeforeRange\x12 \n" +
+	"\twithdrawn\x18\r \x01(\bR\twithdrawn\x125\n" +
+	"\barrivals\x18\x0e \x03(\v2\x19.shardy.ledger.v1.ArrivalR\barrivals\x12\x1d\n" +
+	"\n" +
+	"verdict_us\x18\x0f \x01(\x03R\tverdictUs\x12\x14\n" +
+	"\x05alone\x18\x10 \x01(\bR\x05alone\x12\x1e\n" +
+	"\n" +
+	"unnumbered\x18\x14 \x01(\bR\n" +
+	"unnumbered\x12 \n" +
 	"\vinterrupted\x18\x17 \x01(\bR\vinterrupted\x12\x1f\n" +
 	"\vpartly_paid\x18\x18 \x01(\bR\n" +
 	"partlyPaid\x125\n" +
@@ -1411,68 +1605,70 @@ func file_shardy_ledger_v1_settle_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_settle_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(DeedKind)(0),            // 0: shardy.ledger.v1.DeedKind
 	(*SettlerState)(nil),     // 1: shardy.ledger.v1.SettlerState
-	(*LogProgress)(nil),      // 2: shardy.ledger.v1.LogProgress
-	(*Ranges)(nil),           // 3: shardy.ledger.v1.Ranges
-	(*Replay)(nil),           // 4: shardy.ledger.v1.Replay
-	(*Divergence)(nil),       // 5: shardy.ledger.v1.Divergence
-	(*PendingRange)(nil),     // 6: shardy.ledger.v1.PendingRange
+	(*Ranges)(nil),           // 2: shardy.ledger.v1.Ranges
+	(*Numbering)(nil),        // 3: shardy.ledger.v1.Numbering
+	(*Branch)(nil),           // 4: shardy.ledger.v1.Branch
+	(*PendingRange)(nil),     // 5: shardy.ledger.v1.PendingRange
+	(*PendingPayee)(nil),     // 6: shardy.ledger.v1.PendingPayee
 	(*HeldPipeline)(nil),     // 7: shardy.ledger.v1.HeldPipeline
 	(*PaymentPage)(nil),      // 8: shardy.ledger.v1.PaymentPage
 	(*PendingJob)(nil),       // 9: shardy.ledger.v1.PendingJob
 	(*PendingSlot)(nil),      // 10: shardy.ledger.v1.PendingSlot
-	(*Deed)(nil),             // 11: shardy.ledger.v1.Deed
-	(*SentDeeds)(nil),        // 12: shardy.ledger.v1.SentDeeds
-	nil,                      // 13: shardy.ledger.v1.SettlerState.EscrowsEntry
-	(*Fork)(nil),             // 14: shardy.ledger.v1.Fork
+	(*Arrival)(nil),          // 11: shardy.ledger.v1.Arrival
+	(*Deed)(nil),             // 12: shardy.ledger.v1.Deed
+	(*SentDeeds)(nil),        // 13: shardy.ledger.v1.SentDeeds
+	nil,                      // 14: shardy.ledger.v1.SettlerState.EscrowsEntry
 	(*Cursor)(nil),           // 15: shardy.ledger.v1.Cursor
-	(*RangeEnd)(nil),         // 16: shardy.ledger.v1.RangeEnd
+	(*BranchEnd)(nil),        // 16: shardy.ledger.v1.BranchEnd
 	(*Verdict)(nil),          // 17: shardy.ledger.v1.Verdict
-	(*Payee)(nil),            // 18: shardy.ledger.v1.Payee
-	(*Result)(nil),           // 19: shardy.ledger.v1.Result
-	(*Decision)(nil),         // 20: shardy.ledger.v1.Decision
-	(v1.DeadLetterReason)(0), // 21: shardy.event.v1.DeadLetterReason
-	(*RangeSettlement)(nil),  // 22: shardy.ledger.v1.RangeSettlement
+	(*RangeSettlement)(nil),  // 18: shardy.ledger.v1.RangeSettlement
+	(*Payee)(nil),            // 19: shardy.ledger.v1.Payee
+	(*Result)(nil),           // 20: shardy.ledger.v1.Result
+	(*Decision)(nil),         // 21: shardy.ledger.v1.Decision
+	(v1.DeadLetterReason)(0), // 22: shardy.event.v1.DeadLetterReason
 	(*Acknowledgement)(nil),  // 23: shardy.ledger.v1.Acknowledgement
 }
 var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
 	9,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
-	11, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
-	12, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
-	11, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
+	12, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
+	13, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
+	12, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
 	7,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
-	2,  // 5: shardy.ledger.v1.SettlerState.progress:type_name -> shardy.ledger.v1.LogProgress
-	3,  // 6: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
-	13, // 7: shardy.ledger.v1.SettlerState.escrows:type_name -> shardy.ledger.v1.SettlerState.EscrowsEntry
-	14, // 8: shardy.ledger.v1.LogProgress.forks:type_name -> shardy.ledger.v1.Fork
-	15, // 9: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
-	6,  // 10: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
-	6,  // 11: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
-	4,  // 12: shardy.ledger.v1.Ranges.replay:type_name -> shardy.ledger.v1.Replay
-	5,  // 13: shardy.ledger.v1.Replay.divergences:type_name -> shardy.ledger.v1.Divergence
-	16, // 14: shardy.ledger.v1.Divergence.end:type_name -> shardy.ledger.v1.RangeEnd
-	17, // 15: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
-	18, // 16: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.Payee
-	16, // 17: shardy.ledger.v1.PendingRange.end:type_name -> shardy.ledger.v1.RangeEnd
-	11, // 18: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
-	11, // 19: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
+	2,  // 5: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
+	14, // 6: shardy.ledger.v1.SettlerState.escrows:type_name -> shardy.ledger.v1.SettlerState.EscrowsEntry
+	15, // 7: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
+	5,  // 8: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
+	5,  // 9: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
+	3,  // 10: shardy.ledger.v1.Ranges.numbering:type_name -> shardy.ledger.v1.Numbering
+	4,  // 11: shardy.ledger.v1.Numbering.branches:type_name -> shardy.ledger.v1.Branch
+	16, // 12: shardy.ledger.v1.Numbering.sent:type_name -> shardy.ledger.v1.BranchEnd
+	16, // 13: shardy.ledger.v1.Branch.end:type_name -> shardy.ledger.v1.BranchEnd
+	17, // 14: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
+	6,  // 15: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.PendingPayee
+	18, // 16: shardy.ledger.v1.PendingRange.part:type_name -> shardy.ledger.v1.RangeSettlement
+	19, // 17: shardy.ledger.v1.PendingPayee.payee:type_name -> shardy.ledger.v1.Payee
+	12, // 18: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
+	12, // 19: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
 	10, // 20: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
-	19, // 21: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
-	0,  // 22: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
-	20, // 23: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
-	21, // 24: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
-	11, // 25: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
-	22, // 26: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
-	23, // 27: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
-	11, // 28: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	20, // 21: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
+	11, // 22: shardy.ledger.v1.PendingSlot.arrival:type_name -> shardy.ledger.v1.Arrival
+	0,  // 23: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
+	21, // 24: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
+	22, // 25: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
+	12, // 26: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
+	11, // 27: shardy.ledger.v1.Deed.arrivals:type_name -> shardy.ledger.v1.Arrival
+	18, // 28: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
+	23, // 29: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
+	12, // 30: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_settle_proto_init() }
@@ -1488,7 +1684,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_settle_proto_rawDesc), len(file_shardy_ledger_v1_settle_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -808,8 +808,9 @@ func (x *Penalty) GetJailedUntil() uint64 {
 // Settled records that a job was paid. It is kept as long as evidence about the job is accepted.
 type Settled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result. An Acknowledgement has a single byte here.
-	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`    // Height of the block that paid the job.
+	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"`  // Checksum of the accepted result. An Acknowledgement has a single byte here.
+	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`     // Height of the block that paid the job.
+	Resolved      bool                   `protobuf:"varint,3,opt,name=resolved,proto3" json:"resolved,omitempty"` // The settlement has added its results to the sender's set of resolved results.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +857,13 @@ func (x *Settled) GetHeight() uint64 {
 		return x.Height
 	}
 	return 0
+}
+
+func (x *Settled) GetResolved() bool {
+	if x != nil {
+		return x.Resolved
+	}
+	return false
 }
 
 // Due is an action that is scheduled to run automatically at a given height.
@@ -1743,10 +1751,11 @@ const file_shardy_ledger_v1_state_proto_rawDesc = "" +
 	"\x03due\x18\x02 \x01(\x04R\x03due\x12$\n" +
 	"\rbeneficiaries\x18\x03 \x03(\fR\rbeneficiaries\x12'\n" +
 	"\x0freputation_lost\x18\x04 \x01(\x04R\x0ereputationLost\x12!\n" +
-	"\fjailed_until\x18\x05 \x01(\x04R\vjailedUntil\"=\n" +
+	"\fjailed_until\x18\x05 \x01(\x04R\vjailedUntil\"Y\n" +
 	"\aSettled\x12\x1a\n" +
 	"\bchecksum\x18\x01 \x01(\fR\bchecksum\x12\x16\n" +
-	"\x06height\x18\x02 \x01(\x04R\x06height\"\xd0\x01\n" +
+	"\x06height\x18\x02 \x01(\x04R\x06height\x12\x1a\n" +
+	"\bresolved\x18\x03 \x01(\bR\bresolved\"\xd0\x01\n" +
 	"\x03Due\x12\x18\n" +
 	"\x06forget\x18\x01 \x01(\fH\x00R\x06forget\x12\x1a\n" +
 	"\arelease\x18\x02 \x01(\fH\x00R\arelease\x125\n" +

@@ -638,7 +638,7 @@ type JobEscrow struct {
 	Job    string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Amount uint64                 `protobuf:"varint,2,opt,name=amount,proto3" json:"amount,omitempty"`
 	// The state names the owner and the job, so that an owner that has lost its log can find the escrow.
-	// It needs version 2 of the rules.
+	// It needs version 2 of the rules, and is required once the sender has a Cursor.
 	Listed        bool `protobuf:"varint,3,opt,name=listed,proto3" json:"listed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -932,8 +932,8 @@ type Settlement struct {
 	// Price per agreeing replica, before the worker's multiplier is applied. The escrow limits the
 	// total.
 	Price uint64 `protobuf:"varint,2,opt,name=price,proto3" json:"price,omitempty"`
-	// The sender's Cursor.sequence. A sender that has missed one of its own ranges might pay a job again.
-	Sequence      uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The results that are paid. It needs version 2 of the rules, and is required once the sender has a Cursor.
+	Results       []*Resolution `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -982,11 +982,11 @@ func (x *Settlement) GetPrice() uint64 {
 	return 0
 }
 
-func (x *Settlement) GetSequence() uint64 {
+func (x *Settlement) GetResults() []*Resolution {
 	if x != nil {
-		return x.Sequence
+		return x.Results
 	}
-	return 0
+	return nil
 }
 
 // Refund returns a job's escrow to the sender after claim_blocks. Until then, a Settlement takes
@@ -2231,12 +2231,12 @@ const file_shardy_ledger_v1_transaction_proto_rawDesc = "" +
 	"\areferee\x18\n" +
 	" \x01(\bR\areferee\x12\x1d\n" +
 	"\n" +
-	"first_slot\x18\v \x01(\rR\tfirstSlot\"v\n" +
+	"first_slot\x18\v \x01(\rR\tfirstSlot\"\x92\x01\n" +
 	"\n" +
 	"Settlement\x126\n" +
 	"\bdecision\x18\x01 \x01(\v2\x1a.shardy.ledger.v1.DecisionR\bdecision\x12\x14\n" +
-	"\x05price\x18\x02 \x01(\x04R\x05price\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"U\n" +
+	"\x05price\x18\x02 \x01(\x04R\x05price\x126\n" +
+	"\aresults\x18\x03 \x03(\v2\x1c.shardy.ledger.v1.ResolutionR\aresults\"U\n" +
 	"\x06Refund\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x129\n" +
 	"\x06reason\x18\x02 \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\"?\n" +
@@ -2365,7 +2365,8 @@ var file_shardy_ledger_v1_transaction_proto_goTypes = []any{
 	(*Acknowledgement)(nil),     // 30: shardy.ledger.v1.Acknowledgement
 	(v1.ResultStatus)(0),        // 31: shardy.event.v1.ResultStatus
 	(v1.VerdictBasis)(0),        // 32: shardy.event.v1.VerdictBasis
-	(v1.DeadLetterReason)(0),    // 33: shardy.event.v1.DeadLetterReason
+	(*Resolution)(nil),          // 33: shardy.ledger.v1.Resolution
+	(v1.DeadLetterReason)(0),    // 34: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: shardy.ledger.v1.Transaction.actions:type_name -> shardy.ledger.v1.Action
@@ -2389,27 +2390,28 @@ var file_shardy_ledger_v1_transaction_proto_depIdxs = []int32{
 	8,  // 18: shardy.ledger.v1.Decision.agreeing:type_name -> shardy.ledger.v1.Result
 	8,  // 19: shardy.ledger.v1.Decision.contradicted:type_name -> shardy.ledger.v1.Result
 	9,  // 20: shardy.ledger.v1.Settlement.decision:type_name -> shardy.ledger.v1.Decision
-	33, // 21: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
-	9,  // 22: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
-	14, // 23: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
-	18, // 24: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
-	19, // 25: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
-	16, // 26: shardy.ledger.v1.Equivocation.round_votes:type_name -> shardy.ledger.v1.RoundVotePair
-	15, // 27: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
-	15, // 28: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
-	17, // 29: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
-	17, // 30: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
-	8,  // 31: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
-	8,  // 32: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
-	28, // 33: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	21, // 34: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
-	28, // 35: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	28, // 36: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	33, // 21: shardy.ledger.v1.Settlement.results:type_name -> shardy.ledger.v1.Resolution
+	34, // 22: shardy.ledger.v1.Refund.reason:type_name -> shardy.event.v1.DeadLetterReason
+	9,  // 23: shardy.ledger.v1.Slash.decision:type_name -> shardy.ledger.v1.Decision
+	14, // 24: shardy.ledger.v1.Equivocation.votes:type_name -> shardy.ledger.v1.VotePair
+	18, // 25: shardy.ledger.v1.Equivocation.checkpoints:type_name -> shardy.ledger.v1.CheckpointPair
+	19, // 26: shardy.ledger.v1.Equivocation.results:type_name -> shardy.ledger.v1.ResultPair
+	16, // 27: shardy.ledger.v1.Equivocation.round_votes:type_name -> shardy.ledger.v1.RoundVotePair
+	15, // 28: shardy.ledger.v1.VotePair.first:type_name -> shardy.ledger.v1.Vote
+	15, // 29: shardy.ledger.v1.VotePair.second:type_name -> shardy.ledger.v1.Vote
+	17, // 30: shardy.ledger.v1.RoundVotePair.first:type_name -> shardy.ledger.v1.RoundVote
+	17, // 31: shardy.ledger.v1.RoundVotePair.second:type_name -> shardy.ledger.v1.RoundVote
+	8,  // 32: shardy.ledger.v1.ResultPair.first:type_name -> shardy.ledger.v1.Result
+	8,  // 33: shardy.ledger.v1.ResultPair.second:type_name -> shardy.ledger.v1.Result
+	28, // 34: shardy.ledger.v1.ValidatorChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	21, // 35: shardy.ledger.v1.ValidatorChangeBody.add:type_name -> shardy.ledger.v1.Validator
+	28, // 36: shardy.ledger.v1.SlashVoid.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	28, // 37: shardy.ledger.v1.RulesChange.approvals:type_name -> shardy.ledger.v1.ValidatorSignature
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_transaction_proto_init() }

@@ -1,0 +1,179 @@
+package settle
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"sort"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+)
+
+// A result cannot be named by its position, which changes when the log is copied and is reused after a
+// restore. The Settler counts the results instead. The ledger knows each by its branch and its index there,
+// so a result that follows a restore never has the name of one that the restore has lost.
+
+// NumberedTypes lists the event types from which the names of results are derived. They are part of the
+// ledger's format.
+var NumberedTypes = []string{"ResultReturned", "DeploymentRestored", "AssignmentDispatched", "TaskVerified"}
+
+// maxSentEnds limits Numbering.sent. If the ledger executes an end that was removed, the log is read again.
+const maxSentEnds = 1024
+
+// resultKey identifies a result by its content.
+type resultKey [16]byte
+
+func keyOf(stream string, attestation []byte) resultKey {
+	sum := sha256.Sum256(append([]byte("shardy/result/v1\x00"+stream+"\x00"), attestation...))
+	return resultKey(sum[:])
+}
+
+// numbering gives the results of a log their numbers, and translates those to the ledger's names.
+type numbering struct{ *ledgerv1.Numbering }
+
+func (s *Settler) numbering() numbering { return numbering{s.state.Ranges.Numbering} }
+
+// lastOf returns the last element of a slice, or the zero value.
+func lastOf[T any](all []T) (last T) {
+	if len(all) > 0 {
+		last = all[len(all)-1]
+	}
+	return last
+}
+
+// count returns the number of the last result.
+func (n numbering) count() uint64 {
+	b := lastOf(n.Branches)
+	if b == nil {
+		return 0
+	}
+	return b.First + b.End.Results - 1
+}
+
+// hear applies the next fact of the log. It returns the number of a result, and 0 for any other fact.
+func (n numbering) hear(resolved func() *ledger.Resolved, stream string, fact events.Fact) uint64 {
+	switch f := fact.(type) {
+	case *eventv1.DeploymentRestored:
+		n.RestoredUs = max(f.AtUs, 1)
+		n.VerdictUs = 0
+		n.DeadlineUs = 0
+	case *eventv1.TaskVerified:
+		n.VerdictUs = max(n.VerdictUs, f.AtUs)
+	case *eventv1.AssignmentDispatched:
+		n.DeadlineUs = max(n.DeadlineUs, f.AckDeadlineUs)
+	case *eventv1.ResultReturned:
+		n.addResult(resolved(), keyOf(stream, f.Attestation))
+		return n.count()
+	}
+	return 0
+}
+
+// addResult appends a result to the last branch, or begins a branch with it.
+func (n numbering) addResult(set *ledger.Resolved, key resultKey) {
+	b := lastOf(n.Branches)
+	end := &ledgerv1.BranchEnd{
+		Results: b.GetEnd().GetResults() + 1, Last: binary.BigEndian.Uint64(key[:]), VerdictUs: n.VerdictUs, DeadlineUs: n.DeadlineUs,
+	}
+	continues := b != nil && n.RestoredUs == 0
+	if !continues || diverges(end, set.End(b.Id)) {
+		text := binary.BigEndian.AppendUint64(key[:], b.GetId())
+		text = binary.BigEndian.AppendUint64(text, end.Results)
+		id := sha256.Sum256(binary.BigEndian.AppendUint64(text, uint64(n.RestoredUs)))
+		b = &ledgerv1.Branch{Id: binary.BigEndian.Uint64(id[:]), First: n.count() + 1, Unrecorded: continues}
+		n.Branches = append(n.Branches, b)
+		n.RestoredUs = 0
+		n.Checked = 0
+		n.Sent = nil
+		end.Results = 1
+	}
+	b.End = end
+	if set.End(b.Id).GetResults() == end.Results {
+		n.Checked = end.Results
+	}
+}
+
+// diverges reports whether a result, whose end is own, cannot belong to the branch that has the given end on
+// the ledger. The log has then lost results without a restore, as when a copy of its directory is started.
+// The times of a branch never decrease, so a result that does belong to it is never rejected.
+func diverges(own, end *ledgerv1.BranchEnd) bool {
+	if own.Results > end.GetResults() {
+		return false
+	}
+	return own.VerdictUs > end.VerdictUs || own.DeadlineUs > end.DeadlineUs || own.Results == end.Results && own.Last != end.Last
+}
+
+// noteSent records that a transaction may state the current end of the last branch.
+func (n numbering) noteSent() {
+	end := lastOf(n.Branches).GetEnd()
+	if end.GetResults() > max(n.Checked, lastOf(n.Sent).GetResults()) {
+		n.Sent = append(n.Sent[max(len(n.Sent)+1-maxSentEnds, 0):], end)
+	}
+}
+
+// matches reports whether the ledger's end of the last branch is known to agree with the log. It is false for
+// an end that another state has sent, if the local chain has shown it too late for addResult.
+func (n numbering) matches(set *ledger.Resolved) bool {
+	b := lastOf(n.Branches)
+	if b == nil {
+		return true
+	}
+	end := set.End(b.Id)
+	same := func(own *ledgerv1.BranchEnd) bool { return own.Results == end.Results && own.Last == end.Last }
+	switch {
+	case end.GetResults() <= n.Checked:
+		return true
+	case end.Results > b.End.Results:
+		return !diverges(b.End, end)
+	case !same(b.End) && !slices.ContainsFunc(n.Sent, same):
+		return false
+	}
+	n.Checked = end.Results
+	n.Sent = slices.DeleteFunc(n.Sent, func(sent *ledgerv1.BranchEnd) bool { return sent.Results <= end.Results })
+	return true
+}
+
+// locate returns the branch of a result, and its index there. The branch is nil if no result has the number.
+func (n numbering) locate(number uint64) (b *ledgerv1.Branch, index uint64) {
+	if number == 0 || number > n.count() {
+		return nil, 0
+	}
+	b = n.Branches[sort.Search(len(n.Branches), func(i int) bool { return n.Branches[i].First > number })-1]
+	return b, number - b.First
+}
+
+func validNumbering(n *ledgerv1.Numbering) bool {
+	next := uint64(1)
+	for _, b := range n.GetBranches() {
+		results := b.GetEnd().GetResults()
+		if b.First != next || results == 0 || results > 1<<44 {
+			return false
+		}
+		next += results
+	}
+	return n != nil
+}
+
+// resolved reports whether the ledger's set has the result with the given number, which may be 0.
+func (s *Settler) resolved(number uint64) bool {
+	if !s.PaysRanges() {
+		return false
+	}
+	b, index := s.numbering().locate(number)
+	return b != nil && s.config.Resolved().Has(b.Id, index)
+}
+
+// rereads reports whether another state has read beyond the current position.
+func (s *Settler) rereads() bool {
+	n := s.state.Ranges.GetNumbering()
+	b := lastOf(n.GetBranches())
+	return b != nil && n.RestoredUs == 0 && b.End.Results < s.config.Resolved().End(b.Id).GetResults()
+}
+
+// LostResults reports whether the log lacks results that the ledger has resolved, but records no restore
+// after them. The times of its facts have then decided which results are new.
+func (s *Settler) LostResults() bool {
+	return lastOf(s.state.Ranges.GetNumbering().GetBranches()).GetUnrecorded()
+}
