@@ -36,7 +36,7 @@ type Gateway struct {
 
 	ctx        context.Context // cancelled by Close; the parent context of all calls that sessions make
 	cancel     context.CancelFunc
-	goroutines sync.WaitGroup // sessions, benchmarks and sweep
+	goroutines sync.WaitGroup // sessions, benchmarks, sweep and checkHeldResults
 	pool       *crew.Pool     // runs socket writers and records results
 	poller     *socket.Lobby  // waits for data on idle connections, which have no reader goroutine
 
@@ -53,6 +53,7 @@ type Gateway struct {
 
 	workers         workerDirectory
 	offlineReceipts offlineReceipts
+	heldResults     heldResults
 	receiptLookups  *rate.Limiter
 	partials        partialResults
 	downloads       downloadTable
@@ -108,6 +109,9 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		deps.Pools.OnChange(g.ReviewMemberships)
 	}
 	g.spawn(g.sweep)
+	if deps.PaidBeforeRestore != nil {
+		g.spawn(g.checkHeldResults)
+	}
 	return g, nil
 }
 
@@ -139,6 +143,7 @@ func (g *Gateway) buildParts() {
 	}
 	g.benchmarks.fullBenchmarks = rate.NewLimiter(fullBenchmarksPerSecond, g.cfg.Benchmark.Parallel)
 	g.receiptLookups = rate.NewLimiter(receiptLookupsPerSecond, 1)
+	g.heldResults.warning.Interval = heldResultTTL
 	g.networks = newNetworkTable(g)
 }
 

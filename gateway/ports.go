@@ -141,10 +141,11 @@ type Deps struct {
 	// Events, if set, is the event log, from which the gateway answers requests for lost receipts. Its reads MUST
 	// yield only durable events.
 	Events logread.StreamReader
-	// PaidBeforeRestore, if set, reports whether the ledger may have settled a job in a part of the log that a
-	// restore has lost. A new result for that job gets its receipt only on request. Earlier releases make no
-	// such request, and would take the receipt and the old settlement for a proof of cheating. It MUST NOT block.
-	PaidBeforeRestore func(job string) bool
+	// PaidBeforeRestore, if set, returns those of the jobs that the ledger may have settled in a part of the log that
+	// a restore has lost. A result gets a receipt without a request only after a call has succeeded and omitted its job.
+	// Earlier releases make no requests, and would take the receipt and the old settlement for a proof of cheating.
+	// It MUST fail if it cannot tell, and MUST return when ctx is done.
+	PaidBeforeRestore func(ctx context.Context, jobs []string) (paid []string, err error)
 	// Log defaults to slog.Default.
 	Log *slog.Logger
 }

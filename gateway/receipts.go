@@ -172,6 +172,16 @@ func (q *receiptQueue) signRemaining() (encoded [][]byte) {
 	return encoded
 }
 
+// queueReceipt queues a result for the worker's next receipt. s is the worker's session, or nil. The caller holds the
+// worker's lock.
+func (g *Gateway) queueReceipt(worker [32]byte, s *session, r proof.Recorded) {
+	if s == nil {
+		g.offlineReceipts.addResult(worker, r, time.Now().Add(offlineReceiptTTL))
+		return
+	}
+	s.receipts.add(r)
+}
+
 // deliverOfflineReceipts passes a worker's entries in g.offlineReceipts to its current session, if
 // it has one. A session collects these entries when it registers, so this covers those that are
 // added later.

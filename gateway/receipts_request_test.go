@@ -2,11 +2,13 @@ package gateway_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,7 +108,7 @@ func TestJobPaidBeforeRestoreGetsReceiptOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
 		c.ReceiptInterval = 20 * time.Millisecond
-		d.PaidBeforeRestore = func(job string) bool { return job == "paid" }
+		d.PaidBeforeRestore = func(context.Context, []string) ([]string, error) { return []string{"paid"}, nil }
 	})
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("input"))
@@ -117,6 +119,36 @@ func TestJobPaidBeforeRestoreGetsReceiptOnlyOnRequest(t *testing.T) {
 	w.expectReceipt(fresh)
 	w.expectAnswer([]*workerv1.TaskAssign{paid})
 	w.expectReceipt(paid)
+}
+
+func TestReceiptsWaitUntilPaidJobsAreKnown(t *testing.T) {
+	t.Parallel()
+	var known atomic.Bool
+	var failures atomic.Int32
+	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
+		c.ReceiptInterval = time.Minute // Only the drain causes a receipt.
+		d.PaidBeforeRestore = func(context.Context, []string) ([]string, error) {
+			if !known.Load() {
+				failures.Add(1)
+				return nil, errors.New("the ledger node is down")
+			}
+			return []string{"paid"}, nil
+		}
+	})
+	w, _ := r.join(t, nil)
+	spec := r.spec(t, []byte("input"))
+	paid, _ := w.assign("paid", spec)
+	w.expectRecorded(paid)
+	fresh, _ := w.assign("fresh", spec)
+	w.expectRecorded(fresh)
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
+	before := failures.Load()
+	eventually(t, "repeated checks", func() bool { return failures.Load() >= before+2 })
+	w.expectAnswer([]*workerv1.TaskAssign{{Job: "unknown", Token: 7}}, 7) // This reads all earlier messages.
+	w.expectNoReceipt()
+
+	known.Store(true)
+	w.expectReceipt(fresh)
 }
 
 // A lapsed attempt may still get its result into the log, until the slot closes.

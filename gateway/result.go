@@ -367,17 +367,15 @@ func (p *pendingResult) settle(e tasktable.Settled, reply *workerv1.TaskSettled)
 // addToReceipt queues the recorded result for the worker's next receipt. s is the worker's session, or nil. The caller
 // holds the worker's lock.
 func (p *pendingResult) addToReceipt(s *session) {
-	if paid := p.session.gw.deps.PaidBeforeRestore; paid != nil && paid(p.task.Job) {
-		return
-	}
+	g := p.session.gw
 	m := p.meta
 	r := proof.Recorded{
 		Job: p.task.Job, Slot: p.task.Slot, Token: p.task.Token, Attested: len(m.GetAttestation()) > 0,
 		Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256())),
 	}
-	if s == nil {
-		p.session.gw.offlineReceipts.addResult(p.session.key, r, time.Now().Add(offlineReceiptTTL))
+	if g.deps.PaidBeforeRestore != nil {
+		g.heldResults.add(heldResult{Recorded: r, worker: p.session.key, until: time.Now().Add(heldResultTTL)})
 		return
 	}
-	s.receipts.add(r)
+	g.queueReceipt(p.session.key, s, r)
 }

@@ -35,6 +35,8 @@ type Cluster struct {
 	// IsMember, if set, reports whether a worker is a member of a pool. It must not block. The host
 	// refuses to borrow a worker whose lender has not yet learned that its membership has ended.
 	IsMember func(pool string, worker []byte) bool
+	// PaidBeforeRestore, if set, answers another member's [Host.PaidBeforeRestoreAt]. It fails if it cannot tell.
+	PaidBeforeRestore func(ctx context.Context, jobs []string) (paid []string, err error)
 	// From is the log position after which observers are notified of the facts that other members
 	// write.
 	From events.Position

@@ -175,6 +175,10 @@ func (m *member) receiveClerk(ctx actor.Context) {
 		h.pool.Go(func() { m.Send(from, &clusterv1.VerdictsFound{Question: msg.Question, Jobs: m.findVerdicts(msg)}) })
 	case *clusterv1.VerdictsFound:
 		m.questions.HandleAnswer(msg.Question, msg.Jobs)
+	case *clusterv1.FindPaid:
+		h.pool.Go(func() { m.answerFindPaid(from, msg) })
+	case *clusterv1.PaidFound:
+		m.questions.HandleAnswer(msg.Question, msg.Jobs)
 	}
 }
 

@@ -72,3 +72,31 @@ func (m *member) findVerdicts(question *clusterv1.FindVerdicts) []string {
 	}
 	return jobs
 }
+
+// findPaidTimeout limits the wait for the answer to a FindPaid question, and the work on it.
+const findPaidTimeout = 2 * time.Second
+
+// PaidBeforeRestoreAt returns the result of Cluster.PaidBeforeRestore at another member. It fails if that member is
+// unavailable or cannot tell.
+func (h *Host) PaidBeforeRestoreAt(ctx context.Context, address string, jobs []string) (paid []string, err error) {
+	return h.member.questions.Ask(ctx, findPaidTimeout, func(id uint64) {
+		h.member.Send(address, &clusterv1.FindPaid{Question: id, Jobs: jobs})
+	})
+}
+
+// answerFindPaid answers another member's question, unless this one cannot tell.
+func (m *member) answerFindPaid(from string, question *clusterv1.FindPaid) {
+	h := m.host
+	find := h.cfg.Cluster.PaidBeforeRestore
+	if find == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(h.ctx, findPaidTimeout)
+	defer cancel()
+	paid, err := find(ctx, question.Jobs)
+	if err != nil {
+		h.cfg.Logger.Debug("cannot tell another member which jobs were paid before the restore", "error", err)
+		return
+	}
+	m.Send(from, &clusterv1.PaidFound{Question: question.Question, Jobs: paid})
+}

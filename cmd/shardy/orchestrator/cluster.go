@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiformats/go-multiaddr"
@@ -46,6 +47,7 @@ type clusterNode struct {
 	joined       *eventv1.MemberJoined // this process's entry in the member list; join adds the API's URL
 	retiring     chan struct{}         // signalled when an operator drains this process
 	lost         chan struct{}         // signalled when a member is gone, possibly leaving worker sessions open
+	hadLedger    atomic.Bool           // a member has run with a ledger node; earlier members count only after a restore
 
 	mu        sync.Mutex
 	state     cluster.State // latest member list; guarded by mu
@@ -221,6 +223,9 @@ func (p *clusterNode) onMembershipChange(s cluster.State, me cluster.Run) {
 	before := p.state
 	p.state = s
 	p.mu.Unlock()
+	for _, m := range s.Members {
+		p.noteLedger(m.Seat)
+	}
 	if p.host == nil {
 		return
 	}

@@ -217,6 +217,8 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 			Broke:    o.member.Broke,
 			Retire:   o.cluster.retire,
 			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
+
+			PaidBeforeRestore: o.ledger.paidBeforeRestore,
 		}
 	}
 	o.host, err = host.New(cfg)
@@ -246,7 +248,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 // member.
 const clusterPing = 1500 * time.Millisecond
 
-func (o *Orchestrator) buildGateway(context.Context) error {
+func (o *Orchestrator) buildGateway(ctx context.Context) error {
 	// Hides workers' IP addresses in facts, and the answers to challenges.
 	groupKey, err := identity.Secret(o.cfg.DataDir, identity.GroupKey)
 	if err != nil {
@@ -275,8 +277,11 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		MinWorkerVersion: func() string { return o.policy.Load().GetMinWorkerVersion() },
 		Events:           o.storage.history(),
 	}
-	if cfg.RestoredUs != 0 && o.ledger.settlement != nil {
-		deps.PaidBeforeRestore = func(job string) bool { return o.ledger.mayHaveSettled(job, cfg.RestoredUs) }
+	if o.needsPaidCheck() {
+		if err := o.cluster.readLedgerHistory(ctx); err != nil {
+			return fmt.Errorf("read cluster members: %w", err)
+		}
+		deps.PaidBeforeRestore = o.paidBeforeRestore
 	}
 	if o.ledger.attestations != nil {
 		deps.Attested = o.ledger.attestations.Verify

@@ -108,13 +108,6 @@ func (l *sharedLedger) catchingUp() bool {
 	return s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height
 }
 
-// mayHaveSettled reports whether the ledger has settled a job alone, or may have done so before the restore in a
-// block that this node still lacks.
-func (l *sharedLedger) mayHaveSettled(job string, restoredUs int64) bool {
-	state := l.node.Chain().State()
-	return state.Settled(l.node.Key(), job) != nil || state.TimeUs() < restoredUs && l.catchingUp()
-}
-
 // errNotComputed reports that the referee cannot compute a job at the moment.
 var errNotComputed = errors.New("not computed")
 

@@ -51,6 +51,8 @@ type Parcel struct {
 	//	*Parcel_Explained
 	//	*Parcel_FindVerdicts
 	//	*Parcel_VerdictsFound
+	//	*Parcel_FindPaid
+	//	*Parcel_PaidFound
 	Message       isParcel_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -296,6 +298,24 @@ func (x *Parcel) GetVerdictsFound() *VerdictsFound {
 	return nil
 }
 
+func (x *Parcel) GetFindPaid() *FindPaid {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_FindPaid); ok {
+			return x.FindPaid
+		}
+	}
+	return nil
+}
+
+func (x *Parcel) GetPaidFound() *PaidFound {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_PaidFound); ok {
+			return x.PaidFound
+		}
+	}
+	return nil
+}
+
 type isParcel_Message interface {
 	isParcel_Message()
 }
@@ -384,6 +404,14 @@ type Parcel_VerdictsFound struct {
 	VerdictsFound *VerdictsFound `protobuf:"bytes,23,opt,name=verdicts_found,json=verdictsFound,proto3,oneof"`
 }
 
+type Parcel_FindPaid struct {
+	FindPaid *FindPaid `protobuf:"bytes,24,opt,name=find_paid,json=findPaid,proto3,oneof"`
+}
+
+type Parcel_PaidFound struct {
+	PaidFound *PaidFound `protobuf:"bytes,25,opt,name=paid_found,json=paidFound,proto3,oneof"`
+}
+
 func (*Parcel_Watch) isParcel_Message() {}
 
 func (*Parcel_Unwatch) isParcel_Message() {}
@@ -425,6 +453,10 @@ func (*Parcel_Explained) isParcel_Message() {}
 func (*Parcel_FindVerdicts) isParcel_Message() {}
 
 func (*Parcel_VerdictsFound) isParcel_Message() {}
+
+func (*Parcel_FindPaid) isParcel_Message() {}
+
+func (*Parcel_PaidFound) isParcel_Message() {}
 
 // Watch asks for a Terminated message when the receiving actor stops. Parcel.from names the
 // watcher.
@@ -1526,6 +1558,113 @@ func (x *VerdictsFound) GetJobs() []string {
 	return nil
 }
 
+// FindPaid asks the member with the ledger node which jobs may have been paid in a part of the log that a
+// restore has lost. A member that cannot tell does not reply, and neither does one of an earlier release.
+type FindPaid struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in PaidFound.
+	Jobs          []string               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindPaid) Reset() {
+	*x = FindPaid{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindPaid) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindPaid) ProtoMessage() {}
+
+func (x *FindPaid) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindPaid.ProtoReflect.Descriptor instead.
+func (*FindPaid) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FindPaid) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *FindPaid) GetJobs() []string {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+// PaidFound is the reply to FindPaid.
+type PaidFound struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
+	Jobs          []string               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"` // Those of the question's jobs that may have been paid.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PaidFound) Reset() {
+	*x = PaidFound{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PaidFound) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PaidFound) ProtoMessage() {}
+
+func (x *PaidFound) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PaidFound.ProtoReflect.Descriptor instead.
+func (*PaidFound) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *PaidFound) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *PaidFound) GetJobs() []string {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
 // Retire asks a member to hand over its shards and workers, and to stay out of the cluster until it
 // is restarted.
 type Retire struct {
@@ -1536,7 +1675,7 @@ type Retire struct {
 
 func (x *Retire) Reset() {
 	*x = Retire{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1687,7 @@ func (x *Retire) String() string {
 func (*Retire) ProtoMessage() {}
 
 func (x *Retire) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1700,7 @@ func (x *Retire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retire.ProtoReflect.Descriptor instead.
 func (*Retire) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 // Released announces that the sender has stopped writing to these shards.
@@ -1574,7 +1713,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1725,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1738,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Released) GetShards() []uint32 {
@@ -1623,7 +1762,7 @@ type Borrow struct {
 
 func (x *Borrow) Reset() {
 	*x = Borrow{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1774,7 @@ func (x *Borrow) String() string {
 func (*Borrow) ProtoMessage() {}
 
 func (x *Borrow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1787,7 @@ func (x *Borrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Borrow.ProtoReflect.Descriptor instead.
 func (*Borrow) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Borrow) GetWants() []*Want {
@@ -1690,7 +1829,7 @@ type WorkerClass struct {
 
 func (x *WorkerClass) Reset() {
 	*x = WorkerClass{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1841,7 @@ func (x *WorkerClass) String() string {
 func (*WorkerClass) ProtoMessage() {}
 
 func (x *WorkerClass) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1854,7 @@ func (x *WorkerClass) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerClass.ProtoReflect.Descriptor instead.
 func (*WorkerClass) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WorkerClass) GetWorker() *Loan {
@@ -1747,7 +1886,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1898,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1911,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Want) GetJob() string {
@@ -1828,7 +1967,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1979,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1992,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -1887,7 +2026,7 @@ type Lend struct {
 
 func (x *Lend) Reset() {
 	*x = Lend{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2038,7 @@ func (x *Lend) String() string {
 func (*Lend) ProtoMessage() {}
 
 func (x *Lend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +2051,7 @@ func (x *Lend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lend.ProtoReflect.Descriptor instead.
 func (*Lend) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Lend) GetLoans() []*Loan {
@@ -1984,7 +2123,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2135,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2148,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Loan) GetId() uint64 {
@@ -2148,7 +2287,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2299,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2312,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GiveBack) GetLoans() []uint64 {
@@ -2203,7 +2342,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2354,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2367,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Task) GetJob() string {
@@ -2318,7 +2457,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2469,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2482,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Deliver) GetTask() *Task {
@@ -2365,7 +2504,7 @@ type Recall struct {
 
 func (x *Recall) Reset() {
 	*x = Recall{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2516,7 @@ func (x *Recall) String() string {
 func (*Recall) ProtoMessage() {}
 
 func (x *Recall) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2529,7 @@ func (x *Recall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recall.ProtoReflect.Descriptor instead.
 func (*Recall) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Recall) GetWorker() []byte {
@@ -2425,7 +2564,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2576,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2589,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Restore) GetTasks() []*Task {
@@ -2472,7 +2611,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2484,7 +2623,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2497,7 +2636,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Restored) GetTokens() []uint64 {
@@ -2527,7 +2666,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2678,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2691,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Resume) GetWorker() []byte {
@@ -2588,7 +2727,7 @@ type Resumed struct {
 
 func (x *Resumed) Reset() {
 	*x = Resumed{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +2739,7 @@ func (x *Resumed) String() string {
 func (*Resumed) ProtoMessage() {}
 
 func (x *Resumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +2752,7 @@ func (x *Resumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumed.ProtoReflect.Descriptor instead.
 func (*Resumed) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Resumed) GetWorker() []byte {
@@ -2641,7 +2780,8 @@ var File_shardy_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xde\t\n" +
+	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd9\n" +
+	"\n" +
 	"\x06Parcel\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x120\n" +
@@ -2668,7 +2808,10 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\aexplain\x18\x14 \x01(\v2\x1a.shardy.cluster.v1.ExplainH\x00R\aexplain\x12<\n" +
 	"\texplained\x18\x15 \x01(\v2\x1c.shardy.cluster.v1.ExplainedH\x00R\texplained\x12F\n" +
 	"\rfind_verdicts\x18\x16 \x01(\v2\x1f.shardy.cluster.v1.FindVerdictsH\x00R\ffindVerdicts\x12I\n" +
-	"\x0everdicts_found\x18\x17 \x01(\v2 .shardy.cluster.v1.VerdictsFoundH\x00R\rverdictsFoundB\t\n" +
+	"\x0everdicts_found\x18\x17 \x01(\v2 .shardy.cluster.v1.VerdictsFoundH\x00R\rverdictsFound\x12:\n" +
+	"\tfind_paid\x18\x18 \x01(\v2\x1b.shardy.cluster.v1.FindPaidH\x00R\bfindPaid\x12=\n" +
+	"\n" +
+	"paid_found\x18\x19 \x01(\v2\x1c.shardy.cluster.v1.PaidFoundH\x00R\tpaidFoundB\t\n" +
 	"\amessage\"\a\n" +
 	"\x05Watch\"\t\n" +
 	"\aUnwatch\"&\n" +
@@ -2746,6 +2889,12 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\"?\n" +
 	"\rVerdictsFound\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
+	"\x04jobs\x18\x02 \x03(\tR\x04jobs\":\n" +
+	"\bFindPaid\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
+	"\x04jobs\x18\x02 \x03(\tR\x04jobs\";\n" +
+	"\tPaidFound\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
 	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\b\n" +
 	"\x06Retire\"\"\n" +
@@ -2845,7 +2994,7 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardy_cluster_v1_cluster_proto_rawDescData
 }
 
-var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
 	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
@@ -2864,33 +3013,35 @@ var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Explained)(nil),            // 14: shardy.cluster.v1.Explained
 	(*FindVerdicts)(nil),         // 15: shardy.cluster.v1.FindVerdicts
 	(*VerdictsFound)(nil),        // 16: shardy.cluster.v1.VerdictsFound
-	(*Retire)(nil),               // 17: shardy.cluster.v1.Retire
-	(*Released)(nil),             // 18: shardy.cluster.v1.Released
-	(*Borrow)(nil),               // 19: shardy.cluster.v1.Borrow
-	(*WorkerClass)(nil),          // 20: shardy.cluster.v1.WorkerClass
-	(*Want)(nil),                 // 21: shardy.cluster.v1.Want
-	(*Party)(nil),                // 22: shardy.cluster.v1.Party
-	(*Lend)(nil),                 // 23: shardy.cluster.v1.Lend
-	(*Loan)(nil),                 // 24: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),             // 25: shardy.cluster.v1.GiveBack
-	(*Task)(nil),                 // 26: shardy.cluster.v1.Task
-	(*Deliver)(nil),              // 27: shardy.cluster.v1.Deliver
-	(*Recall)(nil),               // 28: shardy.cluster.v1.Recall
-	(*Restore)(nil),              // 29: shardy.cluster.v1.Restore
-	(*Restored)(nil),             // 30: shardy.cluster.v1.Restored
-	(*Resume)(nil),               // 31: shardy.cluster.v1.Resume
-	(*Resumed)(nil),              // 32: shardy.cluster.v1.Resumed
-	(*v1.MemberId)(nil),          // 33: shardy.event.v1.MemberId
-	(*v1.Command)(nil),           // 34: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil),    // 35: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),     // 36: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),           // 37: shardy.event.v1.Profile
-	(*v1.Proven)(nil),            // 38: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),      // 39: shardy.event.v1.RejectionReason
-	(*v1.WorkerQuarantined)(nil), // 40: shardy.event.v1.WorkerQuarantined
-	(v1.RejectReason)(0),         // 41: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),           // 42: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),         // 43: shardy.event.v1.JobPolicy
+	(*FindPaid)(nil),             // 17: shardy.cluster.v1.FindPaid
+	(*PaidFound)(nil),            // 18: shardy.cluster.v1.PaidFound
+	(*Retire)(nil),               // 19: shardy.cluster.v1.Retire
+	(*Released)(nil),             // 20: shardy.cluster.v1.Released
+	(*Borrow)(nil),               // 21: shardy.cluster.v1.Borrow
+	(*WorkerClass)(nil),          // 22: shardy.cluster.v1.WorkerClass
+	(*Want)(nil),                 // 23: shardy.cluster.v1.Want
+	(*Party)(nil),                // 24: shardy.cluster.v1.Party
+	(*Lend)(nil),                 // 25: shardy.cluster.v1.Lend
+	(*Loan)(nil),                 // 26: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),             // 27: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                 // 28: shardy.cluster.v1.Task
+	(*Deliver)(nil),              // 29: shardy.cluster.v1.Deliver
+	(*Recall)(nil),               // 30: shardy.cluster.v1.Recall
+	(*Restore)(nil),              // 31: shardy.cluster.v1.Restore
+	(*Restored)(nil),             // 32: shardy.cluster.v1.Restored
+	(*Resume)(nil),               // 33: shardy.cluster.v1.Resume
+	(*Resumed)(nil),              // 34: shardy.cluster.v1.Resumed
+	(*v1.MemberId)(nil),          // 35: shardy.event.v1.MemberId
+	(*v1.Command)(nil),           // 36: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),    // 37: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),     // 38: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),           // 39: shardy.event.v1.Profile
+	(*v1.Proven)(nil),            // 40: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),      // 41: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil), // 42: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),         // 43: shardy.event.v1.RejectReason
+	(*v1.JobSpec)(nil),           // 44: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),         // 45: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -2899,56 +3050,58 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	4,  // 3: shardy.cluster.v1.Parcel.beat:type_name -> shardy.cluster.v1.Beat
 	5,  // 4: shardy.cluster.v1.Parcel.order:type_name -> shardy.cluster.v1.Order
 	6,  // 5: shardy.cluster.v1.Parcel.answer:type_name -> shardy.cluster.v1.Answer
-	18, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
-	19, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
-	23, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
-	25, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
-	27, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
-	28, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
-	29, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
-	30, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
-	31, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
-	32, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
-	17, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
+	20, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
+	21, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
+	25, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
+	27, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
+	29, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
+	30, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
+	31, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
+	32, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
+	33, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
+	34, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
+	19, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
 	13, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
 	14, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
 	15, // 19: shardy.cluster.v1.Parcel.find_verdicts:type_name -> shardy.cluster.v1.FindVerdicts
 	16, // 20: shardy.cluster.v1.Parcel.verdicts_found:type_name -> shardy.cluster.v1.VerdictsFound
-	33, // 21: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	34, // 22: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
-	7,  // 23: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
-	8,  // 24: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
-	8,  // 25: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
-	9,  // 26: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
-	10, // 27: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
-	12, // 28: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	35, // 29: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	36, // 30: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
-	11, // 31: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
-	37, // 32: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	38, // 33: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	38, // 34: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	39, // 35: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	40, // 36: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
-	41, // 37: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	21, // 38: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	20, // 39: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	21, // 40: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
-	24, // 41: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
-	42, // 42: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	22, // 43: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	24, // 44: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	21, // 45: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
-	42, // 46: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	43, // 47: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	26, // 48: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	26, // 49: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	26, // 50: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	17, // 21: shardy.cluster.v1.Parcel.find_paid:type_name -> shardy.cluster.v1.FindPaid
+	18, // 22: shardy.cluster.v1.Parcel.paid_found:type_name -> shardy.cluster.v1.PaidFound
+	35, // 23: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	36, // 24: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	7,  // 25: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
+	8,  // 26: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
+	8,  // 27: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
+	9,  // 28: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
+	10, // 29: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
+	12, // 30: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
+	37, // 31: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	38, // 32: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	11, // 33: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
+	39, // 34: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	40, // 35: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	40, // 36: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	41, // 37: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	42, // 38: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	43, // 39: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	23, // 40: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	22, // 41: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	23, // 42: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
+	26, // 43: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	44, // 44: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	24, // 45: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	26, // 46: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	23, // 47: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
+	44, // 48: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	45, // 49: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	28, // 50: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	28, // 51: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	28, // 52: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -2978,6 +3131,8 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Parcel_Explained)(nil),
 		(*Parcel_FindVerdicts)(nil),
 		(*Parcel_VerdictsFound)(nil),
+		(*Parcel_FindPaid)(nil),
+		(*Parcel_PaidFound)(nil),
 	}
 	file_shardy_cluster_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{
 		(*Answer_Job)(nil),
@@ -2995,7 +3150,7 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_cluster_v1_cluster_proto_rawDesc), len(file_shardy_cluster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
