@@ -46,11 +46,15 @@ func (l *load) next(n int, now time.Time) (batch []events.Record) {
 	for range n {
 		job := fmt.Sprintf("%026d", l.jobs)
 		add("job-"+job, submitted(job))
-		for slot := range 2 {
+		slots := 2
+		if l.jobs%50 == 0 { // Results that earn nothing interrupt the runs of numbers that a range names.
+			slots++
+		}
+		for slot := range slots {
 			add(actors.SlotAddress(job, uint32(slot)).Stream(),
 				&eventv1.AssignmentDispatched{Attempt: 1, Worker: l.workers[(2*l.jobs+slot)%len(l.workers)], Token: 1},
 				&eventv1.ResultReturned{
-					Attempt: 1, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: honest,
+					Attempt: 1, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: honest + uint64(slot/2),
 					Output: &eventv1.BlobRef{Sha256: output[:]}, Attestation: make([]byte, ed25519.SignatureSize),
 				})
 		}
