@@ -59,7 +59,7 @@ func checkRangeShape(r *ledgerv1.RangeSettlement) error {
 		previous = p.Worker
 	}
 	empty := len(r.GetPayees()) == 0 && len(r.GetResults()) == 0 && !r.GetLast()
-	return firstError(checkDigest(r.GetRoot()), errIf(empty, errPart), checkResolutionsShape(r.GetResults()))
+	return firstError(checkDigest(r.GetRoot()), errIf(empty, errPart), checkResolutionsShape(r.GetResults(), MaxPartBuckets))
 }
 
 func checkAcknowledgementShape(a *ledgerv1.Acknowledgement) (err error) {
@@ -104,8 +104,12 @@ func (d *draft) settleRange(sender []byte, r *ledgerv1.RangeSettlement) *refusal
 		}
 	}
 	id := PartID(r)
+	if r.Complete && !c.Complete {
+		c.Complete = true
+		c.CompleteUs = r.TimeUs
+	}
 	d.set(seal.CursorKey(sender), encode(&ledgerv1.Cursor{
-		Orchestrator: sender, Sequence: r.Sequence, Height: d.height, TimeUs: r.TimeUs, Part: id[:], Complete: c.Complete || r.Complete,
+		Orchestrator: sender, Sequence: r.Sequence, Height: d.height, TimeUs: r.TimeUs, Part: id[:], Complete: c.Complete, CompleteUs: c.CompleteUs,
 	}))
 	return nil
 }

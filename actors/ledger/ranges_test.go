@@ -169,10 +169,10 @@ func TestPartsPayEachResultOnce(t *testing.T) {
 func TestResolvedResultsTakeNoSpace(t *testing.T) {
 	w := newLatestWorld(t, shortParams())
 	const buckets, open = 3*BucketResults + 1, 12345
-	for first := uint64(0); first < buckets; first += BucketResults {
+	for first := uint64(0); first < buckets; first += MaxPartBuckets {
 		r := w.part(val0, true)
 		r.Results[0].Buckets = nil
-		for index := first; index < min(first+BucketResults, buckets); index++ {
+		for index := first; index < min(first+MaxPartBuckets, buckets); index++ {
 			b := &ledgerv1.ResultBucket{Index: index, Void: AppendRun(nil, 0, BucketResults)}
 			if index == open/BucketResults {
 				b.Void = AppendRun(AppendRun(nil, 0, open%BucketResults), 1, BucketResults-open%BucketResults-1)
@@ -211,6 +211,7 @@ func TestMalformedRangesAreRejected(t *testing.T) {
 		"no root":          func(r *ledgerv1.RangeSettlement) { r.Root = nil },
 		"no end":           func(r *ledgerv1.RangeSettlement) { r.Results[0].End = nil },
 		"long run":         func(r *ledgerv1.RangeSettlement) { r.Results[0].Buckets[0].Void = AppendRun(nil, 1, BucketResults) },
+		"many buckets":     func(r *ledgerv1.RangeSettlement) { r.Results = slices.Repeat(r.Results, MaxPartBuckets+1) },
 		"cut run":          func(r *ledgerv1.RangeSettlement) { r.Results[0].Buckets[0].Paid = []uint32{1} },
 		"high bucket":      func(r *ledgerv1.RangeSettlement) { r.Results[0].Buckets[0].Index = maxBuckets },
 		"worker twice":     func(r *ledgerv1.RangeSettlement) { r.Payees[1] = r.Payees[0] },

@@ -18,8 +18,12 @@ import (
 const (
 	// BucketResults is the number of results in a ResultBucket, and of bits in a bitmap.
 	BucketResults = 2048
-	topLevel      = 3
-	maxBuckets    = BucketResults * BucketResults * BucketResults // in a branch; the top level has one bitmap
+	// MaxPartBuckets limits the buckets in a part of a range, each of which may add an entry to the state.
+	// A part can add about as much with its payees.
+	MaxPartBuckets = 1024
+
+	topLevel   = 3
+	maxBuckets = BucketResults * BucketResults * BucketResults // in a branch; the top level has one bitmap
 
 	maxCachedBitmaps = 1024 // in a Resolved
 )
@@ -28,6 +32,7 @@ var (
 	fullBitmap = bitRun(0, BucketResults) // must not be modified
 
 	errResolution = errors.New("results must have the end of their branch, and ascending buckets with valid runs")
+	errBuckets    = errors.New("the results have too many buckets")
 )
 
 // bitRun returns a bitmap with the given number of bits from the first on.
@@ -72,9 +77,20 @@ func bitmapOf(list []uint32) *big.Int {
 	return bits
 }
 
-func checkResolutionsShape(all []*ledgerv1.Resolution) error {
+// CountBuckets returns the number of buckets that counts towards MaxPartBuckets.
+func CountBuckets(all []*ledgerv1.Resolution) (n int) {
 	for _, r := range all {
-		if r.GetEnd().GetResults() == 0 || len(r.Buckets) == 0 {
+		n += max(len(r.GetBuckets()), 1)
+	}
+	return n
+}
+
+func checkResolutionsShape(all []*ledgerv1.Resolution, bucketLimit int) error {
+	if CountBuckets(all) > bucketLimit {
+		return errBuckets
+	}
+	for _, r := range all {
+		if r.GetEnd().GetResults() == 0 {
 			return errResolution
 		}
 		var least uint64

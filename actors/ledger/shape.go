@@ -43,7 +43,7 @@ func checkShape(a *ledgerv1.Action) error {
 	case *ledgerv1.Action_TaskVerified:
 		d := k.TaskVerified.GetDecision()
 		return firstError(checkAmount(k.TaskVerified.GetPrice()), checkDecisionShape(d), errIf(len(d.GetContradicted()) > 0, errSlashing),
-			checkResolutionsShape(k.TaskVerified.GetResults()))
+			checkResolutionsShape(k.TaskVerified.GetResults(), MaxResults))
 	case *ledgerv1.Action_Refund:
 		_, ok := eventv1.DeadLetterReason_name[int32(k.Refund.GetReason())]
 		return firstError(checkJobID(k.Refund.GetJob()), errIf(!ok || k.Refund.GetReason() == 0, errReason))

@@ -55,10 +55,14 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	s.void(number)
 }
 
-// Pass advances the Settler's position over a fact that must cause no operation.
+// Pass advances the Settler's position over a fact that must cause no payment.
 func (s *Settler) Pass(at events.Position, stream string, fact events.Fact) {
-	number, _ := s.advance(at, stream, fact)
+	number, ok := s.advance(at, stream, fact)
 	s.void(number)
+	_, verdict := fact.(*eventv1.TaskVerified)
+	if id, isJob := strings.CutPrefix(stream, actors.JobType+"-"); ok && verdict && isJob {
+		s.applyJobFact(id, new(eventv1.JobCancelled))
+	}
 }
 
 // maxSkewUs limits the time by which a verdict is later than one that follows it in the log. A greater

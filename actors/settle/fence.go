@@ -3,6 +3,8 @@ package settle
 import (
 	"slices"
 
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -49,5 +51,32 @@ func (s *Settler) completes() bool {
 	return s.findPending((*ledgerv1.Deed).GetUnnumbered) == nil
 }
 
-// Complete reports whether the ledger's set of resolved results shows every payment, however old it is.
-func (s *Settler) Complete() bool { return s.state.Ranges.GetCursor().GetComplete() }
+// maxCompletingEnds limits the result of completingEnds. The void results state the ends of the earlier branches.
+const maxCompletingEnds = 64
+
+// completingEnds returns the ends of the last branches if the closed range completes the set, so that the ledger
+// has the extent of the log to which that applies.
+func (s *Settler) completingEnds() (ends []*ledgerv1.Resolution) {
+	if s.complete() || !s.state.Ranges.Closed.Complete {
+		return nil
+	}
+	branches := s.numbering().Branches
+	for _, b := range branches[max(len(branches)-maxCompletingEnds, 0):] {
+		ends = append(ends, &ledgerv1.Resolution{Branch: b.Id, End: b.End})
+	}
+	return ends
+}
+
+func (s *Settler) complete() bool { return s.state.Ranges.GetCursor().GetComplete() }
+
+// Remembers reports whether the ledger shows the payments that follow from the next fact, however old that is.
+// If not, the caller MUST use Pass for a fact that is older than the ledger's records of single jobs.
+func (s *Settler) Remembers(next events.Fact) bool {
+	verdict, ok := next.(*eventv1.TaskVerified)
+	if !s.complete() || !ok || verdict.AtUs > s.state.Ranges.Cursor.CompleteUs {
+		return s.complete()
+	}
+	// The state that has completed the set may have read another branch, which lacks this verdict.
+	b := lastOf(s.numbering().Branches)
+	return b == nil || b.End.Results <= s.config.Resolved().End(b.Id).GetResults()
+}

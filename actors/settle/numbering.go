@@ -17,7 +17,7 @@ import (
 // so a result that follows a restore never has the name of one that the restore has lost.
 
 // NumberedTypes lists the event types from which the names of results are derived. They are part of the
-// ledger's format.
+// ledger's format, so every reader of a log MUST see the same records of these types.
 var NumberedTypes = []string{"ResultReturned", "DeploymentRestored", "AssignmentDispatched", "TaskVerified"}
 
 // maxSentEnds limits Numbering.sent. If the ledger executes an end that was removed, the log is read again.

@@ -63,6 +63,9 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	}
 	s.voidOmitted(pay)
 	if j.Pipeline != "" {
+		if earlier := s.settlementOf(j.Id); earlier != nil && !earlier.Resolved {
+			s.removePaid(pay) // The ledger may have forgotten that settlement when the pipeline ends.
+		}
 		pay.Then = slash
 		s.hold(j.Pipeline, pay)
 		return

@@ -51,7 +51,7 @@ func (e *Settlement) precedes(pay *ledgerv1.Deed) bool {
 // settled the job alone. In either case, the payment becomes PartlyPaid.
 func (s *Settler) removePaid(pay *ledgerv1.Deed) (settled bool) {
 	earlier := s.settlementOf(pay.Job)
-	if earlier != nil && !earlier.Resolved && earlier.Decision == nil && !earlier.precedes(pay) && pay.Interrupted && pay.Tries == 0 {
+	if earlier != nil && !earlier.Resolved && earlier.Decision == nil && !earlier.precedes(pay) && pay.Interrupted && pay.Tries == 0 && !pay.PartlyPaid {
 		s.state.Uncertain++
 	}
 	d := pay.Decision
@@ -71,7 +71,7 @@ func (s *Settler) paidUnnumbered(pay *ledgerv1.Deed, r *ledgerv1.Result, earlier
 	same := func(paid *ledgerv1.Result) bool { return paid.Token == r.Token && bytes.Equal(paid.Worker, r.Worker) }
 	switch {
 	case earlier == nil: // The ledger may have forgotten the settlement sooner than the verdict of a transfer.
-		if !pay.Interrupted || s.Complete() {
+		if !pay.Interrupted || s.complete() {
 			return false
 		}
 	case earlier.Resolved:

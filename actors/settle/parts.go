@@ -13,8 +13,10 @@ import (
 
 // These are upper bounds on the encoded sizes in a part of a range, in bytes.
 const (
-	resultBytes = 2  // for a result in a list; a run of any length has at most twice that
-	bucketBytes = 16 // for a ResultBucket without the elements of its lists
+	resultBytes = 2 // for a result in a list; a run of any length has at most twice that
+	// A ResultBucket without the elements of its lists has at most 16 bytes. With this value, a limit on
+	// the size also keeps the buckets below ledger.MaxPartBuckets.
+	bucketBytes = 64
 	branchBytes = 64 // for a Resolution without its buckets
 	payeeBytes  = 2  // for the tag and the length of a Payee
 )
@@ -122,6 +124,7 @@ func (s *Settler) nextPart() (part *ledgerv1.RangeSettlement, voidEnd uint64) {
 		Sequence: cursor.GetSequence() + 1, PreviousHeight: cursor.GetHeight(), PreviousTimeUs: cursor.GetTimeUs(), TimeUs: closed.TimeUs,
 		Root: closed.Root, Pages: uint32(len(closed.Pages)), AfterWorker: closed.AfterWorker,
 	}
+	ends := s.completingEnds()
 	var paid []uint64
 	fits := func(payees int) bool {
 		var numbers []uint64
@@ -131,8 +134,8 @@ func (s *Settler) nextPart() (part *ledgerv1.RangeSettlement, voidEnd uint64) {
 			numbers = append(numbers, p.Numbers...)
 		}
 		paid = runsOf(numbers)
-		part.Results = n.resolutions(paid, nil)
-		return proto.Size(part) <= maxActionBytes
+		part.Results = append(n.resolutions(paid, nil), ends...)
+		return proto.Size(part) <= maxActionBytes && ledger.CountBuckets(part.Results) <= ledger.MaxPartBuckets
 	}
 	// The results of all payees form long runs. Those of a few take about a byte each.
 	all := len(closed.Payees)
@@ -144,8 +147,9 @@ func (s *Settler) nextPart() (part *ledgerv1.RangeSettlement, voidEnd uint64) {
 	if len(part.Payees) < all {
 		return part, 0
 	}
-	void := n.runsWithin(closed.Void, maxActionBytes-proto.Size(part))
-	part.Results = n.resolutions(paid, void)
+	room := min(maxActionBytes-proto.Size(part), (ledger.MaxPartBuckets-ledger.CountBuckets(part.Results))*bucketBytes)
+	void := n.runsWithin(closed.Void, room)
+	part.Results = append(n.resolutions(paid, void), ends...)
 	part.Last = lastOf(void) == lastOf(closed.Void)
 	part.Complete = part.Last && closed.Complete
 	return part, lastOf(void)

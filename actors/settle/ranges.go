@@ -119,10 +119,12 @@ func (s *Settler) closable() bool {
 		return false
 	case r.Open.Jobs > 0 || len(r.Open.Void) >= 2*flushVoidRuns:
 		return true
-	case s.fenced():
-		return s.state.Paid > 0 || slices.ContainsFunc(s.state.Pipelines, paymentsDue)
+	case s.rangeFull():
+		return true
+	case s.complete() || s.state.Paid == 0 && !slices.ContainsFunc(s.state.Pipelines, holdsPayments):
+		return false
 	}
-	return s.rangeFull() || s.state.Paid > 0 && !s.Complete() && s.completes()
+	return s.fenced() || s.completes()
 }
 
 // CloseRange ends the open range, if RangeStatus.Closable is true.

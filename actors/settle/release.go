@@ -96,7 +96,7 @@ func (s *Settler) releasePayment(p *ledgerv1.HeldPipeline, pay *ledgerv1.Deed, c
 		offer.Forfeit.Set(d)
 		s.voidOmitted(pay)
 	}
-	if len(d.Agreeing) == 0 {
+	if len(d.Agreeing) == 0 && !pay.PartlyPaid {
 		return
 	}
 	if corrected {

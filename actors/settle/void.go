@@ -27,7 +27,7 @@ func (s *Settler) void(number uint64) {
 		return
 	}
 	open := s.state.Ranges.Open
-	if len(open.Void) < 2*maxVoidRuns || !s.Complete() { // Otherwise it stays open, which only costs space.
+	if len(open.Void) < 2*maxVoidRuns || !s.complete() { // Otherwise it stays open, which only costs space.
 		open.Void = addToRuns(open.Void, number)
 	}
 }

@@ -101,7 +101,7 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	}
 	s.header.logMark = logMark{before: s.header.logMark.last, last: r.Pos, id: r.ID}
 	forgotten := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
-	old := forgotten && !s.settler.Complete()
+	old := forgotten && !s.settler.Remembers(fact)
 	// A pipeline's facts and a restore are never too old, because they determine who is paid for later jobs.
 	_, restored := fact.(*eventv1.DeploymentRestored)
 	if old && !restored && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {

@@ -40,6 +40,8 @@ type Config struct {
 	File   string // path of the state file
 	// LogCopied reports that Log is a copy of an earlier log, whose positions the file may hold.
 	LogCopied bool
+	// Owns MUST be set if the runner withholds records of Log from Apply. It returns false for their streams.
+	Owns func(stream string) bool
 	// Streams reads the streams of Log. If it is nil, Acknowledge has no effect.
 	Streams logread.StreamReader
 

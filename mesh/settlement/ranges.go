@@ -91,6 +91,9 @@ func (s *Settlement) takeCensus(ctx context.Context, census *settle.Census, upTo
 		if err != nil || r.Pos > upTo {
 			return err
 		}
+		if s.config.Owns != nil && !s.config.Owns(r.Stream) {
+			continue
+		}
 		facts, err := projections.Facts([]events.Record{r})
 		if err != nil {
 			return err

@@ -119,7 +119,11 @@ func TestMillionJobs(t *testing.T) {
 					now = now.Add(tick)
 					batch := l.next(min(rate/int(time.Second/tick), upTo-l.jobs), now)
 					must(t, s.Apply(t.Context(), batch, l.at))
-					s.sendOnce(t.Context())
+					for s.sendOnce(t.Context()) == minSleep && s.settler.Releasable() {
+					}
+					if s.full() {
+						t.Fatalf("settlement falls behind: %+v", s.Status())
+					}
 					if o.commit() {
 						b, err := s.blocks.Next(t.Context())
 						must(t, err)

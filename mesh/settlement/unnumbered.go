@@ -115,6 +115,9 @@ func (s *Settlement) indexTransfers(height uint64) (timeUs int64, err error) {
 		err = proto.Unmarshal(b.Block.GetBlock().GetHeader(), header)
 	}
 	if err != nil {
+		if s.shouldLog("transfers") {
+			s.config.Logger.Error("cannot read a block, so recomputed results count as paid", "height", height, "error", err)
+		}
 		return 0, err
 	}
 	for i, a := range s.ownActions(b) {

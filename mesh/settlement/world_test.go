@@ -366,7 +366,9 @@ func (sc *scene) apply(n int) error {
 		if len(batch) == n {
 			break
 		}
-		batch = append(batch, r)
+		if sc.conf.Owns == nil || sc.conf.Owns(r.Stream) {
+			batch = append(batch, r)
+		}
 		upTo = r.Pos
 	}
 	return sc.s.Apply(context.Background(), batch, upTo)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
@@ -31,6 +32,7 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		Key:          l.storage.key,
 		Ledger:       settlement.On(l.node.Chain(), l.node),
 		Log:          l.storage.sinceBeginning(l.storage.log),
+		Owns:         rooms.Owns,
 		Streams:      l.storage.history(),
 		File:         l.meshDir("settlement"),
 		Prices:       c.Prices,

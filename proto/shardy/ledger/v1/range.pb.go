@@ -38,7 +38,7 @@ type RangeSettlement struct {
 	AfterWorker   []byte        `protobuf:"bytes,7,opt,name=after_worker,json=afterWorker,proto3" json:"after_worker,omitempty"` // The last payee of the range's earlier parts. This part covers the keys above it.
 	Payees        []*Payee      `protobuf:"bytes,8,rep,name=payees,proto3" json:"payees,omitempty"`                              // Ordered by key.
 	Last          bool          `protobuf:"varint,9,opt,name=last,proto3" json:"last,omitempty"`                                 // This part covers all remaining keys. Otherwise it ends with its last payee.
-	Results       []*Resolution `protobuf:"bytes,10,rep,name=results,proto3" json:"results,omitempty"`                           // The results of this part's payees, and results that earn nothing.
+	Results       []*Resolution `protobuf:"bytes,10,rep,name=results,proto3" json:"results,omitempty"`                           // Those of the payees, and those that earn nothing. At most 1,024 buckets.
 	Complete      bool          `protobuf:"varint,11,opt,name=complete,proto3" json:"complete,omitempty"`                        // Sets Cursor.complete.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -221,7 +221,7 @@ type Resolution struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Branch        uint64                 `protobuf:"fixed64,1,opt,name=branch,proto3" json:"branch,omitempty"` // A hash of the branch's first result.
 	End           *BranchEnd             `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`         // The ledger keeps the end with the most results.
-	Buckets       []*ResultBucket        `protobuf:"bytes,3,rep,name=buckets,proto3" json:"buckets,omitempty"` // Ordered by index.
+	Buckets       []*ResultBucket        `protobuf:"bytes,3,rep,name=buckets,proto3" json:"buckets,omitempty"` // Ordered by index. A Resolution without any counts as one bucket.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,7 +467,10 @@ type Cursor struct {
 	Part         []byte                 `protobuf:"bytes,5,opt,name=part,proto3" json:"part,omitempty"`                    // SHA-256 of the last part, in its deterministic encoding.
 	// The set of resolved results also has those that were paid under version 1 of the rules. A result of
 	// any age is then unpaid if the set lacks it.
-	Complete      bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The time of the part that has set complete. The claim does not cover earlier verdicts in another branch
+	// of the log, whose results lie beyond the ends that the ledger has.
+	CompleteUs    int64 `protobuf:"varint,7,opt,name=complete_us,json=completeUs,proto3" json:"complete_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +545,13 @@ func (x *Cursor) GetComplete() bool {
 		return x.Complete
 	}
 	return false
+}
+
+func (x *Cursor) GetCompleteUs() int64 {
+	if x != nil {
+		return x.CompleteUs
+	}
+	return 0
 }
 
 // Earnings is the sum of one orchestrator's range settlements for one worker.
@@ -891,14 +901,16 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\x04paid\x18\x02 \x03(\rR\x04paid\x12\x12\n" +
 	"\x04void\x18\x03 \x03(\rR\x04void\"\"\n" +
 	"\fResultBitmap\x12\x12\n" +
-	"\x04bits\x18\x0f \x01(\fR\x04bits\"\xa9\x01\n" +
+	"\x04bits\x18\x0f \x01(\fR\x04bits\"\xca\x01\n" +
 	"\x06Cursor\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06height\x18\x03 \x01(\x04R\x06height\x12\x17\n" +
 	"\atime_us\x18\x04 \x01(\x03R\x06timeUs\x12\x12\n" +
 	"\x04part\x18\x05 \x01(\fR\x04part\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete\"~\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x1f\n" +
+	"\vcomplete_us\x18\a \x01(\x03R\n" +
+	"completeUs\"~\n" +
 	"\bEarnings\x12\x16\n" +
 	"\x06earned\x18\x01 \x01(\x04R\x06earned\x12)\n" +
 	"\x10acknowledged_job\x18\x02 \x01(\tR\x0facknowledgedJob\x12/\n" +
