@@ -214,7 +214,7 @@ func writeHTTPError(w http.ResponseWriter, err *wire.Error) {
 
 // Drain refuses new sessions and new tasks, notifies all workers, and waits until no worker has a
 // task or ctx is done. Tasks that are still in flight at that point stay assigned, so their workers
-// can resume them after a restart.
+// can resume them after a restart. Drain then waits briefly for receipts that are held after a restore.
 func (g *Gateway) Drain(ctx context.Context) error {
 	g.draining.Store(true)
 	addresses := g.peerAddresses()
@@ -223,6 +223,7 @@ func (g *Gateway) Drain(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		if !g.hasTasksToDrain() {
+			g.awaitHeldResults(ctx)
 			return nil
 		}
 		select {

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// heldCheckInterval is the pause between two checks. It is far below the second for which a leaving worker waits
 	// for its receipts.
 	heldCheckInterval = 50 * time.Millisecond
+	// heldDrainTimeout limits how long Drain waits for the held results, whose check may keep failing.
+	heldDrainTimeout = time.Second
 )
 
 // heldResult is a recorded result whose job may have been paid before a restore.
@@ -62,6 +65,23 @@ func (h *heldResults) remove(n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.queue = h.queue[n:]
+}
+
+func (h *heldResults) empty() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.queue) == 0
+}
+
+// awaitHeldResults waits until all held results have been checked, for at most heldDrainTimeout. Close would drop them.
+func (g *Gateway) awaitHeldResults(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, heldDrainTimeout)
+	defer cancel()
+	for !g.heldResults.empty() {
+		if ctxtime.Sleep(ctx, heldCheckInterval) != nil {
+			return
+		}
+	}
 }
 
 // checkHeldResults passes the held results on to their receipts, until the gateway is closed.

@@ -151,6 +151,47 @@ func TestReceiptsWaitUntilPaidJobsAreKnown(t *testing.T) {
 	w.expectReceipt(fresh)
 }
 
+func TestDrainWaitsForHeldReceipts(t *testing.T) {
+	t.Parallel()
+	var draining atomic.Bool
+	var checks atomic.Int32
+	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
+		c.ReceiptInterval = time.Minute
+		d.PaidBeforeRestore = func(context.Context, []string) ([]string, error) {
+			if !draining.Load() || checks.Add(1) < 3 {
+				return nil, errors.New("the ledger node is slow")
+			}
+			return nil, nil
+		}
+	})
+	w, _ := r.join(t, nil)
+	m, _ := w.assign("fresh", r.spec(t, []byte("input")))
+	w.expectRecorded(m)
+	draining.Store(true)
+	if err := errors.Join(r.gw.Drain(t.Context()), r.gw.Close()); err != nil {
+		t.Fatal(err)
+	}
+	w.expectReceipt(m)
+}
+
+func TestDrainGivesUpOnHeldReceipts(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(_ *gateway.Config, d *gateway.Deps) {
+		d.PaidBeforeRestore = func(ctx context.Context, _ []string) ([]string, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+	})
+	w, _ := r.join(t, nil)
+	m, _ := w.assign("fresh", r.spec(t, []byte("input")))
+	w.expectRecorded(m)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	if err := errors.Join(r.gw.Drain(ctx), ctx.Err()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // A lapsed attempt may still get its result into the log, until the slot closes.
 func TestLapsedAttemptIsUndecided(t *testing.T) {
 	t.Parallel()
