@@ -144,7 +144,7 @@ type Deps struct {
 	// PaidBeforeRestore, if set, returns those of the jobs that the ledger may have settled in a part of the log that
 	// a restore has lost. A result gets a receipt without a request only after a call has succeeded and omitted its job.
 	// Earlier releases make no requests, and would take the receipt and the old settlement for a proof of cheating.
-	// It MUST fail if it cannot tell, and MUST return when ctx is done.
+	// A failure withholds the receipts of all the jobs until a later call succeeds. It MUST return when ctx is done.
 	PaidBeforeRestore func(ctx context.Context, jobs []string) (paid []string, err error)
 	// Log defaults to slog.Default.
 	Log *slog.Logger

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/multiformats/go-multiaddr"
@@ -47,7 +46,6 @@ type clusterNode struct {
 	joined       *eventv1.MemberJoined // this process's entry in the member list; join adds the API's URL
 	retiring     chan struct{}         // signalled when an operator drains this process
 	lost         chan struct{}         // signalled when a member is gone, possibly leaving worker sessions open
-	hadLedger    atomic.Bool           // a member has run with a ledger node; earlier members count only after a restore
 
 	mu        sync.Mutex
 	state     cluster.State // latest member list; guarded by mu
@@ -223,9 +221,6 @@ func (p *clusterNode) onMembershipChange(s cluster.State, me cluster.Run) {
 	before := p.state
 	p.state = s
 	p.mu.Unlock()
-	for _, m := range s.Members {
-		p.noteLedger(m.Seat)
-	}
 	if p.host == nil {
 		return
 	}

@@ -278,10 +278,10 @@ func (o *Orchestrator) buildGateway(ctx context.Context) error {
 		Events:           o.storage.history(),
 	}
 	if o.needsPaidCheck() {
-		if err := o.cluster.readLedgerHistory(ctx); err != nil {
-			return fmt.Errorf("read cluster members: %w", err)
+		if err := o.restoreLedgerMarker(ctx); err != nil {
+			return err
 		}
-		deps.PaidBeforeRestore = o.paidBeforeRestore
+		deps.PaidBeforeRestore = newPaidCheck(o).find
 	}
 	if o.ledger.attestations != nil {
 		deps.Attested = o.ledger.attestations.Verify

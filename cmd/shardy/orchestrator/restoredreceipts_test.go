@@ -1,12 +1,14 @@
 package orchestrator
 
 import (
+	"context"
 	"errors"
 	"os"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -45,7 +47,7 @@ func TestPaidJobsAreKnownOnlyFromBlockAfterRestore(t *testing.T) {
 	s := startSoloValidator(t)
 	s.settle(t, "lost", 0)
 	at := time.UnixMicro(s.node.Chain().State().TimeUs() + 1)
-	l := &sharedLedger{node: s.node, storage: &stores{restored: &transparency.Restore{At: at}}}
+	l := &sharedLedger{cfg: &Config{}, node: s.node, storage: &stores{restored: &transparency.Restore{At: at}}}
 	jobs := []string{"lost", "pending", "new", "open"}
 
 	// The node knows of no later block, like one that has not reached its peers.
@@ -70,11 +72,59 @@ func TestReceiptsAreHeldOnlyIfRestoredDeploymentHasLedger(t *testing.T) {
 	if err := os.MkdirAll(o.ledger.meshDir("chain"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := o.paidBeforeRestore(t.Context(), []string{"job"}); !o.needsPaidCheck() || !errors.Is(err, errNoLedgerNode) {
+	check := newPaidCheck(o)
+	if _, err := check.find(t.Context(), []string{"job"}); !o.needsPaidCheck() || !errors.Is(err, errNoLedgerNode) {
 		t.Errorf("receipts are not held beside a chain whose node does not run: %v", err)
+	}
+	o.storage.restored.At = time.Now().Add(-restoreHoldPeriod)
+	if _, err := check.find(t.Context(), []string{"job"}); o.needsPaidCheck() || err != nil {
+		t.Errorf("receipts are held long after the restore: %v", err)
+	}
+	o.storage.restored.At = time.Now()
+	if err := os.Remove(o.ledger.meshDir("chain")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := check.find(t.Context(), []string{"job"}); err != nil {
+		t.Errorf("receipts are held although the chain was removed: %v", err)
 	}
 	o.storage.restored = nil
 	if o.needsPaidCheck() {
 		t.Error("receipts are held although the log was never restored")
+	}
+}
+
+func TestPaidJobIsWithheldAfterHoldPeriod(t *testing.T) {
+	s := startSoloValidator(t)
+	s.settle(t, "lost", 0)
+	o := &Orchestrator{}
+	o.ledger = sharedLedger{cfg: &o.cfg, storage: &o.storage, node: s.node}
+	o.storage.restored = &transparency.Restore{At: time.Now().Add(-restoreHoldPeriod)}
+	paid, err := newPaidCheck(o).find(t.Context(), []string{"lost", "new"})
+	if !o.needsPaidCheck() || err != nil || !slices.Equal(paid, []string{"lost"}) {
+		t.Errorf("got %v, %v; want only the paid job", paid, err)
+	}
+}
+
+func TestObserverOfIdleLedgerWithholdsNothing(t *testing.T) {
+	s := startSoloValidator(t)
+	o := &Orchestrator{cfg: Config{Mesh: &MeshConfig{Observe: true}}}
+	o.ledger = sharedLedger{cfg: &o.cfg, storage: &o.storage, node: s.node}
+	o.storage.restored = &transparency.Restore{At: time.Now().Add(time.Hour)} // No block is this recent.
+	if o.needsPaidCheck() {
+		t.Error("the observer holds its receipts")
+	}
+	if paid, err := o.ledger.paidBeforeRestore(t.Context(), []string{"job"}); err != nil || len(paid) > 0 {
+		t.Errorf("the observer answers other members with %v, %v", paid, err)
+	}
+}
+
+func TestLedgerMemberOfEarlierReleaseIsNotAsked(t *testing.T) {
+	errSilent := errors.New("no answer")
+	send := func(context.Context, string, []string) ([]string, error) { return nil, errSilent }
+	for rules, want := range map[uint32]error{0: nil, 7: nil, actors.Rules: errSilent} {
+		_, err := askLedgerPeer(t.Context(), &eventv1.MemberJoined{Ledger: true, Rules: rules}, []string{"job"}, send)
+		if !errors.Is(err, want) {
+			t.Errorf("rules version %d: got %v, want %v", rules, err, want)
+		}
 	}
 }

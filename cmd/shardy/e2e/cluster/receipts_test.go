@@ -29,7 +29,7 @@ func TestNoReceiptForJobPaidBeforeRestore(t *testing.T) {
 	c.MustRun("genesis", "create", "--chain", "lab", "--rules", "1", "--validator", dir, "--endow", dir+"=100000,20000", "-o", genesis)
 	c.start()
 
-	tasks := site.SmallTasks(site.Rand(t), 3)
+	tasks := site.SmallTasks(site.Rand(t), 4)
 	primes := c.AdmitModule("primes", tasks[0].Chunk())
 	compute := func(key string, i int) {
 		c.Submit(primes, key, tasks[i:i+1], nil)
@@ -67,6 +67,17 @@ func TestNoReceiptForJobPaidBeforeRestore(t *testing.T) {
 	c.stopWorkers(workers)
 	if got := c.receiptedJobs(workers...); len(got) > 0 {
 		t.Errorf("while the member with the ledger is down, there are receipts for %v, which was paid", got)
+	}
+
+	// The operator states that the cluster has left its ledger. A restart does not undo that.
+	c.Must(os.Remove(filepath.Join(c.logDataDir, "..", "blobs", "ledger-member")))
+	c.Must(other.Stop(t.Context()))
+	c.startNode(other)
+	workers = startWorkers("left", other, other)
+	compute("left", 3)
+	c.stopWorkers(workers)
+	if got := c.receiptedJobs(workers...); !slices.Equal(got, []string{tasks[3].ID}) {
+		t.Errorf("after the cluster has left its ledger, there are receipts for %v, want %s", got, tasks[3].ID)
 	}
 
 	payer.flags = append(payer.flags, "--mesh-fresh-log")
