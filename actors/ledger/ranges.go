@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 
@@ -110,6 +111,7 @@ func (d *draft) settleRange(sender []byte, r *ledgerv1.RangeSettlement) *refusal
 	}
 	d.set(seal.CursorKey(sender), encode(&ledgerv1.Cursor{
 		Orchestrator: sender, Sequence: r.Sequence, Height: d.height, TimeUs: r.TimeUs, Part: id[:], Complete: c.Complete, CompleteUs: c.CompleteUs,
+		Origin: cmp.Or(r.Origin, c.Origin),
 	}))
 	return nil
 }

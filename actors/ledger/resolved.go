@@ -181,6 +181,9 @@ func (s State) Resolved(orchestrator []byte) *Resolved {
 // Height returns the height of the set's state.
 func (r *Resolved) Height() uint64 { return r.state.height }
 
+// Cursor returns the orchestrator's cursor in the set's state, or nil.
+func (r *Resolved) Cursor() *ledgerv1.Cursor { return r.state.Cursor(r.orchestrator) }
+
 // End returns the end of a branch, or nil if the set has none of its results.
 func (r *Resolved) End(branch uint64) *ledgerv1.BranchEnd {
 	end, cached := r.ends[branch]

@@ -60,7 +60,7 @@ type visitor func(job string, r *ledgerv1.Result, a *ledgerv1.Arrival)
 func (s *Settler) visitResults(visit visitor) {
 	for _, j := range s.jobs {
 		for _, slot := range j.Slots {
-			if j.Dead || len(slot.Result.Attestation) == 0 {
+			if j.Dead || len(slot.Result.Attestation) == 0 || slot.Arrival.GetPaid() {
 				continue
 			}
 			if slot.Arrival == nil {

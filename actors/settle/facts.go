@@ -34,6 +34,11 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	if !ok {
 		return
 	}
+	if s.paidUnderOtherNumbers(fact) {
+		s.state.Uncertain++
+		s.passVerdict(stream)
+		return
+	}
 	if f, ok := fact.(*eventv1.DeploymentRestored); ok {
 		s.onRestored(f)
 		return
@@ -59,10 +64,22 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 func (s *Settler) Pass(at events.Position, stream string, fact events.Fact) {
 	number, ok := s.advance(at, stream, fact)
 	s.void(number)
-	_, verdict := fact.(*eventv1.TaskVerified)
-	if id, isJob := strings.CutPrefix(stream, actors.JobType+"-"); ok && verdict && isJob {
-		s.applyJobFact(id, new(eventv1.JobCancelled))
+	if _, verdict := fact.(*eventv1.TaskVerified); verdict && ok {
+		s.passVerdict(stream)
 	}
+}
+
+// passVerdict ends the job of a stream without a payment, because it may have been paid before.
+func (s *Settler) passVerdict(stream string) {
+	j := s.jobs[strings.TrimPrefix(stream, actors.JobType+"-")]
+	if j == nil {
+		return
+	}
+	for _, slot := range j.Slots {
+		s.void(slot.Arrival.GetNumber())
+	}
+	delete(s.jobs, j.Id)
+	s.requestRefund(j, noVerdict)
 }
 
 // maxSkewUs limits the time by which a verdict is later than one that follows it in the log. A greater

@@ -79,20 +79,45 @@ func (n numbering) addResult(set *ledger.Resolved, key resultKey) {
 	}
 	continues := b != nil && n.RestoredUs == 0
 	if !continues || diverges(end, set.End(b.Id)) {
-		text := binary.BigEndian.AppendUint64(key[:], b.GetId())
-		text = binary.BigEndian.AppendUint64(text, end.Results)
-		id := sha256.Sum256(binary.BigEndian.AppendUint64(text, uint64(n.RestoredUs)))
-		b = &ledgerv1.Branch{Id: binary.BigEndian.Uint64(id[:]), First: n.count() + 1, Unrecorded: continues}
-		n.Branches = append(n.Branches, b)
-		n.RestoredUs = 0
-		n.Checked = 0
-		n.Sent = nil
+		b = n.beginBranch(set, key, continues)
 		end.Results = 1
 	}
 	b.End = end
 	if set.End(b.Id).GetResults() == end.Results {
 		n.Checked = end.Results
 	}
+}
+
+// beginBranch adds a branch whose first result has the given key. It is unrecorded if neither the start of the
+// log nor a restore precedes that result.
+func (n numbering) beginBranch(set *ledger.Resolved, key resultKey, unrecorded bool) *ledgerv1.Branch {
+	text := binary.BigEndian.AppendUint64(key[:], uint64(n.RestoredUs))
+	if unrecorded {
+		text = binary.BigEndian.AppendUint64(text, lastOf(n.Branches).Id)
+	}
+	id := sha256.Sum256(text)
+	b := &ledgerv1.Branch{Id: binary.BigEndian.Uint64(id[:]), First: n.count() + 1, Unrecorded: unrecorded}
+	if len(n.Branches) == 0 && n.RestoredUs == 0 {
+		n.Origin = b.Id
+		// The ledger has paid for a log that began with another result. Either that is an earlier deployment's,
+		// whose verdicts are older than all of this one, or this log has lost its beginning, and with it its numbers.
+		if cursor := set.Cursor(); cursor.GetOrigin() != 0 && cursor.Origin != b.Id && set.End(b.Id) == nil {
+			n.PaidUntilUs = cursor.TimeUs
+		}
+	}
+	n.Branches = append(n.Branches, b)
+	n.RestoredUs = 0
+	n.Checked = 0
+	n.Sent = nil
+	return b
+}
+
+// paidUnderOtherNumbers reports whether a fact is a verdict that the ledger may know only by the numbers that
+// its results had before the log lost its beginning.
+func (s *Settler) paidUnderOtherNumbers(fact events.Fact) bool {
+	n := s.state.Ranges.GetNumbering()
+	verdict, ok := fact.(*eventv1.TaskVerified)
+	return ok && n.GetPaidUntilUs() != 0 && len(n.Branches) == 1 && verdict.AtUs <= n.PaidUntilUs
 }
 
 // diverges reports whether a result, whose end is own, cannot belong to the branch that has the given end on

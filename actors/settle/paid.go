@@ -41,6 +41,13 @@ func (s *Settler) settlementOf(job string) *Settlement {
 	return nil
 }
 
+// pays reports whether the settlement's block shows that it has paid a result.
+func (e *Settlement) pays(r *ledgerv1.Result) bool {
+	return slices.ContainsFunc(e.Decision.GetAgreeing(), func(paid *ledgerv1.Result) bool {
+		return paid.Token == r.Token && bytes.Equal(paid.Worker, r.Worker)
+	})
+}
+
 // precedes reports whether a settlement without its block is older than a payment's verdict, which follows a
 // restore. It has then paid for the job's results in the backup, and for no later one.
 func (e *Settlement) precedes(pay *ledgerv1.Deed) bool {
@@ -68,8 +75,9 @@ func (s *Settler) removePaid(pay *ledgerv1.Deed) (settled bool) {
 // read it, does not say so. The job's earlier settlement may be nil.
 func (s *Settler) paidUnnumbered(pay *ledgerv1.Deed, r *ledgerv1.Result, earlier *Settlement) bool {
 	arrival := arrivalOf(pay, r)
-	same := func(paid *ledgerv1.Result) bool { return paid.Token == r.Token && bytes.Equal(paid.Worker, r.Worker) }
 	switch {
+	case arrival.GetPaid():
+		return true
 	case earlier == nil: // The ledger may have forgotten the settlement sooner than the verdict of a transfer.
 		if !pay.Interrupted || s.complete() {
 			return false
@@ -80,14 +88,14 @@ func (s *Settler) paidUnnumbered(pay *ledgerv1.Deed, r *ledgerv1.Result, earlier
 		if !earlier.precedes(pay) || arrival.GetInBackup() {
 			return true
 		}
-	case offer.RestoredUs(earlier.Decision) == offer.RestoredUs(pay.Decision), slices.ContainsFunc(earlier.Decision.Agreeing, same):
+	case offer.RestoredUs(earlier.Decision) == offer.RestoredUs(pay.Decision), earlier.pays(r):
 		return true
 	}
 	return s.config.Transferred != nil && s.config.Transferred(transferLock(pay.Job, r), arrival.GetAfterUs())
 }
 
-// Uncertain returns the number of jobs that a restore has interrupted, and that count as paid although no block
-// shows which of their results were.
+// Uncertain returns the number of jobs that count as paid although the ledger does not show that. Either the
+// node lacks the block of a job that a restore has interrupted, or the log has lost its beginning.
 func (s *Settler) Uncertain() uint64 { return s.state.Uncertain }
 
 // queueTransfers queues a TRANSFER for each result of a payment.

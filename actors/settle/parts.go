@@ -122,7 +122,7 @@ func (s *Settler) nextPart() (part *ledgerv1.RangeSettlement, voidEnd uint64) {
 	cursor, closed, n := s.state.Ranges.Cursor, s.state.Ranges.Closed, s.numbering()
 	part = &ledgerv1.RangeSettlement{
 		Sequence: cursor.GetSequence() + 1, PreviousHeight: cursor.GetHeight(), PreviousTimeUs: cursor.GetTimeUs(), TimeUs: closed.TimeUs,
-		Root: closed.Root, Pages: uint32(len(closed.Pages)), AfterWorker: closed.AfterWorker,
+		Root: closed.Root, Pages: uint32(len(closed.Pages)), AfterWorker: closed.AfterWorker, Origin: n.Origin,
 	}
 	ends := s.completingEnds()
 	var paid []uint64

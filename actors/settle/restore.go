@@ -16,10 +16,21 @@ func (s *Settler) onRestored(f *eventv1.DeploymentRestored) {
 	s.state.SinceRestore = nil
 	for _, j := range s.jobs {
 		j.Interrupted = true
-		for _, slot := range j.Slots {
-			if slot.Arrival != nil {
-				slot.Arrival.InBackup = true
-			}
+		s.markInBackup(j)
+	}
+}
+
+// markInBackup notes that a job's results precede a restore, and which of them the ledger has paid without numbers.
+// It may have forgotten that when the job ends.
+func (s *Settler) markInBackup(j *ledgerv1.PendingJob) {
+	for _, slot := range j.Slots {
+		if slot.Arrival == nil {
+			continue
+		}
+		slot.Arrival.InBackup = true
+		if earlier := s.settlementOf(j.Id); earlier != nil && earlier.pays(slot.Result) {
+			slot.Arrival.Paid = true
+			s.void(slot.Arrival.Number)
 		}
 	}
 }

@@ -25,7 +25,8 @@
 //   - Give a new Settler the chain's height with Committed(height, nil) before the first Seal.
 //
 // A checkpoint older than the chain's evidence_blocks must not be used, because the ledger has by
-// then deleted the records of the jobs that were paid alone.
+// then deleted the records of the jobs that were paid alone. That does not apply once the sender's
+// cursor is complete.
 package settle
 
 import (

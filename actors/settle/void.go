@@ -88,7 +88,7 @@ func (s *Settler) dropResults(j *ledgerv1.PendingJob) {
 
 // drop voids the result in a slot, which may be nil, when maxDropped others have followed it.
 func (s *Settler) drop(j *ledgerv1.PendingJob, slot *ledgerv1.PendingSlot) {
-	if j.Dead || len(slot.GetResult().GetAttestation()) == 0 {
+	if j.Dead || len(slot.GetResult().GetAttestation()) == 0 || slot.Arrival.GetPaid() {
 		return
 	}
 	r := s.state.Ranges

@@ -32,7 +32,8 @@
 // Open returns ErrDamaged for a corrupt file and ErrForeign for a file that belongs to another
 // chain, key or log; it never replaces either with empty state. It returns ErrForgotten for a file
 // older than the ledger's settlement records (evidence_blocks), because the file may be a copy from
-// before payments that the ledger would no longer recognise as duplicates.
+// before payments that the ledger would no longer recognise as duplicates. That check ends once the
+// ledger's set of paid results has all of them.
 //
 // # Starting without a state file
 //

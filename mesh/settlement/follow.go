@@ -11,6 +11,10 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
+// saveBlocks is the number of blocks after which the state is saved even if only its height has changed, so that
+// the file of an idle orchestrator does not become too old.
+const saveBlocks = 256
+
 // followLoop applies each committed block. It returns nil when ctx is done, or the error that ended
 // the stream of blocks.
 func (s *Settlement) followLoop(ctx context.Context) error {
@@ -95,7 +99,7 @@ func (s *Settlement) applyBlock(b chain.Committed) {
 	s.recordRefusals(s.settler.Committed(b.Height, own))
 	before := len(s.inFlight)
 	s.inFlight = slices.DeleteFunc(s.inFlight, func(t *inFlightTx) bool { return t.until <= b.Height })
-	s.dirty = s.dirty || len(own) > 0 || len(s.inFlight) != before
+	s.dirty = s.dirty || len(own) > 0 || len(s.inFlight) != before || b.Height%saveBlocks == 0
 	if s.gap || len(b.Receipts) < len(b.Block.GetBlock().GetTransactions()) {
 		s.recoverMissedReceipts()
 	}

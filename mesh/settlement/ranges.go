@@ -173,7 +173,7 @@ func (s *Settlement) reportGuesses() {
 	n := s.settler.Uncertain()
 	if n > s.uncertain && s.shouldLog("uncertain") {
 		s.uncertain = n
-		s.config.Logger.Warn("this node lacks the blocks that settled some recomputed jobs, so their new results may be unpaid", "jobs", n)
+		s.config.Logger.Warn("some jobs count as paid, because this node lacks the blocks that settled them or the log lacks its beginning", "jobs", n)
 	}
 	if s.settler.LostResults() && !s.lostResults {
 		s.lostResults = true

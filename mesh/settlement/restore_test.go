@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -231,6 +232,59 @@ func (h *history) openMany() (jobs int) {
 		h.unsignedResults(fmt.Sprint("o", n), 0)
 	}
 	return jobs
+}
+
+// The state has skipped records that the copy lacks, and whose positions it uses again.
+func TestStateIsKeptWhenOlderCopyOfLogIsAdopted(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("a", "", 3, 4)
+	h.settleAll()
+	copied := memlog.New()
+	for r, err := range h.log.ReadAll(t.Context(), 0, events.Filter{}) {
+		must(t, err)
+		_, err = copied.Append(t.Context(), r.Stream, events.Any, r.Draft)
+		must(t, err)
+	}
+	must(t, h.s.Apply(t.Context(), nil, h.s.Position()+5))
+	must(t, h.s.store())
+	h.log = copied
+	h.conf.Log = copied
+	h.add("deployment-restores", &eventv1.DeploymentRestored{AtUs: h.tick()})
+	h.start()
+	h.complete("b", "", 3, 4)
+	h.complete("c", "", 3, 4)
+	h.expectExact()
+	h.replaceFile(nil)
+	h.expectExact()
+}
+
+func TestLogLosesItsBeginning(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("removed", "", 3, 4)
+	removed := len(h.entries)
+	h.complete("paid", "", 3, 4)
+	h.settleAll()
+	h.complete("unpaid", "", 3, 4)
+	h.entries = h.entries[removed:]
+	h.rewriteLog(len(h.entries))
+	h.replaceFile(nil)
+	h.settleAll()
+	h.expectPaidOnce()
+	if n := h.s.Status().Uncertain; n != 1 {
+		t.Errorf("%d jobs are reported, want 1", n)
+	}
+	h.replaceFile(nil)
+	h.expectExact()
+}
+
+func TestNewDeploymentHasTheKeyOfAnEarlierOne(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("earlier", "", 3, 4)
+	h.settleAll()
+	h.rewriteLog(0)
+	h.replaceFile(nil)
+	h.complete("later", "", 3, 4)
+	h.expectExact()
 }
 
 func TestManyResultsOpenAfterBackup(t *testing.T) {

@@ -193,13 +193,15 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	}
 	if s.config.LogCopied {
 		t.logMark, err = t.logMark.locate(ctx, s.config.Log)
-		s.settler.Relocate(t.logMark.last) // Any later position was reached by skipping records of other types.
 	} else {
 		err = t.logMark.check(ctx, s.config.Log)
 	}
 	if err != nil {
 		return err
 	}
+	// Any later position was reached by skipping records of other types. If the log has been replaced by an
+	// older copy, it has other records there.
+	s.settler.Relocate(t.logMark.last)
 	if err := s.checkNotForgotten(s.config.Ledger.State().Height()); err != nil {
 		return err
 	}
@@ -219,7 +221,11 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 // checkNotForgotten returns ErrForgotten if, at height, the ledger may have deleted the records of
 // payments made since the settler's last block.
 func (s *Settlement) checkNotForgotten(height uint64) error {
-	memory := s.config.Ledger.State().Params().GetEvidenceBlocks()
+	state := s.config.Ledger.State()
+	if state.Cursor(s.settlerConfig.Sender).GetComplete() {
+		return nil
+	}
+	memory := state.Params().GetEvidenceBlocks()
 	if at := s.settler.Height(); height > at && height-at > memory {
 		return fmt.Errorf("%w: it ends at block %d, but the chain is at block %d and keeps records for %d blocks", ErrForgotten, at, height, memory)
 	}

@@ -33,7 +33,7 @@ type Status struct {
 	Refused uint64 // operations rejected permanently
 	Unpaid  uint64 // verified jobs that could not be paid, such as those without enough attestations
 	Passed  uint64 // records skipped as older than the ledger's settlement records or Config.Since
-	// jobs that a restore has interrupted, and that count as paid although the node lacks the block of the payment
+	// jobs that count as paid although the ledger does not show that; see settle.Settler.Uncertain
 	Uncertain uint64
 
 	Held      int    // payments for pipelines with a bound that are not yet queued

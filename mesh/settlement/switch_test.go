@@ -39,6 +39,8 @@ func TestBranchThatWasLeftBeforeSwitchIsNotPaidAgain(t *testing.T) {
 	older := h.backup()
 	h.complete("b", "", 3, 4)
 	h.settleAll()
+	h.submit("open", "")
+	h.work("open", 5, honest)
 	newer := h.backup()
 	h.restoreFrom(older)
 	h.switchRules()
@@ -46,11 +48,62 @@ func TestBranchThatWasLeftBeforeSwitchIsNotPaidAgain(t *testing.T) {
 	h.settleAll()
 	h.forgetJobs()
 	h.restoreFrom(newer)
-	h.complete("d", "", 3, 4)
+	h.finishJob("open", 6)
+	h.expectExact()
+	h.replaceFile(nil)
 	h.expectExact()
 	if open := h.s.Status().Open; open != 0 {
 		t.Errorf("%d jobs are still open", open)
 	}
+}
+
+func TestJobInBackupOutlastsTheRecordOfItsPayment(t *testing.T) {
+	for _, switches := range []bool{false, true} {
+		h := newHistory(t, t.TempDir(), false)
+		h.submit("j", "")
+		h.work("j", 3, honest)
+		backup := h.backup()
+		h.finishJob("j", 3)
+		h.settleAll()
+		h.clock = time.Now() // The following records are newer than the state.
+		h.restoreFrom(backup)
+		h.settleAll()
+		if switches {
+			h.switchRules()
+			h.complete("other", "", 3, 4)
+			h.settleAll()
+		}
+		h.forgetJobs()
+		h.follow()
+		if switches {
+			h.replaceFile(nil)
+		}
+		h.finishJob("j", 6)
+		h.expectExact()
+	}
+}
+
+func TestStateThatIsOlderThanTheRecordsOfJobsOpens(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("a", "", 3, 4)
+	h.settleAll()
+	old := h.storage.file
+	h.complete("b", "", 3, 4)
+	h.settleAll()
+	h.forgetJobs()
+	h.replaceFile(old)
+	h.complete("c", "", 3, 4)
+	h.expectExact()
+}
+
+func TestIdleStateStaysCurrent(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.forgetJobs()
+	h.follow()
+	must(t, h.s.Close())
+	h.start()
+	h.complete("j", "", 3, 4)
+	h.expectExact()
 }
 
 func TestResumedPipelineOutlastsTheRecordsOfItsPayments(t *testing.T) {

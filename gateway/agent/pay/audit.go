@@ -251,7 +251,7 @@ func (a *audit) readPage(ctx context.Context, hash []byte) (f pageFindings, err 
 			continue
 		}
 		_, own := slices.BinarySearch(a.jobs, hashJob(v.Job))
-		f.omits = f.omits || own && !v.Forfeit
+		f.omits = f.omits || own && !v.Forfeit && !v.PartlyPaid
 	}
 	return f, nil
 }

@@ -40,6 +40,7 @@ type RangeSettlement struct {
 	Last          bool          `protobuf:"varint,9,opt,name=last,proto3" json:"last,omitempty"`                                 // This part covers all remaining keys. Otherwise it ends with its last payee.
 	Results       []*Resolution `protobuf:"bytes,10,rep,name=results,proto3" json:"results,omitempty"`                           // Those of the payees, and those that earn nothing. At most 1,024 buckets.
 	Complete      bool          `protobuf:"varint,11,opt,name=complete,proto3" json:"complete,omitempty"`                        // Sets Cursor.complete.
+	Origin        uint64        `protobuf:"fixed64,12,opt,name=origin,proto3" json:"origin,omitempty"`                           // Replaces Cursor.origin, unless it is 0.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +150,13 @@ func (x *RangeSettlement) GetComplete() bool {
 		return x.Complete
 	}
 	return false
+}
+
+func (x *RangeSettlement) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
 }
 
 // Payee is the sum of one worker's results in a range.
@@ -470,7 +478,10 @@ type Cursor struct {
 	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The time of the part that has set complete. The claim does not cover earlier verdicts in another branch
 	// of the log, whose results lie beyond the ends that the ledger has.
-	CompleteUs    int64 `protobuf:"varint,7,opt,name=complete_us,json=completeUs,proto3" json:"complete_us,omitempty"`
+	CompleteUs int64 `protobuf:"varint,7,opt,name=complete_us,json=completeUs,proto3" json:"complete_us,omitempty"`
+	// The branch with which the log begins, or 0 if a restore precedes its first result. By it, a sender notices
+	// that its log has lost its beginning.
+	Origin        uint64 `protobuf:"fixed64,8,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -550,6 +561,13 @@ func (x *Cursor) GetComplete() bool {
 func (x *Cursor) GetCompleteUs() int64 {
 	if x != nil {
 		return x.CompleteUs
+	}
+	return 0
+}
+
+func (x *Cursor) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
 	}
 	return 0
 }
@@ -866,7 +884,7 @@ var File_shardy_ledger_v1_range_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/ledger/v1/range.proto\x12\x10shardy.ledger.v1\"\xff\x02\n" +
+	"\x1cshardy/ledger/v1/range.proto\x12\x10shardy.ledger.v1\"\x97\x03\n" +
 	"\x0fRangeSettlement\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12'\n" +
 	"\x0fprevious_height\x18\x02 \x01(\x04R\x0epreviousHeight\x12(\n" +
@@ -879,7 +897,8 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\x04last\x18\t \x01(\bR\x04last\x126\n" +
 	"\aresults\x18\n" +
 	" \x03(\v2\x1c.shardy.ledger.v1.ResolutionR\aresults\x12\x1a\n" +
-	"\bcomplete\x18\v \x01(\bR\bcomplete\"Q\n" +
+	"\bcomplete\x18\v \x01(\bR\bcomplete\x12\x16\n" +
+	"\x06origin\x18\f \x01(\x06R\x06origin\"Q\n" +
 	"\x05Payee\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\x04R\x06amount\x12\x18\n" +
@@ -901,7 +920,7 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\x04paid\x18\x02 \x03(\rR\x04paid\x12\x12\n" +
 	"\x04void\x18\x03 \x03(\rR\x04void\"\"\n" +
 	"\fResultBitmap\x12\x12\n" +
-	"\x04bits\x18\x0f \x01(\fR\x04bits\"\xca\x01\n" +
+	"\x04bits\x18\x0f \x01(\fR\x04bits\"\xe2\x01\n" +
 	"\x06Cursor\x12\"\n" +
 	"\forchestrator\x18\x01 \x01(\fR\forchestrator\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x16\n" +
@@ -910,7 +929,8 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\x04part\x18\x05 \x01(\fR\x04part\x12\x1a\n" +
 	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x1f\n" +
 	"\vcomplete_us\x18\a \x01(\x03R\n" +
-	"completeUs\"~\n" +
+	"completeUs\x12\x16\n" +
+	"\x06origin\x18\b \x01(\x06R\x06origin\"~\n" +
 	"\bEarnings\x12\x16\n" +
 	"\x06earned\x18\x01 \x01(\x04R\x06earned\x12)\n" +
 	"\x10acknowledged_job\x18\x02 \x01(\tR\x0facknowledgedJob\x12/\n" +

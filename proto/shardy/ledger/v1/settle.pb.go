@@ -421,12 +421,14 @@ func (x *Ranges) GetConflict() bool {
 // Numbering counts the results of a log. The first has the number 1.
 type Numbering struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Branches      []*Branch              `protobuf:"bytes,1,rep,name=branches,proto3" json:"branches,omitempty"`                        // In the order of the log.
-	RestoredUs    int64                  `protobuf:"varint,2,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // The time of a restore that no result has followed yet, or 0.
-	VerdictUs     int64                  `protobuf:"varint,3,opt,name=verdict_us,json=verdictUs,proto3" json:"verdict_us,omitempty"`    // As in BranchEnd, for the next result.
-	DeadlineUs    int64                  `protobuf:"varint,4,opt,name=deadline_us,json=deadlineUs,proto3" json:"deadline_us,omitempty"` // As in BranchEnd, for the next result.
-	Checked       uint64                 `protobuf:"varint,5,opt,name=checked,proto3" json:"checked,omitempty"`                         // BranchEnd.results of the ledger's last end that is known to match the last branch.
-	Sent          []*BranchEnd           `protobuf:"bytes,6,rep,name=sent,proto3" json:"sent,omitempty"`                                // The later ends of that branch that this state has sent, oldest first.
+	Branches      []*Branch              `protobuf:"bytes,1,rep,name=branches,proto3" json:"branches,omitempty"`                             // In the order of the log.
+	RestoredUs    int64                  `protobuf:"varint,2,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`      // The time of a restore that no result has followed yet, or 0.
+	VerdictUs     int64                  `protobuf:"varint,3,opt,name=verdict_us,json=verdictUs,proto3" json:"verdict_us,omitempty"`         // As in BranchEnd, for the next result.
+	DeadlineUs    int64                  `protobuf:"varint,4,opt,name=deadline_us,json=deadlineUs,proto3" json:"deadline_us,omitempty"`      // As in BranchEnd, for the next result.
+	Checked       uint64                 `protobuf:"varint,5,opt,name=checked,proto3" json:"checked,omitempty"`                              // BranchEnd.results of the ledger's last end that is known to match the last branch.
+	Sent          []*BranchEnd           `protobuf:"bytes,6,rep,name=sent,proto3" json:"sent,omitempty"`                                     // The later ends of that branch that this state has sent, oldest first.
+	Origin        uint64                 `protobuf:"fixed64,7,opt,name=origin,proto3" json:"origin,omitempty"`                               // As in Cursor.
+	PaidUntilUs   int64                  `protobuf:"varint,8,opt,name=paid_until_us,json=paidUntilUs,proto3" json:"paid_until_us,omitempty"` // If the ledger knows another origin, the first branch's verdicts up to this time count as paid.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -501,6 +503,20 @@ func (x *Numbering) GetSent() []*BranchEnd {
 		return x.Sent
 	}
 	return nil
+}
+
+func (x *Numbering) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
+}
+
+func (x *Numbering) GetPaidUntilUs() int64 {
+	if x != nil {
+		return x.PaidUntilUs
+	}
+	return 0
 }
 
 // Branch is a part of the log, as in Resolution.
@@ -1092,6 +1108,7 @@ type Arrival struct {
 	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                     // As in Numbering. It is 0 until the state has Ranges.
 	AfterUs       int64                  `protobuf:"varint,3,opt,name=after_us,json=afterUs,proto3" json:"after_us,omitempty"`    // SettlerState.verdict_us when the result arrived.
 	InBackup      bool                   `protobuf:"varint,4,opt,name=in_backup,json=inBackup,proto3" json:"in_backup,omitempty"` // The log was restored between the result and its verdict.
+	Paid          bool                   `protobuf:"varint,5,opt,name=paid,proto3" json:"paid,omitempty"`                         // A settlement under version 1 of the rules has paid the result in a lost part of the log.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1150,6 +1167,13 @@ func (x *Arrival) GetAfterUs() int64 {
 func (x *Arrival) GetInBackup() bool {
 	if x != nil {
 		return x.InBackup
+	}
+	return false
+}
+
+func (x *Arrival) GetPaid() bool {
+	if x != nil {
+		return x.Paid
 	}
 	return false
 }
@@ -1473,7 +1497,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x06closed\x18\x03 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x06closed\x129\n" +
 	"\tnumbering\x18\x04 \x01(\v2\x1b.shardy.ledger.v1.NumberingR\tnumbering\x12\x18\n" +
 	"\adropped\x18\x05 \x03(\x04R\adropped\x12\x1a\n" +
-	"\bconflict\x18\x06 \x01(\bR\bconflict\"\xed\x01\n" +
+	"\bconflict\x18\x06 \x01(\bR\bconflict\"\xa9\x02\n" +
 	"\tNumbering\x124\n" +
 	"\bbranches\x18\x01 \x03(\v2\x18.shardy.ledger.v1.BranchR\bbranches\x12\x1f\n" +
 	"\vrestored_us\x18\x02 \x01(\x03R\n" +
@@ -1483,7 +1507,9 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\vdeadline_us\x18\x04 \x01(\x03R\n" +
 	"deadlineUs\x12\x18\n" +
 	"\achecked\x18\x05 \x01(\x04R\achecked\x12/\n" +
-	"\x04sent\x18\x06 \x03(\v2\x1b.shardy.ledger.v1.BranchEndR\x04sent\"}\n" +
+	"\x04sent\x18\x06 \x03(\v2\x1b.shardy.ledger.v1.BranchEndR\x04sent\x12\x16\n" +
+	"\x06origin\x18\a \x01(\x06R\x06origin\x12\"\n" +
+	"\rpaid_until_us\x18\b \x01(\x03R\vpaidUntilUs\"}\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12-\n" +
@@ -1538,12 +1564,13 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x123\n" +
-	"\aarrival\x18\x03 \x01(\v2\x19.shardy.ledger.v1.ArrivalR\aarrival\"m\n" +
+	"\aarrival\x18\x03 \x01(\v2\x19.shardy.ledger.v1.ArrivalR\aarrival\"\x81\x01\n" +
 	"\aArrival\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x19\n" +
 	"\bafter_us\x18\x03 \x01(\x03R\aafterUs\x12\x1b\n" +
-	"\tin_backup\x18\x04 \x01(\bR\binBackup\"\xaf\x06\n" +
+	"\tin_backup\x18\x04 \x01(\bR\binBackup\x12\x12\n" +
+	"\x04paid\x18\x05 \x01(\bR\x04paid\"\xaf\x06\n" +
 	"\x04Deed\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.shardy.ledger.v1.DeedKindR\x04kind\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +

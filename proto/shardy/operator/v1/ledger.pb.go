@@ -358,7 +358,7 @@ type SettlementStatus struct {
 	LagSeconds    float64 `protobuf:"fixed64,15,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	Held          uint64  `protobuf:"varint,16,opt,name=held,proto3" json:"held,omitempty"`           // Payments for pipelines with a bound that are not yet counted as waiting.
 	Forfeited     uint64  `protobuf:"varint,17,opt,name=forfeited,proto3" json:"forfeited,omitempty"` // Results in such pipelines that were not paid, because their workers were caught or banned.
-	Uncertain     uint64  `protobuf:"varint,18,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // Jobs that were computed again after a restore and count as paid, although no block shows that.
+	Uncertain     uint64  `protobuf:"varint,18,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // Jobs that count as paid, although the ledger does not show that.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -92,7 +92,7 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 				fmt.Sprintf("%d payments held, %d results forfeited", t.Held, t.Forfeited))
 		}
 		if t.Uncertain > 0 {
-			pairs = append(pairs, "possibly unpaid", fmt.Sprintf("%d recomputed jobs", t.Uncertain))
+			pairs = append(pairs, "possibly unpaid", fmt.Sprintf("%d jobs", t.Uncertain))
 		}
 	}
 	return pairs
