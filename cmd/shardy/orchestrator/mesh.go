@@ -83,9 +83,6 @@ type sharedLedger struct {
 	referee atomic.Pointer[referee.Referee]
 }
 
-// votedFile records that the orchestrator's key has voted. It lies beside that key, and so survives the loss of meshDir.
-const votedFile = "voted.json"
-
 // votedMarkers returns the place where a cluster records that its key has voted, or nil outside a cluster.
 func (l *sharedLedger) votedMarkers() node.Markers {
 	if l.cfg.Cluster == nil {
@@ -130,7 +127,7 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 		Key:          l.storage.key,
 		Genesis:      c.Genesis,
 		Dir:          l.meshDir(),
-		VotedFile:    filepath.Join(l.cfg.DataDir, votedFile),
+		VotedFile:    filepath.Join(l.cfg.DataDir, storage.VotedFile),
 		VotedMarkers: l.votedMarkers(),
 		Mesh: mesh.Config{
 			Node: l.cfg.Node, Version: l.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,

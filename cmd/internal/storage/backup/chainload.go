@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -175,6 +176,9 @@ func (r *restorer) restoreChain(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("restore the ledger's chain: %w", err)
 	}
+	if err := r.recordHeight(copies[len(copies)-1].ID, choice.want); err != nil {
+		return fmt.Errorf("record the height of the ledger's chain: %w", err)
+	}
 	dir := storage.MeshDir(r.Copy.Dir)
 	cfg := chain.Config{Dir: filepath.Join(dir, "chain")}
 	if len(copies) > 1 || choice.cause != "" { // An interrupted attempt may have loaded other objects.
@@ -199,4 +203,21 @@ func (r *restorer) restoreChain(ctx context.Context) error {
 		return err
 	}
 	return durable.Replace(filepath.Join(dir, "book"), peers)
+}
+
+// recordHeight records that the restored key may have signed a chain's blocks up to a height. If damage has shortened the
+// chain and no peer has the rest, --mesh-fresh-log would otherwise let the key sign other blocks in their place. The
+// record does not bind the key on a chain with another ID.
+//
+// Package node reads the file, and defines its format. No node can have written it yet, because the restore is unfinished.
+func (r *restorer) recordHeight(chainID string, height uint64) error {
+	if height == 0 {
+		return nil
+	}
+	entry := fmt.Sprintf("%x %s", r.keys.public(), chainID)
+	raw, err := json.Marshal(map[string]uint64{entry: height})
+	if err != nil {
+		return err
+	}
+	return durable.Replace(filepath.Join(r.Copy.Dir, storage.VotedFile), append(raw, '\n'))
 }

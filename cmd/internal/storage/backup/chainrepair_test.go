@@ -1,8 +1,12 @@
 package backup
 
 import (
+	"crypto/ed25519"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
+	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 )
@@ -266,5 +271,38 @@ func TestRestoreStopsBeforeABlockThatDoesNotVerify(t *testing.T) {
 	check(t, err)
 	if res := w.restoreUpTo(to, 6); !strings.Contains(res.ChainDamage, "block 6 of 7") {
 		t.Errorf("the restore returns %+v, want a report of the damage", res)
+	}
+}
+
+func TestRestoreRecordsTheHeightOfTheBackup(t *testing.T) {
+	w, intact, _ := threeBackups(t)
+	earlier := w.backup(intact)
+	w.grow(6)
+	w.Chain = w.node(pruning, 12, 10)
+	w.backup(intact)
+	for _, kind := range []string{genesisKind, snapshotKind, chunkKind, blocksKind} {
+		t.Run(kind, func(t *testing.T) {
+			w.t = t
+			to := t.TempDir()
+			check(t, os.CopyFS(to, os.DirFS(intact)))
+			files, err := filepath.Glob(filepath.Join(to, "chain", "*", "*."+kind))
+			check(t, err)
+			for _, name := range files {
+				check(t, os.Remove(name))
+			}
+			cfg := target(t, to)
+			cfg.Number = earlier.Number // The key has signed the blocks of later backups too.
+			w.restore(cfg)
+			seed, err := os.ReadFile(filepath.Join(cfg.Copy.Dir, identity.ServerKey))
+			check(t, err)
+			key := ed25519.NewKeyFromSeed(seed)
+			raw, err := os.ReadFile(filepath.Join(cfg.Copy.Dir, "voted.json"))
+			check(t, err)
+			var got map[string]uint64
+			check(t, json.Unmarshal(raw, &got))
+			if want := map[string]uint64{fmt.Sprintf("%x %s", key.Public(), chaintest.ChainID): 12}; !maps.Equal(got, want) {
+				t.Errorf("the restore has recorded %v, want %v", got, want)
+			}
+		})
 	}
 }

@@ -77,7 +77,8 @@ type restorer struct {
 //  1. It marks the data directory and then the log as unfinished, so that no orchestrator uses either.
 //  2. It copies the content and then the events, and compares the log's Merkle root with the backup's.
 //  3. It records the restore in the log, and writes the keys and the deployment's identity.
-//  4. It copies the ledger's chain. That has no votes, so a validator knows that it lacks its last ones.
+//  4. It copies the ledger's chain. That has no votes, so a validator knows that it lacks its last ones. It also
+//     records the highest block that was backed up, so that the key signs none up to that height again.
 //  5. It removes the marks in the opposite order.
 func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	cfg.Copy.Bucket = cmp.Or(cfg.Copy.Bucket, storage.BlobDir(cfg.Copy.Dir))

@@ -1,6 +1,7 @@
 package single
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -155,6 +156,50 @@ func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
 	}
 	if after := earned(2); after != before || strings.Contains(before, " 0 (") || before == "" {
 		t.Errorf("a worker had %q, and has %q after the restored log was settled", before, after)
+	}
+}
+
+// TestShortenedRestoreDoesNotSignAHeightTwice restores a sole validator from a backup that has lost blocks. Despite
+// --mesh-fresh-log, the key must sign no others in their place, but it must be able to continue on a new chain.
+func TestShortenedRestoreDoesNotSignAHeightTwice(t *testing.T) {
+	soaktest.SkipShort(t)
+	for _, kind := range []string{"blocks", "genesis"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			genesis, to := filepath.Join(t.TempDir(), "genesis"), filepath.Join(t.TempDir(), "backups")
+			s := newLedgerSite(t, genesis)
+			s.MustRun("genesis", "create", "--chain", "lab", "--validator", s.Dir, "--endow", s.Dir+"=100000,20000", "-o", genesis)
+			s.Start()
+			var last struct {
+				Height int `json:"chain_height"`
+			}
+			for range 2 {
+				s.transfer()
+				s.RunJSON(0, "backup", to).JSON(t, &last)
+			}
+			s.Stop()
+			files, err := filepath.Glob(filepath.Join(to, "chain", "*", "*."+kind))
+			s.Must(err)
+			s.Must(os.Remove(files[len(files)-1]))
+			s.Must(os.RemoveAll(s.Dir))
+			s.MustRun("restore", to, "--data-dir", s.Dir)
+
+			s.Flags = append(s.Flags, "--mesh-fresh-log")
+			s.Start()
+			s.Poll("the validator refuses to vote", func() bool {
+				c := s.status().Consensus
+				if c.Role == "validator" {
+					t.Fatalf("the key votes on a chain that lacks some of the backup's %d blocks", last.Height)
+				}
+				return strings.Contains(c.NotVoting, fmt.Sprintf("up to block %d,", last.Height))
+			})
+			s.Stop()
+
+			s.Must(os.Remove(genesis))
+			s.MustRun("genesis", "continue", "--data-dir", s.Dir, "--chain", "lab-2", "--validator", s.Dir, "-o", genesis)
+			s.Start()
+			s.transfer()
+		})
 	}
 }
 

@@ -109,7 +109,7 @@ func restore(ctx context.Context, a *core.App, source string, f restoreFlags) (r
 func printRestored(a *core.App, res backup.Restored) error {
 	if res.ChainDamage != "" {
 		a.LogLine("warning: the backup's copy of the ledger's chain is damaged: " + res.ChainDamage +
-			". The orchestrator fetches missing blocks from its peers. If none has them, " +
+			". The orchestrator fetches missing blocks from its peers, and does not vote without them. If none has them, " +
 			"put that file back and restore into a new target")
 	}
 	if a.JSON {
