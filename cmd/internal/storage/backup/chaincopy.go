@@ -72,6 +72,16 @@ func (p chainPart) objectsOf(kind string) (all []object) {
 	return all
 }
 
+// firstBlock returns the height of the first block of a whole copy, which is that of its snapshot if it has one.
+func (p chainPart) firstBlock() uint64 {
+	for _, o := range p.Objects {
+		if o.kind() == snapshotKind {
+			return o.Height
+		}
+	}
+	return 1
+}
+
 // restorable returns the last block that a restore reaches, as far as the runs know.
 func (p chainPart) restorable() uint64 {
 	if p.Damage.exists() {
@@ -192,10 +202,8 @@ func (r *run) copyChain(ctx context.Context) error {
 			r.next.Chain = r.chain.continued()
 		}
 	}
-	if mending && r.next.Chain.Height >= old.Height {
-		r.chainRepairs.replaced(old.Damage)
-	} else if mending {
-		r.chainRepairs.text = describeDamage(old.Damage.Cause, r.next.Chain.Height, old.Height)
+	if mending {
+		r.chainRepairs.replaced(old, *r.next.Chain)
 	}
 	return nil
 }

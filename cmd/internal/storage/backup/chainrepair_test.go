@@ -139,10 +139,13 @@ func TestBackupsContinueAfterDamageToTheChain(t *testing.T) {
 						want = max(want, 14) // Every node has the genesis.
 					}
 					lost := want < 14 || (kind == changesKind && source.height == 0)
+					// A copy that begins at block 20 restores the chain, but does not bring the earlier blocks back.
+					gap := source.height >= 20 && left < 14 && kind != genesisKind
+					unrepaired := lost || gap
 					res := w.backup(to)
-					if res.ChainHeight != want || res.ChainNewlyDamaged != lost || (res.Repaired == 1) == lost ||
-						strings.Contains(res.ChainDamage, name) != lost {
-						t.Errorf("the run returns %+v, want block %d and lost = %t", res, want, lost)
+					if res.ChainHeight != want || res.ChainNewlyDamaged != unrepaired || (res.Repaired == 1) == unrepaired ||
+						strings.Contains(res.ChainDamage, name) != unrepaired {
+						t.Errorf("the run returns %+v, want block %d and unrepaired = %t", res, want, unrepaired)
 					}
 					res = w.backup(to)
 					if res.ChainHeight != want || res.ChainNewlyDamaged || res.Repaired != 0 {
@@ -213,6 +216,21 @@ func TestRecordedDamageIsRepairedLater(t *testing.T) {
 		t.Errorf("with the ledger, the run returns %+v, want one repaired file", res)
 	}
 	w.restoreChain(target(t, to))
+}
+
+func TestCopyFromASnapshotReportsTheLostBlocks(t *testing.T) {
+	w, to, blocks := threeBackups(t)
+	check(t, os.Remove(blocks[1]))
+	w.chain = nil
+	w.backup(to)
+	w.grow(6)
+	w.Chain = w.node(pruning, 12, 10)
+	w.chain = w
+	res := w.backup(to)
+	if res.Repaired != 0 || !res.ChainNewlyDamaged || !strings.Contains(res.ChainDamage, "blocks 3 to 6 are lost") {
+		t.Errorf("the run returns %+v, want a report of the lost blocks", res)
+	}
+	w.restoreUpTo(to, 12)
 }
 
 func TestAnotherBranchDoesNotReplaceADamagedChain(t *testing.T) {

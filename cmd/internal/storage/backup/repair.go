@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -79,14 +80,30 @@ func (r *run) repairIndex(ctx context.Context, c catalogue, g group) error {
 
 // chainRepairs is what a run reports about damage to the chain.
 type chainRepairs struct {
-	repaired int64  // the objects that were written again, or whose copy was replaced
+	repaired int64  // the objects that were written again, or whose blocks a new copy has
 	text     string // describes the damage that remains, or is empty
 	isNew    bool   // no earlier run has reported that damage
 }
 
-// replaced notes that a new copy has all the blocks of a damaged one.
-func (c *chainRepairs) replaced(d chainDamage) {
-	*c = chainRepairs{repaired: c.repaired + int64(len(d.Files))}
+// replaced notes that the copy next has taken the place of the damaged copy old. That is a repair only if next has all
+// the blocks that the damage has cost: it may begin with a snapshot after some of them, or end before some.
+func (c *chainRepairs) replaced(old, next chainPart) {
+	d := old.Damage
+	firstLost := max(d.Height+1, old.firstBlock())
+	switch {
+	case firstLost <= old.Height && firstLost < next.firstBlock():
+		c.text = fmt.Sprintf("%s; blocks %d to %d are lost, and a new copy has the chain from a snapshot at block %d up to block %d",
+			d.Cause, firstLost, min(old.Height, next.firstBlock()-1), next.firstBlock(), next.Height)
+		if next.Height < old.Height {
+			c.text += fmt.Sprintf(" of %d", old.Height)
+		}
+		// Earlier runs could still hope for a repair. Later ones check only the new copy, so this is the last report.
+		c.isNew = true
+	case next.Height < old.Height:
+		c.text = describeDamage(d.Cause, next.Height, old.Height)
+	default:
+		*c = chainRepairs{repaired: c.repaired + int64(len(d.Files))}
+	}
 }
 
 // repairChain writes the damaged objects of r.chain again, and records in r.chain.Damage those that the orchestrator cannot

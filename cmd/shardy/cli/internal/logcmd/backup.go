@@ -126,7 +126,8 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 	}
 	if res.ChainDamage != "" {
 		a.LogLine("warning: the destination's copy of the ledger's chain is damaged, and could not be repaired: " +
-			res.ChainDamage + ". Put that file back, or make a backup while the orchestrator has the chain")
+			res.ChainDamage + ". Put that file back. Unless a new copy has replaced this one, a backup repairs it too " +
+			"once the orchestrator has the blocks")
 	}
 	if res.KeysReplaced {
 		a.LogLine("warning: the destination's keys had another passphrase or were damaged, and were replaced. All its " +
