@@ -59,12 +59,16 @@ func NewSchedule(ctx context.Context, cfg ScheduleConfig) (*Schedule, error) {
 // Name returns the destination without credentials.
 func (s *Schedule) Name() string { return Name(s.cfg.Destination) }
 
-// LastError returns the reason why the last backup has failed, or "".
+// LastError returns the reason why the last backup has failed or lacks a part of the ledger's chain, or "".
 func (s *Schedule) LastError() string {
 	if text := s.lastError.Load(); text != nil {
 		return *text
 	}
 	return ""
+}
+
+func (s *Schedule) setLastError(text string) {
+	s.lastError.Store(new(strings.ToValidUTF8(safetext.RedactText(text), "?")))
 }
 
 // Request asks for a backup that starts after this call. Requests that wait together get one backup.
@@ -120,7 +124,7 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 	case ctx.Err() != nil:
 		return
 	case err != nil:
-		s.lastError.Store(new(strings.ToValidUTF8(safetext.RedactText(err.Error()), "?")))
+		s.setLastError(err.Error())
 		s.cfg.Logger.Error("backup failed", "destination", s.Name(), "error", err)
 		return
 	case res.Missing > 0:
@@ -134,14 +138,18 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 		s.cfg.Logger.Warn("the destination's keys were damaged, so they were replaced; "+
 			"all its backups now need this passphrase", "destination", s.Name())
 	}
+	var defects []string
 	if res.ChainDamage != "" {
+		defects = append(defects, "the backup can be restored, but its copy of the ledger's chain is damaged: "+res.ChainDamage)
 		s.cfg.Logger.Error("the destination's copy of the ledger's chain is damaged, and could not be repaired",
 			"destination", s.Name(), "damage", res.ChainDamage)
 	}
 	if res.ChainError != "" {
-		text := "the backup lacks the ledger's new blocks: " + res.ChainError
-		s.lastError.Store(new(strings.ToValidUTF8(safetext.RedactText(text), "?")))
+		defects = append(defects, "the backup lacks the ledger's new blocks: "+res.ChainError)
 		s.cfg.Logger.Error("the backup lacks the ledger's new blocks", "destination", s.Name(), "error", res.ChainError)
+	}
+	if len(defects) > 0 {
+		s.setLastError(strings.Join(defects, "; "))
 		return
 	}
 	s.lastError.Store(nil)

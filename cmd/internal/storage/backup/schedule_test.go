@@ -3,7 +3,9 @@ package backup
 import (
 	"context"
 	"log/slog"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,4 +60,25 @@ func TestScheduleFollowsTheRecordedBackups(t *testing.T) {
 			t.Errorf("got the backups %q, want %q", got, want)
 		}
 	})
+}
+
+func TestScheduleReportsDamageToTheChainUntilItIsRepaired(t *testing.T) {
+	w, to, blocks := threeBackups(t)
+	check(t, os.Remove(blocks[1]))
+	s, err := NewSchedule(t.Context(), ScheduleConfig{
+		Destination: to, Chain: w, Logger: slog.New(slog.DiscardHandler), Source: func(string) Source { return w.world },
+	})
+	check(t, err)
+	w.chain = nil
+	for range 2 {
+		s.backUp(t.Context(), scheduleCaller)
+		if !strings.Contains(s.LastError(), "block 2 of 6") {
+			t.Errorf("the last error is %q, want the damage", s.LastError())
+		}
+	}
+	w.chain = w
+	s.backUp(t.Context(), scheduleCaller)
+	if s.LastError() != "" {
+		t.Errorf("after the repair, the last error is %q", s.LastError())
+	}
 }
