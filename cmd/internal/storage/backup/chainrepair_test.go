@@ -240,8 +240,12 @@ func TestAnotherBranchDoesNotReplaceADamagedChain(t *testing.T) {
 	w.newChain(chain.Config{})
 	w.maker.Grow(1, 2)
 	w.grow(7)
-	if res := w.backup(to); res.ChainHeight != 4 || !strings.Contains(res.ChainError, "does not continue") {
-		t.Errorf("the run returns %+v, want the destination's 4 blocks", res)
+	for range 2 {
+		w.work(1)
+		res := w.backup(to)
+		if res.ChainHeight != 4 || res.NewEvents == 0 || !strings.Contains(res.ChainError, "does not continue") {
+			t.Errorf("the run returns %+v, want the new events and the destination's 4 blocks", res)
+		}
 	}
 	w.maker = original
 	w.restoreUpTo(to, 4)
