@@ -34,11 +34,6 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	if !ok {
 		return
 	}
-	if s.paidUnderOtherNumbers(fact) {
-		s.state.Uncertain++
-		s.passVerdict(stream)
-		return
-	}
 	if f, ok := fact.(*eventv1.DeploymentRestored); ok {
 		s.onRestored(f)
 		return
@@ -64,17 +59,14 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 func (s *Settler) Pass(at events.Position, stream string, fact events.Fact) {
 	number, ok := s.advance(at, stream, fact)
 	s.void(number)
-	if _, verdict := fact.(*eventv1.TaskVerified); verdict && ok {
-		s.passVerdict(stream)
+	_, verdict := fact.(*eventv1.TaskVerified)
+	if j := s.jobs[strings.TrimPrefix(stream, actors.JobType+"-")]; j != nil && verdict && ok {
+		s.passVerdict(j)
 	}
 }
 
-// passVerdict ends the job of a stream without a payment, because it may have been paid before.
-func (s *Settler) passVerdict(stream string) {
-	j := s.jobs[strings.TrimPrefix(stream, actors.JobType+"-")]
-	if j == nil {
-		return
-	}
+// passVerdict ends a verified job without a payment, because it may have been paid before.
+func (s *Settler) passVerdict(j *ledgerv1.PendingJob) {
 	for _, slot := range j.Slots {
 		s.void(slot.Arrival.GetNumber())
 	}
@@ -123,6 +115,11 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	}
 	switch f := fact.(type) {
 	case *eventv1.TaskVerified:
+		if s.paidUnderOtherNumbers(id, f) {
+			s.state.Uncertain++
+			s.passVerdict(j)
+			return
+		}
 		delete(s.jobs, id)
 		s.onVerdict(j, f)
 	case *eventv1.JobDeadLettered:

@@ -101,8 +101,8 @@ func (n numbering) beginBranch(set *ledger.Resolved, key resultKey, unrecorded b
 		n.Origin = b.Id
 		// The ledger has paid for a log that began with another result. Either that is an earlier deployment's,
 		// whose verdicts are older than all of this one, or this log has lost its beginning, and with it its numbers.
-		if cursor := set.Cursor(); cursor.GetOrigin() != 0 && cursor.Origin != b.Id && set.End(b.Id) == nil {
-			n.PaidUntilUs = cursor.TimeUs
+		if cursor := set.Cursor(); cursor.GetOrigin() != 0 && cursor.Origin != b.Id {
+			n.PaidUntilUs = max(cursor.TimeUs, set.End(cursor.Origin).GetVerdictUs()) // Single jobs leave the cursor alone.
 		}
 	}
 	n.Branches = append(n.Branches, b)
@@ -112,12 +112,11 @@ func (n numbering) beginBranch(set *ledger.Resolved, key resultKey, unrecorded b
 	return b
 }
 
-// paidUnderOtherNumbers reports whether a fact is a verdict that the ledger may know only by the numbers that
-// its results had before the log lost its beginning.
-func (s *Settler) paidUnderOtherNumbers(fact events.Fact) bool {
+// paidUnderOtherNumbers reports whether the ledger may have paid for a job's verdict under the numbers that its
+// results had before the log lost its beginning.
+func (s *Settler) paidUnderOtherNumbers(job string, verdict *eventv1.TaskVerified) bool {
 	n := s.state.Ranges.GetNumbering()
-	verdict, ok := fact.(*eventv1.TaskVerified)
-	return ok && n.GetPaidUntilUs() != 0 && len(n.Branches) == 1 && verdict.AtUs <= n.PaidUntilUs
+	return n.GetPaidUntilUs() != 0 && len(n.Branches) == 1 && (verdict.AtUs <= n.PaidUntilUs || s.settled(job))
 }
 
 // diverges reports whether a result, whose end is own, cannot belong to the branch that has the given end on

@@ -259,22 +259,29 @@ func TestStateIsKeptWhenOlderCopyOfLogIsAdopted(t *testing.T) {
 }
 
 func TestLogLosesItsBeginning(t *testing.T) {
-	h := newRangeHistory(t)
-	h.complete("removed", "", 3, 4)
-	removed := len(h.entries)
-	h.complete("paid", "", 3, 4)
-	h.settleAll()
-	h.complete("unpaid", "", 3, 4)
-	h.entries = h.entries[removed:]
-	h.rewriteLog(len(h.entries))
-	h.replaceFile(nil)
-	h.settleAll()
-	h.expectPaidOnce()
-	if n := h.s.Status().Uncertain; n != 1 {
-		t.Errorf("%d jobs are reported, want 1", n)
+	for _, ahead := range []bool{false, true} {
+		h := newHistory(t, t.TempDir(), ahead)
+		h.switchRules()
+		h.complete("removed", "", 3, 4)
+		removed := len(h.entries)
+		for _, job := range []string{"a", "b", "c"} {
+			h.settleAll()
+			h.complete(job, "", 3, 4)
+		}
+		h.settleAll()
+		h.complete("unpaid", "", 3, 4)
+		h.entries = h.entries[removed:]
+		h.rewriteLog(len(h.entries))
+		h.replaceFile(nil)
+		h.settleAll()
+		h.expectPaidOnce()
+		if n := h.s.Status().Uncertain; n != 3 {
+			t.Errorf("%d jobs are reported, want 3", n)
+		}
+		h.replaceFile(nil)
+		h.settleAll()
+		h.expectPaidOnce()
 	}
-	h.replaceFile(nil)
-	h.expectExact()
 }
 
 func TestNewDeploymentHasTheKeyOfAnEarlierOne(t *testing.T) {
