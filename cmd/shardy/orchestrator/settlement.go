@@ -172,7 +172,11 @@ func (l *sharedLedger) settlementStatus() *operatorv1.SettlementStatus {
 		out.Unanchored = s.Unanchored.Error()
 	}
 	if r := s.LastRefusal; r != nil {
-		out.LastRefusal = fmt.Sprintf("%s of job %s at block %d: %s", r.Kind, r.Job, r.Height, r.Code)
+		operation := r.Kind.String()
+		if r.Job != "" {
+			operation += " of job " + r.Job
+		}
+		out.LastRefusal = fmt.Sprintf("%s at block %d: %s", operation, r.Height, r.Code)
 	}
 	return out
 }

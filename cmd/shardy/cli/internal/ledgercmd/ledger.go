@@ -79,14 +79,17 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 	}
 	if t := s.Settlement; t != nil {
 		progress := core.FormatLag(t.Position < t.LogHead, t.LagSeconds)
+		if t.Trouble != "" {
+			progress = "blocked"
+		}
 		if c.GetStalled() || c.GetNotVoting() != "" && t.Waiting+t.Sent > 0 {
 			progress = "waiting for the ledger"
 		}
 		pairs = append(pairs,
 			"settlement", fmt.Sprintf("%s, %d jobs paid, %d unpaid, %d refused",
 				progress, t.Paid, t.Unpaid, t.Refused),
-			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent,
-				t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
+			"to settle", fmt.Sprintf("%d open, %d waiting, %s sent, %d awaiting the referee", t.Open, t.Waiting,
+				phrase.Count(int64(t.Sent), "transaction"), t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
 		if t.Held > 0 || t.Forfeited > 0 {
 			pairs = append(pairs, "runs with a bound",
 				fmt.Sprintf("%d payments held, %d results forfeited", t.Held, t.Forfeited))
