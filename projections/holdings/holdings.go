@@ -128,7 +128,7 @@ func (x *Index) apply(ctx context.Context, tx *saved.Tx, r *events.Record) error
 	s := state{Rows: &tx.Rows}
 	var used []use
 	if err == nil {
-		used, err = x.uses(ctx, s, r.Stream, fact)
+		used, err = x.uses(ctx, s, r, fact)
 	}
 	if err == nil {
 		err = s.apply(r.Stream, fact, used, r.Time.UnixMicro())
@@ -140,8 +140,8 @@ func (x *Index) apply(ctx context.Context, tx *saved.Tx, r *events.Record) error
 }
 
 // uses returns the blobs that a fact begins to use.
-func (x *Index) uses(ctx context.Context, s state, stream string, fact events.Fact) ([]use, error) {
-	refs, err := projections.UsedContent(ctx, x.store, stream, fact)
+func (x *Index) uses(ctx context.Context, s state, r *events.Record, fact events.Fact) ([]use, error) {
+	refs, err := projections.UsedContent(ctx, x.store, r.Stream, fact)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (x *Index) uses(ctx context.Context, s state, stream string, fact events.Fa
 	}
 	used := make([]use, len(refs))
 	for i, ref := range refs {
-		u := use{sum: string(ref.Sha256), size: ref.Size}
+		u := use{sum: string(ref.Sha256), size: ref.Size, at: firstUse{position: uint64(r.Pos), index: uint64(i)}}
 		if u.size == 0 && u.sum != emptySum && !s.load(blobRows+u.sum, new(blob)) {
 			stored, err := x.store.Size(ctx, array(u.sum))
 			if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorruptBlob) {

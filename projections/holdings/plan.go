@@ -18,6 +18,7 @@ type Plan struct {
 	Pipelines, Jobs []Work
 	Claims          []Claim
 	// Erase lists the blobs that nothing holds once the work is deleted and the claims are released.
+	// They are in the order in which they were stored, so that each round of erasure copies few of the log's files.
 	// Manifests come last, because rebuilding the index needs them until their chunks are erased.
 	Erase [][32]byte
 	// Unheld is the part of Erase that can be erased before the rest of the plan is carried out.
@@ -386,20 +387,30 @@ func (e *effect) erases(sum string) bool {
 }
 
 func (p *planner) listErasures() {
+	type erasure struct {
+		sum  string
+		blob *blob
+	}
+	var all []erasure
+	for sum, e := range p.affected {
+		if e.erases(sum) {
+			all = append(all, erasure{sum: sum, blob: e.blob})
+		}
+	}
+	slices.SortFunc(all, func(a, b erasure) int {
+		return cmp.Or(a.blob.firstUse.compare(b.blob.firstUse), cmp.Compare(a.sum, b.sum))
+	})
 	var manifests [][32]byte
 	var sources []string
-	for sum, e := range p.affected {
-		if !e.erases(sum) {
-			continue
-		}
+	for _, e := range all {
 		sources = append(sources, e.blob.sources...)
 		if e.blob.unheld && !e.blob.manifest && len(e.blob.sources) == 0 { // A module leads to the claims on its sources.
-			p.plan.Unheld = append(p.plan.Unheld, array(sum))
+			p.plan.Unheld = append(p.plan.Unheld, array(e.sum))
 		}
 		if e.blob.manifest {
-			manifests = append(manifests, array(sum))
+			manifests = append(manifests, array(e.sum))
 		} else {
-			p.plan.Erase = append(p.plan.Erase, array(sum))
+			p.plan.Erase = append(p.plan.Erase, array(e.sum))
 		}
 	}
 	p.plan.Erase = append(p.plan.Erase, manifests...)

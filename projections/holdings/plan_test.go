@@ -38,6 +38,22 @@ func (x *fixture) wantErased(r *eventv1.DeletionRequested, want ...string) Plan 
 	return plan
 }
 
+// In any other order, each round of a large deletion would copy all of the log's files.
+func TestBlobsAreErasedInTheOrderOfTheLog(t *testing.T) {
+	x := newFixture(t)
+	var want [][32]byte
+	for n := range 20 {
+		input, output := fmt.Sprint("input", n), fmt.Sprint("output", n)
+		x.verified(fmt.Sprint("job", n), "ann", input, output)
+		want = append(want, sha256.Sum256([]byte(input)), sha256.Sum256([]byte(output)))
+	}
+	x.verified("later use", "ann", "input0", "output0")
+	plan, err := x.Plan(t.Context(), tenantDeletion("ann"))
+	if err != nil || !slices.Equal(plan.Erase, want) {
+		t.Errorf("the plan erases %.2x, want %.2x: %v", plan.Erase, want, err)
+	}
+}
+
 type corruptStore struct{ emptyStore }
 
 func (corruptStore) Get(context.Context, [32]byte, int64) ([]byte, error) {

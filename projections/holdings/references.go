@@ -2,15 +2,16 @@ package holdings
 
 import "slices"
 
-// A use names a blob. Its size matters only if the index does not know the blob yet.
+// A use names a blob. Its other fields matter only if the index does not know the blob yet.
 type use struct {
 	sum  string
 	size uint64
+	at   firstUse
 }
 
 // changeBlob changes the row of a blob, which it creates if necessary, and returns the result.
 func (s state) changeBlob(u use, change func(*blob)) blob {
-	b := blob{size: u.size}
+	b := blob{size: u.size, firstUse: u.at}
 	s.load(blobRows+u.sum, &b)
 	wasUnheld := b.unheld
 	change(&b)

@@ -1,6 +1,7 @@
 package holdings
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"iter"
@@ -10,7 +11,7 @@ import (
 )
 
 // format MUST change whenever the same facts would lead to other rows.
-const format = "holdings 1"
+const format = "holdings 2"
 
 // Each key begins with one of these prefixes. The comments give the rest of the key, and the value. A sum is the 32
 // bytes of a SHA-256, which this package keeps in a string, and times and numbers take 8 bytes, big-endian.
@@ -68,6 +69,18 @@ type blob struct {
 	unheld   bool     // It has lost its last reference, and is not erased yet.
 	sources  []string // if it is a module
 	module   string   // if it is a source
+	firstUse firstUse
+}
+
+// A firstUse places a blob in the order in which blobs were stored. Small blobs lie in the log's files shortly before
+// the fact that first uses them, and the chunks of a manifest lie in its order.
+type firstUse struct {
+	position uint64 // of the fact
+	index    uint64 // among the blobs of that fact
+}
+
+func (f firstUse) compare(other firstUse) int {
+	return cmp.Or(cmp.Compare(f.position, other.position), cmp.Compare(f.index, other.index))
 }
 
 func (b *blob) fields(c *codec) {
@@ -79,6 +92,8 @@ func (b *blob) fields(c *codec) {
 	c.flag(&b.unheld)
 	list(c, &b.sources, (*codec).text)
 	c.text(&b.module)
+	c.number(&b.firstUse.position)
+	c.number(&b.firstUse.index)
 }
 
 // A holding consists of a tenant's references to a blob. A claim is in the holding of each tenant of its owner.
