@@ -49,6 +49,7 @@ func WithAnchors(types ...string) events.Filter {
 var (
 	errDamaged  = errors.New("it is damaged, or another release wrote it")
 	errOtherLog = errors.New("it belongs to another log, or to a later state of this one")
+	errPartial  = errors.New("the process stopped while it applied a large event")
 )
 
 // check returns errOtherLog unless the log has the anchor's event at its position.
@@ -67,7 +68,11 @@ func (a Anchor) check(ctx context.Context, log logread.StreamReader) error {
 type header struct {
 	Format string
 	Anchor Anchor
+	Saves  uint64 `json:",omitempty"` // the number of times that a table has been saved
 }
+
+// partialFormat is the format of a table that reflects only a part of the event after its anchor. No release uses it.
+const partialFormat = "partial"
 
 func (h header) encode() []byte {
 	data, _ := json.Marshal(h) // Strings and numbers can always be encoded.
@@ -83,6 +88,9 @@ func parseHeader(data []byte) (header, error) {
 }
 
 func (h header) checkFormat(want string) error {
+	if h.Format == partialFormat {
+		return errPartial
+	}
 	if h.Format != want {
 		return fmt.Errorf("it has the format %q, but this release uses %q", h.Format, want)
 	}

@@ -9,6 +9,8 @@
 //     damaged file, another log, a copy of the log, and a log that was restored to an earlier state.
 //   - It is saved soon after it changes, also if no further event follows. The events that must be read after a
 //     crash are therefore those of some seconds, whatever the length of the log.
+//   - If one event changes more rows of a table than fit in memory, they are saved in parts. The table is discarded
+//     if the process stops between the first part and the last.
 //   - A failed save is logged, and does not affect the answers. The state stays in memory until a save succeeds.
 //
 // A [Snapshot] suits state that its owner holds in memory, such as the open jobs. A [Table] suits state that

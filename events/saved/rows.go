@@ -18,6 +18,7 @@ type Rows struct {
 	disk         *pebble.Iterator // shows the database as of the last save; nil if there is none
 	err          error            // the first failure
 	key          []byte           // scratch space for Get
+	changed      func()           // if not nil, it is called after each change, and may save the rows
 }
 
 // A change is a row that has been set or deleted since the last save.
@@ -61,10 +62,13 @@ func (r *Rows) Get(key string) (string, bool) {
 
 // Scan yields the rows whose keys begin with prefix, in order and without the prefix. The rows must not be changed
 // during the scan.
-func (r *Rows) Scan(prefix string) iter.Seq2[string, string] {
+func (r *Rows) Scan(prefix string) iter.Seq2[string, string] { return r.ScanFrom(prefix, "") }
+
+// ScanFrom is like [Rows.Scan], but omits the rows before the key prefix+first.
+func (r *Rows) ScanFrom(prefix, first string) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		end := successor(prefix)
-		key, c, more := r.firstChange(btreemap.GE(prefix), end)
+		key, c, more := r.firstChange(btreemap.GE(prefix+first), end)
 		// yieldChanges yields the unsaved rows up to and including last.
 		yieldChanges := func(last string) bool {
 			for more && key <= last {
@@ -75,7 +79,7 @@ func (r *Rows) Scan(prefix string) iter.Seq2[string, string] {
 			}
 			return true
 		}
-		for stored, value := range r.scanDisk(prefix, end) {
+		for stored, value := range r.scanDisk(prefix+first, end) {
 			changed := more && key <= stored && r.unsaved.Has(stored)
 			if !yieldChanges(stored) || !changed && !yield(stored[len(prefix):], value) {
 				return
@@ -141,6 +145,9 @@ func (r *Rows) put(key string, c change) {
 	r.unsavedBytes += len(c.value) - len(old.value)
 	if !replaced {
 		r.unsavedBytes += len(key) + changeOverhead
+	}
+	if r.changed != nil {
+		r.changed()
 	}
 }
 

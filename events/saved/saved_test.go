@@ -113,13 +113,14 @@ func (f *fixture) catchUp(tx *Tx) error {
 
 func (f *fixture) check() {
 	f.t.Helper()
-	var keys []string
+	var keys, rest []string
 	var scanned, got map[string]string
 	must(f.t, f.table.View(f.t.Context(), f.catchUp, func(rows *Rows) {
 		keys = nil
 		for key := range rows.Scan("k\xff") {
 			keys = append(keys, key)
 		}
+		rest = slices.Sorted(maps.Keys(maps.Collect(rows.ScanFrom("k\xff", "5"))))
 		scanned = maps.Collect(rows.Scan("k\xff"))
 		got = map[string]string{}
 		for i := range 200 {
@@ -131,6 +132,9 @@ func (f *fixture) check() {
 	if !slices.Equal(keys, slices.Sorted(maps.Keys(f.want))) || !maps.Equal(scanned, f.want) || !maps.Equal(got, f.want) {
 		f.t.Fatalf("a scan finds %d rows and lookups %d, which differ from the %d of the log",
 			len(keys), len(got), len(f.want))
+	}
+	if first, _ := slices.BinarySearch(keys, "5"); !slices.Equal(rest, keys[first:]) {
+		f.t.Fatalf("a scan from 5 finds %q, want %q", rest, keys[first:])
 	}
 }
 
@@ -151,6 +155,43 @@ func TestTableResumesAfterCrash(t *testing.T) {
 		if f.applied != 30 {
 			t.Fatalf("the restart read %d events, want the 30 since the save", f.applied)
 		}
+	}
+}
+
+func TestLargeEventIsSavedInParts(t *testing.T) {
+	const rows = 1000
+	disk := vfs.NewCrashableMem()
+	f := newFixture(t, disk, "table")
+	f.table.partSize = 4 << 10
+	f.write(100)
+	f.check()
+	var during *vfs.MemFS
+	large := f.log.append("large", nil)
+	must(t, f.table.Update(t.Context(), func(tx *Tx) error {
+		for i := range rows {
+			tx.Set(fmt.Sprint("large", i), "value")
+			if i > rows/2 && tx.unsavedBytes > f.table.partSize {
+				t.Fatalf("%d bytes are in memory", tx.unsavedBytes)
+			}
+		}
+		during = disk.CrashClone(vfs.CrashCloneCfg{})
+		return tx.Applied(&large)
+	}))
+	after := disk.CrashClone(vfs.CrashCloneCfg{})
+
+	for crashed, want := range map[*vfs.MemFS]struct{ position, rows int }{
+		during: {position: 0, rows: 0},
+		after:  {position: len(f.log.records), rows: rows},
+	} {
+		must(t, f.table.Close())
+		f.fs = crashed
+		f.open()
+		must(t, f.table.Update(t.Context(), func(tx *Tx) error {
+			if got := len(maps.Collect(tx.Scan("large"))); got != want.rows || int(tx.Position) != want.position {
+				t.Errorf("the table has %d of the event's rows at position %d, want %+v", got, tx.Position, want)
+			}
+			return nil
+		}))
 	}
 }
 

@@ -14,8 +14,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// maxUnsavedBytes is the size of the changes at which they are saved without a delay.
-const maxUnsavedBytes = 16 << 20
+const (
+	// maxUnsavedBytes is the size of the changes at which they are saved at the end of an event, without a delay.
+	maxUnsavedBytes = 16 << 20
+	// maxEventBytes is the size of one event's changes at which they are saved before its end. A crash then costs a
+	// rebuild, so the limit is above the 40 MB that the holdings of the largest manifest take.
+	maxEventBytes = 48 << 20
+)
 
 // ErrFailed is returned if a table can be neither used nor discarded, as when another process has locked it.
 var ErrFailed = errors.New("cannot use an index, which is rebuilt if it is deleted")
@@ -24,6 +29,7 @@ var ErrFailed = errors.New("cannot use an index, which is rebuilt if it is delet
 type Table struct {
 	cfg      Config
 	fs       vfs.FS
+	partSize int // maxEventBytes, except in tests
 	schedule schedule
 	views    sync.RWMutex // held for reading by each view, and for writing to close db
 
@@ -31,7 +37,7 @@ type Table struct {
 	tx      *Tx           // nil until the saved rows have been compared with the log
 	db      *database     // nil if nothing has been saved
 	dirLock *pebble.Lock
-	saved   Anchor    // of the last successful save
+	saved   header    // of the last successful save
 	retryAt time.Time // after a failed save, the time before which the size of the changes causes no other
 	closed  bool
 }
@@ -43,13 +49,14 @@ type Tx struct {
 	// ignores. A restart resumes at the anchor instead, because only the anchor can be compared with the log.
 	Position events.Position
 
-	table  *Table
-	anchor Anchor
+	table      *Table
+	anchor     Anchor
+	partBegins int // unsavedBytes at the beginning of the current event, or at the last attempt to save a part of it
 }
 
 // NewTable returns a table. It touches neither the disk nor the log before its first use.
 func NewTable(cfg Config) *Table {
-	t := &Table{cfg: cfg, fs: vfs.Default, lock: make(chan struct{}, 1)}
+	t := &Table{cfg: cfg, fs: vfs.Default, partSize: maxEventBytes, lock: make(chan struct{}, 1)}
 	t.schedule.save = func() {
 		t.lock <- struct{}{}
 		defer t.unlock()
@@ -69,11 +76,21 @@ func (tx *Tx) Applied(r *events.Record) error {
 	tx.Position = r.Pos
 	if t := tx.table; t.cfg.Path != "" {
 		t.schedule.changed(1)
-		if tx.unsavedBytes >= maxUnsavedBytes && time.Now().After(t.retryAt) {
+		due := tx.unsavedBytes >= maxUnsavedBytes || t.saved.Format == partialFormat
+		if due && time.Now().After(t.retryAt) {
 			t.save()
 		}
 	}
+	tx.partBegins = tx.unsavedBytes
 	return tx.err
+}
+
+// savePart saves the rows in the middle of an event, if it has changed too many of them.
+func (tx *Tx) savePart() {
+	if tx.unsavedBytes-tx.partBegins >= tx.table.partSize && tx.err == nil {
+		tx.table.write(partialFormat)
+		tx.partBegins = tx.unsavedBytes
+	}
 }
 
 // Update calls use with exclusive access to the rows. use MUST call [Tx.Applied] after the changes for each event,
@@ -150,7 +167,10 @@ func (t *Table) failure(err error) error {
 func (t *Table) empty() {
 	t.tx = &Tx{table: t}
 	t.tx.clearUnsaved()
-	t.saved = Anchor{}
+	if t.cfg.Path != "" {
+		t.tx.changed = t.tx.savePart
+	}
+	t.saved = header{}
 }
 
 // load opens the saved rows, and marks them as damaged if they cannot be used. It opens them only for reading,
@@ -168,31 +188,31 @@ func (t *Table) load(ctx context.Context) error {
 		return t.failure(err)
 	}
 	t.tx.Fail(t.open(true))
-	anchor, err := t.storedAnchor()
+	stored, err := t.storedHeader()
 	if err != nil {
 		t.tx.Fail(err)
 		return nil
 	}
-	err = anchor.check(ctx, t.cfg.Log)
+	err = stored.Anchor.check(ctx, t.cfg.Log)
 	if err != nil && !errors.Is(err, errOtherLog) { // An outage of the log says nothing about the rows.
 		t.closeDB()
 		t.tx = nil
 		return err
 	}
 	t.tx.Fail(err)
-	t.tx.anchor = anchor
-	t.tx.Position = anchor.Pos
-	t.saved = anchor
+	t.tx.anchor = stored.Anchor
+	t.tx.Position = stored.Anchor.Pos
+	t.saved = stored
 	return nil
 }
 
-func (t *Table) storedAnchor() (Anchor, error) {
+func (t *Table) storedHeader() (header, error) {
 	value, _ := t.tx.Get(headerKey)
 	h, err := parseHeader([]byte(value))
 	if err != nil {
-		return Anchor{}, err
+		return header{}, err
 	}
-	return h.Anchor, h.checkFormat(t.cfg.Format)
+	return h, h.checkFormat(t.cfg.Format)
 }
 
 func (t *Table) lockDir() (err error) {
@@ -250,17 +270,24 @@ func (t *Table) discardIfDamaged() error {
 	return nil
 }
 
-// save writes the changes. If that fails, they stay in memory, where they are valid whether or not the database
-// has them too.
+// save writes the changes, if there are any. It MUST be called between two events.
 func (t *Table) save() {
 	t.schedule.cancel()
 	tx := t.tx
-	if t.closed || t.cfg.Path == "" || tx == nil || tx.err != nil || tx.anchor == t.saved {
+	if t.closed || t.cfg.Path == "" || tx == nil || tx.err != nil || tx.anchor == t.saved.Anchor {
 		return
 	}
+	t.write(t.cfg.Format)
+}
+
+// write saves the changes under a format. If that fails, they stay in memory, where they are valid whether or not the
+// database has them too.
+func (t *Table) write(format string) {
+	tx := t.tx
+	next := header{Format: format, Anchor: tx.anchor, Saves: t.saved.Saves + 1}
 	err := t.makeWritable()
 	if err == nil {
-		err = t.db.write(&tx.Rows, header{Format: t.cfg.Format, Anchor: tx.anchor})
+		err = t.db.write(&tx.Rows, next)
 	}
 	if err != nil {
 		if !errors.Is(err, errViewed) && time.Now().After(t.retryAt) {
@@ -270,8 +297,9 @@ func (t *Table) save() {
 		t.schedule.changed(1)
 		return
 	}
-	t.saved = tx.anchor
+	t.saved = next
 	tx.clearUnsaved()
+	tx.partBegins = 0
 	tx.attach(t.db)
 }
 
@@ -299,7 +327,9 @@ func (t *Table) makeWritable() error {
 	}
 	// If files were removed while the process ran, Pebble has opened an empty or an older database. Adding the
 	// latest changes to it would give an incomplete table a valid header.
-	if stored, _ := t.storedAnchor(); stored.Pos < t.saved.Pos || !existed && stored != (Anchor{}) {
+	stored, _ := t.storedHeader()
+	older := stored.Anchor.Pos < t.saved.Anchor.Pos || stored.Saves < t.saved.Saves
+	if older || !existed && stored != (header{}) {
 		t.tx.Fail(errDamaged)
 	}
 	return errors.Join(err, t.tx.err)
