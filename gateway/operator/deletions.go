@@ -162,11 +162,14 @@ func (svc *deletionService) preview(
 	if !dry && (r.Work != "" || r.Cancel) {
 		return nil, nil
 	}
-	plan, err := svc.deleter.Holdings().Plan(ctx, r)
-	if open := plan.Totals.GetOpen(); open > 0 {
+	open, err := svc.deleter.Holdings().Open(ctx, r)
+	if open > 0 {
 		return nil, stillOpen(open)
 	}
-	return plan.Totals, err
+	if !dry || err != nil {
+		return nil, err
+	}
+	return svc.deleter.Holdings().Totals(ctx, r)
 }
 
 func stillOpen(n uint64) error {

@@ -108,7 +108,9 @@ func (s state) newJob(id string, spec *eventv1.JobSpec) job {
 	j := job{work: s.newWork(spec.GetTenant())}
 	if p, found := s.pipeline(spec.GetPipeline()); found {
 		j.pipeline = spec.Pipeline
-		s.mark(pipelineJobRows+j.pipeline+id, true)
+		j.number = p.submitted
+		s.mark(pipelineJobRows+j.pipeline+bigEndian(j.number)+id, true)
+		p.submitted++
 		p.jobs++
 		s.storePipeline(j.pipeline, &p)
 	}
@@ -138,7 +140,7 @@ func (s state) holdVerdict(id string, j *job, output string) {
 		s.holdForJob(id, j, use{sum: output})
 	}
 	if j.reused {
-		for _, reuser := range s.keys(reuserRows + id) {
+		for reuser := range s.keys(reuserRows + id) {
 			s.reuse(reuser, j.verdict)
 		}
 	}
@@ -159,7 +161,7 @@ func (s state) deleteJob(id string, j *job) {
 		s.deleteAll(reuserRows + id)
 	}
 	if p, found := s.pipeline(j.pipeline); found {
-		s.Delete(pipelineJobRows + j.pipeline + id)
+		s.Delete(pipelineJobRows + j.pipeline + bigEndian(j.number) + id)
 		p.jobs--
 		s.storePipeline(j.pipeline, &p)
 	}
@@ -222,7 +224,7 @@ func (s state) applyPipeline(id string, fact events.Fact, used []use, atUs int64
 		}
 	case *eventv1.PipelineResumed:
 		s.setEnded(pipelineRows+id, &p.work, 0)
-		for _, chain := range s.keys(chainRows + id) {
+		for chain := range s.keys(chainRows + id) {
 			s.setFinished(chain, false, atUs)
 		}
 	case *eventv1.ContentDeleted:
@@ -232,15 +234,14 @@ func (s state) applyPipeline(id string, fact events.Fact, used []use, atUs int64
 }
 
 func (s state) deletePipeline(id string, p *pipeline) {
-	var sums []string
-	for _, sum := range s.Scan(pipelineBlobRows + id) {
-		sums = append(sums, sum)
+	for page := range s.pages(pipelineBlobRows + id) {
+		// The blobs' rows are read faster in the order of their keys.
+		slices.SortFunc(page, func(a, b entry) int { return strings.Compare(a.value, b.value) })
+		for _, e := range page {
+			s.release(p.tenant, e.value)
+			s.Delete(pipelineBlobRows + id + e.key)
+		}
 	}
-	slices.Sort(sums) // Rows are read faster in the order of their keys.
-	for _, sum := range sums {
-		s.release(p.tenant, sum)
-	}
-	s.deleteAll(pipelineBlobRows + id)
 	s.deleteOwner(id)
 	p.blobs = 0
 	p.deleted = true
@@ -295,7 +296,7 @@ func (s state) applyModule(used []use) {
 		b.ref()
 		b.module = module.sum
 	})
-	for _, tenant := range s.keys(blobRows + source.sum + holdingInfix) {
+	for tenant := range s.keys(blobRows + source.sum + holdingInfix) {
 		s.reviewClaims(source.sum, s.holding(tenant, source.sum).claims...)
 	}
 }
@@ -369,6 +370,6 @@ func (s state) forget(sum string) {
 			}
 		})
 	}
-	s.Delete(unheldRows + sum)
+	s.Delete(unheldRows + erased.unheldKey(sum))
 	s.Delete(blobRows + sum)
 }

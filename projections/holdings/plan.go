@@ -3,13 +3,10 @@ package holdings
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"maps"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/deletion"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -17,9 +14,8 @@ import (
 type Plan struct {
 	Pipelines, Jobs []Work
 	Claims          []Claim
-	// Erase lists the blobs that nothing holds once the work is deleted and the claims are released.
-	// They are in the order in which they were stored, so that each round of erasure copies few of the log's files.
-	// Manifests come last, because rebuilding the index needs them until their chunks are erased.
+	// Erase lists the blobs that nothing holds once the work is deleted and the claims are released, in the order of
+	// [Index.Unheld].
 	Erase [][32]byte
 	// Unheld is the part of Erase that can be erased before the rest of the plan is carried out.
 	Unheld [][32]byte
@@ -39,7 +35,8 @@ type Claim struct {
 	Sum   [32]byte
 }
 
-// Plan returns the plan for the running deletion or, if the request has no number, for a new one.
+// Plan returns the plan for the running deletion or, if the request has no number, for a new one. Its memory grows
+// with the deletion, unlike that of [Index.Totals] and [Index.Releases].
 func (x *Index) Plan(ctx context.Context, r *eventv1.DeletionRequested) (plan Plan, err error) {
 	return x.PlanWithout(ctx, r, nil)
 }
@@ -50,399 +47,268 @@ func (x *Index) PlanWithout(
 	ctx context.Context, r *eventv1.DeletionRequested, skipped map[actors.Address]bool,
 ) (plan Plan, err error) {
 	err = x.view(ctx, func(s state) {
-		p := planner{state: s, request: r, plan: Plan{Totals: new(eventv1.DeletionTotals)}, effects: map[string]*effect{}}
-		p.skipped = skipped
-		if r.Number != 0 {
-			p.selectObsolete()
-		}
-		if !deletion.IsCleanup(r) {
-			p.resume()
-			p.selectWork()
-			p.selectCopies()
-			p.selectClaims()
-		}
-		p.listErasures()
-		p.total()
-		plan = p.plan
+		p := planner{selection: selection{state: s, request: r, skipped: skipped}, lists: true, limit: x.maxEffects}
+		plan = p.run()
 	})
 	return plan, err
 }
 
-// A planner works out the effect of a deletion without changing the state. It reads only the rows of what is
-// deleted, except that the deletion of a whole tenant scans all work and blobs.
+// Totals returns only the totals of [Index.Plan].
+func (x *Index) Totals(ctx context.Context, r *eventv1.DeletionRequested) (totals *eventv1.DeletionTotals, err error) {
+	err = x.view(ctx, func(s state) {
+		p := planner{selection: selection{state: s, request: r}, limit: x.maxEffects}
+		totals = p.run().Totals
+	})
+	return totals, err
+}
+
+// Open returns the number of jobs and pipelines that a deletion leaves alone because they are open.
+func (x *Index) Open(ctx context.Context, r *eventv1.DeletionRequested) (open uint64, err error) {
+	err = x.view(ctx, func(s state) { open = selection{state: s, request: r}.countOpen() })
+	return open, err
+}
+
+func (s selection) countOpen() (open uint64) {
+	for _, root := range s.roots()("") {
+		if s.staysOpen(root) && !s.skipped[root.At] {
+			open++
+		}
+	}
+	return open
+}
+
+// A planner works out the effect of a deletion without changing the state.
+//
+// It visits the affected blobs in the order of their hashes, and forgets each one at once. Only copies and the sources
+// of modules make one blob depend on another. If a visit finds a new one of these, the planner begins again.
 type planner struct {
-	state
-	request *eventv1.DeletionRequested
-	skipped map[actors.Address]bool
-	plan    Plan
-	effects map[string]*effect // by sum
+	selection
+	lists bool // whether the plan gets more than its totals
+	limit int  // of the effects in memory
+
+	copies  map[string]bool // the ringers and checks that go with the work
+	sources map[string]bool // the sources of the affected modules
+
+	// Each attempt resets the fields below.
+	plan     Plan
+	erasures []string          // the keys of plan.Erase in unheldRows
+	own      map[string]uint64 // effect.own of the modules that have sources
+	orphaned map[string]uint64 // the number of each source's modules that are erased
 }
 
-// An effect is what the plan does to a blob.
-type effect struct {
-	blob     *blob  // its row; nil until it is needed
-	refs     uint64 // the references that the plan removes; 0 if the deletion has removed them already
-	holdings []reduction
-}
-
-// A reduction counts the references that the plan removes from a tenant's holding.
-type reduction struct {
-	tenant       string
-	work, claims uint64
-	size         uint64 // of the blob, if the deletion has released it already
-}
-
-func (p *planner) effectOn(sum string) *effect {
-	if p.effects[sum] == nil {
-		p.effects[sum] = new(effect)
+func (p *planner) run() Plan {
+	p.copies = map[string]bool{}
+	p.sources = map[string]bool{}
+	for known := -1; known < len(p.copies)+len(p.sources); {
+		known = len(p.copies) + len(p.sources)
+		p.attempt()
 	}
-	return p.effects[sum]
-}
-
-// reductionOf returns nil unless the deletion touches this holding.
-func (p *planner) reductionOf(tenant, sum string) *reduction {
-	if e := p.effects[sum]; e != nil {
-		for i := range e.holdings {
-			if e.holdings[i].tenant == tenant {
-				return &e.holdings[i]
-			}
+	p.plan.Totals.Open = p.countOpen()
+	slices.Sort(p.erasures)
+	for _, key := range p.erasures {
+		sum := p.unheldSum(key)
+		p.plan.Erase = append(p.plan.Erase, array(sum))
+		if key < moduleRank && p.blob(sum).unheld {
+			p.plan.Unheld = append(p.plan.Unheld, array(sum))
 		}
 	}
-	return nil
+	return p.plan
 }
 
-func (p *planner) touch(tenant, sum string) *reduction {
-	if r := p.reductionOf(tenant, sum); r != nil {
-		return r
-	}
-	e := p.effectOn(sum)
-	e.holdings = append(e.holdings, reduction{tenant: tenant})
-	return &e.holdings[len(e.holdings)-1]
-}
-
-// affected yields the blobs that the plan affects so far, with their rows. It sorts them, because rows are read
-// much faster in the order of their keys.
-func (p *planner) affected(yield func(string, *effect) bool) {
-	for _, sum := range slices.Sorted(maps.Keys(p.effects)) {
-		e := p.effects[sum]
-		if e.blob == nil {
-			e.blob = new(p.blob(sum))
-		}
-		if !yield(sum, e) {
-			return
+func (p *planner) attempt() {
+	p.plan = Plan{Totals: new(eventv1.DeletionTotals)}
+	p.erasures = nil
+	p.own = map[string]uint64{}
+	p.orphaned = map[string]uint64{}
+	copies := slices.Sorted(maps.Keys(p.copies))
+	effects := totalEffects(func(add func(effect)) { p.dropAll(copies, add) }, p.limit)
+	onSources := map[string]effect{}
+	for e := range withBlobs(effects, p.released()("")) {
+		if sum := string(e.sum[:]); p.sources[sum] {
+			onSources[sum] = e
+		} else {
+			p.visit(e)
 		}
 	}
-}
-
-// selectObsolete adds the blobs and the parts that every deletion removes.
-func (p *planner) selectObsolete() {
-	for sum := range p.Scan(unheldRows) {
-		p.effectOn(sum)
-	}
-	for id := range p.Scan(obsoleteRows) {
-		j, _ := p.job(id)
-		p.dropJob(id, j)
+	for _, sum := range slices.Sorted(maps.Keys(p.sources)) {
+		p.visit(cmp.Or(onSources[sum], effect{sum: array(sum)}))
 	}
 }
 
-// resume adds what the running deletion has done already, and the jobs of the pipelines that it has deleted.
-func (p *planner) resume() {
-	if p.request.Number == 0 {
-		return
+// dropAll lists the work that is to be deleted, and passes its references to add. It adds empty effects for the other
+// blobs that the deletion must look at.
+func (p *planner) dropAll(copies []string, add func(effect)) {
+	var done progress
+	if p.resumes() {
+		done = p.progress()
 	}
-	for key, value := range p.Scan(releasedRows) {
-		var size amount
-		p.Fail(decode(value, &size))
-		sum, tenant := p.cut(key, sha256.Size)
-		p.touch(tenant, sum).size = size.bytes
-	}
-	done := p.progress()
+	p.plan.Pipelines = nil
+	p.plan.Jobs = nil
 	p.plan.Totals.Jobs = done.jobs
 	p.plan.Totals.Pipelines = done.pipelines
-	for id := range p.Scan(leftoverRows) {
-		p.dropJobsOf(id)
+	d := dropper{planner: p, add: add}
+	for _, job := range concat(p.obsolete(), p.leftovers)("") {
+		d.dropJob(job.At.ID)
 	}
-}
-
-// predates reports whether something of this epoch existed when the deletion was requested.
-func (p *planner) predates(epoch uint64) bool {
-	number := cmp.Or(p.request.Retries, p.request.Number)
-	if p.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION { // Its retry also covers later uploads.
-		number = p.request.Number
-	}
-	return number == 0 || epoch < number
-}
-
-func (p *planner) selectWork() {
-	switch r := p.request; r.Scope {
-	case eventv1.DeletionScope_DELETION_SCOPE_JOB:
-		p.selectJob(r.Work)
-	case eventv1.DeletionScope_DELETION_SCOPE_PIPELINE:
-		p.selectPipeline(r.Work)
-	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
-		for _, key := range p.before(endedRows, r.Tenant, r.BeforeUs) {
-			if prefix, id := p.cut(key, len(jobRows)); prefix == jobRows {
-				p.selectJob(id)
-			} else {
-				p.selectPipeline(id)
-			}
-		}
-	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
-		p.selectWorkOfTenant()
-	}
-}
-
-func (p *planner) selectWorkOfTenant() {
-	covers := func(w work) bool { return w.tenant != "" && w.tenant == p.request.Tenant && p.predates(w.epoch) }
-	for id, value := range p.Scan(pipelineRows) {
-		var w pipeline
-		p.Fail(decode(value, &w))
-		if covers(w.work) {
-			p.selectPipeline(id)
+	for _, root := range p.roots()("") {
+		switch {
+		case p.staysOpen(root):
+		case root.At.Room == actors.PipelineType:
+			d.dropPipeline(root.At.ID)
+		default:
+			d.dropJob(root.At.ID)
 		}
 	}
-	for id, value := range p.Scan(jobRows) {
-		var j job
-		p.Fail(decode(value, &j))
-		if covers(j.work) && j.pipeline == "" {
-			p.selectJob(id)
+	for _, id := range copies {
+		d.dropJob(id)
+	}
+	for _, sum := range p.uploads()("") {
+		add(effect{sum: array(sum)})
+	}
+	if p.runs() {
+		for key := range p.Scan(unheldRows) {
+			add(effect{sum: array(p.unheldSum(key))})
 		}
 	}
 }
 
-func (p *planner) staysOpen(w work) bool { return w.endedUs == 0 && !p.request.Cancel }
-
-func (p *planner) selectJob(id string) {
-	switch j, _ := p.job(id); {
-	case j.tenant == "" || j.pipeline != "" || j.isPart():
-	case p.staysOpen(j.work):
-		p.plan.Totals.Open++
-	default:
-		p.dropJob(id, j)
-	}
+// A dropper passes the references of deleted work to add.
+type dropper struct {
+	*planner
+	add func(effect)
 }
 
-func (p *planner) selectPipeline(id string) {
-	switch w, found := p.pipeline(id); {
-	case !found || w.deleted || p.skipped[actors.PipelineAddress(id)]:
-	case p.staysOpen(w.work):
-		p.plan.Totals.Open++
-	default:
-		p.plan.Pipelines = append(p.plan.Pipelines, Work{ID: id, Open: w.endedUs == 0})
-		p.plan.Totals.Pipelines++
-		for _, sum := range p.Scan(pipelineBlobRows + id) {
-			p.drop(w.tenant, sum)
-		}
-		p.previewParts(id)
-		p.dropJobsOf(id)
-	}
-}
-
-func (p *planner) dropJobsOf(pipeline string) {
-	for id := range p.Scan(pipelineJobRows + pipeline) {
-		if j, _ := p.job(id); j.tenant != "" && !(j.isPart() && p.has(obsoleteRows+id)) {
-			p.dropJob(id, j)
-		}
-	}
-}
-
-func (p *planner) dropJob(id string, j job) {
-	if p.skipped[actors.JobAddress(id)] {
+func (d dropper) dropPipeline(id string) {
+	if d.skipped[actors.PipelineAddress(id)] {
 		return
 	}
-	p.plan.Jobs = append(p.plan.Jobs, Work{ID: id, Open: j.endedUs == 0})
+	w, _ := d.pipeline(id)
+	if d.lists {
+		d.plan.Pipelines = append(d.plan.Pipelines, Work{ID: id, Open: w.endedUs == 0})
+	}
+	d.plan.Totals.Pipelines++
+	for _, sum := range d.Scan(pipelineBlobRows + id) {
+		d.drop(w.tenant, sum)
+	}
+	d.previewParts(id)
+	for _, job := range d.jobsOf(id)("") {
+		d.dropJob(job.At.ID)
+	}
+}
+
+func (d dropper) dropJob(id string) {
+	if d.skipped[actors.JobAddress(id)] {
+		return
+	}
+	j, _ := d.job(id)
+	if d.lists {
+		d.plan.Jobs = append(d.plan.Jobs, Work{ID: id, Open: j.endedUs == 0})
+	}
 	if j.tenant != "" && !j.isPart() {
-		p.plan.Totals.Jobs++
+		d.plan.Totals.Jobs++
 	}
 	if j.role == chainRole {
-		for sum := range p.Scan(stateRows + id) {
-			p.drop(j.tenant, sum)
+		for sum := range d.Scan(stateRows + id) {
+			d.drop(j.tenant, sum)
 		}
-		p.previewParts(id)
+		d.previewParts(id)
 	}
 	for _, sum := range j.blobs {
-		p.drop(j.tenant, sum)
+		d.drop(j.tenant, sum)
 	}
 	for _, sum := range j.unverified {
-		p.effectOn(sum).refs++
+		d.drop("", sum)
 	}
 }
 
 // previewParts adds the parts and the unneeded states of an owner to the plan of a new deletion. A running one finds
 // them once the owner is deleted, so that the segments stay intact if the owner refuses.
-func (p *planner) previewParts(owner string) {
-	if p.request.Number != 0 {
+func (d dropper) previewParts(owner string) {
+	if d.runs() {
 		return
 	}
-	for id := range p.Scan(partRows + owner) {
-		j, _ := p.job(id)
-		p.dropJob(id, j)
+	for id := range d.Scan(partRows + owner) {
+		d.dropJob(id)
 	}
-	for sum := range p.Scan(unneededRows + owner) {
-		p.effectOn(sum).refs++
+	for sum := range d.Scan(unneededRows + owner) {
+		d.drop("", sum)
 	}
 }
 
-func (p *planner) drop(tenant, sum string) {
-	p.touch(tenant, sum).work++
-	p.effectOn(sum).refs++
+// drop removes one reference, which counts for the tenant unless that is empty.
+func (d dropper) drop(tenant, sum string) {
+	e := effect{sum: array(sum), refs: 1}
+	if tenant != "" {
+		e.work = 1
+	}
+	if tenant != "" && tenant == d.request.Tenant {
+		e.own = 1
+	}
+	d.add(e)
 }
 
-// selectCopies adds the ringers and checks that hold content of the deleted work which no remaining
-// work of a tenant holds. They do not record their original. Sharing content with deleted work is not
-// enough, or a worker could cancel its own test by submitting and deleting a job with the same input.
-func (p *planner) selectCopies() {
-	var copies []string
-	for sum, e := range p.affected {
-		if e.blob.copies > 0 && sum != emptySum && p.reductionOf(p.request.Tenant, sum) != nil && e.abandons() {
-			copies = append(copies, p.keys(blobRows+sum+copyInfix)...)
+// visit adds a blob to the plan. A source must be visited after its modules.
+func (p *planner) visit(e effect) {
+	sum := string(e.sum[:])
+	b := p.blob(sum)
+	releasedSize, released := p.releasedSize(sum)
+	released = released || e.own > 0
+	if released {
+		for id := range p.copiesOf(sum, b, uint64(e.work)) {
+			p.copies[id] = true
 		}
 	}
-	slices.Sort(copies)
-	for _, id := range slices.Compact(copies) {
-		j, _ := p.job(id)
-		p.dropJob(id, j)
+	claims := p.addClaims(e, b)
+	removed := uint64(e.refs) + claims
+	erases := func() bool { return removed == b.refs && (removed > 0 || b.unheld) && sum != emptySum }
+	if erases() && p.lists {
+		p.erasures = append(p.erasures, b.unheldKey(sum))
 	}
-}
-
-// abandons reports whether no work of a tenant holds the blob afterwards.
-func (e *effect) abandons() bool {
-	var removed uint64
-	for _, r := range e.holdings {
-		if r.tenant != "" {
-			removed += r.work
+	removed += p.orphaned[sum] // A later round erases a module's source, so it counts only for the totals.
+	for _, source := range b.sources {
+		p.sources[source] = true
+		p.own[sum] = uint64(e.own)
+		if erases() {
+			p.orphaned[source]++
 		}
 	}
-	return removed == e.blob.work
-}
 
-// staysInUse reports whether work that stays has this holding.
-func (p *planner) staysInUse(tenant, sum string) bool {
-	work := p.holding(tenant, sum).work
-	if r := p.reductionOf(tenant, sum); r != nil {
-		return work > r.work
-	}
-	return work > 0
-}
-
-// claimCandidates returns the blobs on which the tenant may have a claim that is to be released.
-func (p *planner) claimCandidates() (sums []string) {
-	for sum, e := range p.affected {
-		if e.blob.refs > e.refs {
-			sums = append(sums, sum)
-		}
-		sums = append(sums, e.blob.sources...)
-	}
-	switch r := p.request; r.Scope {
-	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
-		for _, key := range p.before(unusedRows, r.Tenant, r.BeforeUs) {
-			sum, _ := p.cut(key, sha256.Size)
-			sums = append(sums, sum)
-		}
-	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
-		for key := range p.Scan(blobRows) {
-			if sum, rest := p.cut(key, sha256.Size); rest == holdingInfix+r.Tenant {
-				sums = append(sums, sum)
-			}
-		}
-	}
-	slices.Sort(sums)
-	return slices.Compact(sums)
-}
-
-// selectClaims adds the tenant's uploads that only the deleted work used, or that the scope covers.
-func (p *planner) selectClaims() {
-	tenant := p.request.Tenant
-	for _, sum := range p.claimCandidates() {
-		for _, c := range p.holding(tenant, sum).claims {
-			if p.releases(sum, c) {
-				p.plan.Claims = append(p.plan.Claims, Claim{Owner: c.owner, Sum: array(sum)})
-			}
-		}
-	}
-	for _, c := range p.plan.Claims {
-		p.touch(tenant, string(c.Sum[:])).claims++
-		p.effectOn(string(c.Sum[:])).refs++
-	}
-}
-
-func (p *planner) releases(sum string, c claim) bool {
-	if c.owner == everyone || !p.predates(c.epoch) {
-		return false
-	}
-	if p.skipped[actors.Address{Room: actors.ContentType, ID: hex.EncodeToString([]byte(sum))}] {
-		return false
-	}
-	r := p.request
-	module := p.blob(sum).module
-	touched := p.reductionOf(r.Tenant, sum) != nil || p.reductionOf(r.Tenant, module) != nil
-	expired := r.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION && c.atUs < r.BeforeUs
-	// The upload of a token with several tenants may be meant for one of the others.
-	covered := r.Scope == eventv1.DeletionScope_DELETION_SCOPE_TENANT && c.owner == r.Tenant
-	return covered || (touched || expired) && !c.used(sum, module, p.staysInUse)
-}
-
-func (e *effect) erases(sum string) bool {
-	return e.refs == e.blob.refs && (e.refs > 0 || e.blob.unheld) && sum != emptySum
-}
-
-func (p *planner) listErasures() {
-	type erasure struct {
-		sum  string
-		blob *blob
-	}
-	var all []erasure
-	for sum, e := range p.affected {
-		if e.erases(sum) {
-			all = append(all, erasure{sum: sum, blob: e.blob})
-		}
-	}
-	slices.SortFunc(all, func(a, b erasure) int {
-		return cmp.Or(a.blob.firstUse.compare(b.blob.firstUse), cmp.Compare(a.sum, b.sum))
-	})
-	var manifests [][32]byte
-	var sources []string
-	for _, e := range all {
-		sources = append(sources, e.blob.sources...)
-		if e.blob.unheld && !e.blob.manifest && len(e.blob.sources) == 0 { // A module leads to the claims on its sources.
-			p.plan.Unheld = append(p.plan.Unheld, array(e.sum))
-		}
-		if e.blob.manifest {
-			manifests = append(manifests, array(e.sum))
-		} else {
-			p.plan.Erase = append(p.plan.Erase, array(e.sum))
-		}
-	}
-	p.plan.Erase = append(p.plan.Erase, manifests...)
-	for _, source := range sources { // A later round erases a module's source, so it counts only for the totals.
-		p.effectOn(source).refs++
-	}
-}
-
-func (p *planner) total() {
 	t := p.plan.Totals
-	for sum, e := range p.affected {
-		if e.erases(sum) {
-			t.ErasedBlobs++
-			t.ErasedBytes += e.blob.size
-		}
-		removed := p.reductionOf(p.request.Tenant, sum)
-		if removed == nil || removed.size == 0 && e.blob.size == 0 {
-			continue
-		}
-		size := cmp.Or(removed.size, e.blob.size)
-		kept := e.blob.refs > e.refs
-		if kept {
-			t.KeptBlobs++
-			t.KeptBytes += size
-		}
-		if !kept || removed.empties(p.holding(removed.tenant, sum)) {
-			t.ReleasedBlobs++
-			t.ReleasedBytes += size
+	if erases() {
+		t.ErasedBlobs++
+		t.ErasedBytes += b.size
+	}
+	size := cmp.Or(releasedSize, b.size)
+	if !released && claims == 0 || size == 0 {
+		return
+	}
+	if b.refs > removed {
+		t.KeptBlobs++
+		t.KeptBytes += size
+		if h := p.holding(p.request.Tenant, sum); h.work != uint64(e.own) || uint64(len(h.claims)) != claims {
+			return
 		}
 	}
+	t.ReleasedBlobs++
+	t.ReleasedBytes += size
 }
 
-func (r *reduction) empties(h holding) bool {
-	return h.work == r.work && uint64(len(h.claims)) == r.claims
+// addClaims adds the claims on a blob that are to be released, and returns their number.
+func (p *planner) addClaims(e effect, b blob) uint64 {
+	if b.refs <= uint64(e.refs) {
+		return 0
+	}
+	sum := string(e.sum[:])
+	claims := p.releasedClaims(sum, b, func(other string) uint64 {
+		if other == sum {
+			return uint64(e.own)
+		}
+		return p.own[other]
+	})
+	if p.lists {
+		for _, c := range claims {
+			p.plan.Claims = append(p.plan.Claims, Claim{Owner: c.owner, Sum: e.sum})
+		}
+	}
+	return uint64(len(claims))
 }

@@ -36,7 +36,7 @@ func (s state) endAttempt(stream string, incomplete bool) {
 // inherit its jobs, and forget its claims.
 func (s state) park(prefix string) {
 	s.parkAll(prefix, leftoverRows)
-	for _, key := range s.keys(releasedRows) {
+	for key := range s.keys(releasedRows) {
 		released, tenant := s.cut(key, sha256.Size)
 		for _, sum := range append(s.blob(released).sources, released) {
 			if b := s.blob(sum); b.refs > 0 {
@@ -48,7 +48,7 @@ func (s state) park(prefix string) {
 
 // parkAll moves rows without values under a prefix.
 func (s state) parkAll(prefix, rows string) {
-	for _, id := range s.keys(rows) {
+	for id := range s.keys(rows) {
 		s.Delete(rows + id)
 		s.mark(prefix+rows+id, true)
 	}
@@ -60,9 +60,10 @@ func (s state) unpark(stream string) {
 	if !ok {
 		return
 	}
-	for key, value := range maps.Collect(s.Scan(parkedRows + original)) {
+	for key := range s.keys(parkedRows + original) {
 		// A part may have been deleted with its owner meanwhile.
 		if id, isPart := strings.CutPrefix(key, obsoleteRows); !isPart || s.has(jobRows+id) {
+			value, _ := s.Get(parkedRows + original + key)
 			s.Set(key, value)
 		}
 		s.Delete(parkedRows + original + key)

@@ -13,11 +13,14 @@ type use struct {
 func (s state) changeBlob(u use, change func(*blob)) blob {
 	b := blob{size: u.size, firstUse: u.at}
 	s.load(blobRows+u.sum, &b)
-	wasUnheld := b.unheld
+	old := b
 	change(&b)
 	b.unheld = b.unheld && u.sum != emptySum
-	if b.unheld != wasUnheld {
-		s.mark(unheldRows+u.sum, b.unheld)
+	if old.unheld {
+		s.Delete(unheldRows + old.unheldKey(u.sum))
+	}
+	if b.unheld {
+		s.mark(unheldRows+b.unheldKey(u.sum), true)
 	}
 	s.store(blobRows+u.sum, &b)
 	return b

@@ -1,7 +1,6 @@
 package holdings
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"iter"
@@ -22,7 +21,7 @@ const (
 	tenantRows   = "t" // tenant: its stored bytes
 
 	pipelineBlobRows = "q" // pipeline, number: the sum of a blob that it holds
-	pipelineJobRows  = "k" // pipeline, job: nothing
+	pipelineJobRows  = "k" // pipeline, number, job: nothing
 	reuserRows       = "r" // job, pipeline that has reused its verdict: nothing
 	leftoverRows     = "l" // deleted pipeline that still has jobs: nothing
 
@@ -33,7 +32,7 @@ const (
 	progressKey   = "d" // progress
 	announcedRows = "a" // stream of a deletion: the sums of its current round
 	releasedRows  = "x" // sum, tenant whose holding the running deletion has reduced: the blob's size
-	unheldRows    = "n" // sum of a blob that is unheld: nothing
+	unheldRows    = "n" // rank, first use and sum of a blob that is unheld: nothing
 
 	// These rows exist only after a deletion was incomplete; see postponed.go.
 	postponedRows = "f" // stream of a postponed deletion: the stream of its latest attempt
@@ -79,8 +78,29 @@ type firstUse struct {
 	index    uint64 // among the blobs of that fact
 }
 
-func (f firstUse) compare(other firstUse) int {
-	return cmp.Or(cmp.Compare(f.position, other.position), cmp.Compare(f.index, other.index))
+// Blobs are erased in the order of these ranks.
+const (
+	ordinaryRank = "0"
+	moduleRank   = "1" // A module leads to the claims on its sources.
+	manifestRank = "2" // Rebuilding the index needs a manifest until its chunks are erased.
+)
+
+// unheldKey returns the key that the blob has in unheldRows while it is unheld.
+func (b *blob) unheldKey(sum string) string {
+	rank := ordinaryRank
+	switch {
+	case b.manifest:
+		rank = manifestRank
+	case len(b.sources) > 0:
+		rank = moduleRank
+	}
+	return rank + bigEndian(b.firstUse.position) + bigEndian(b.firstUse.index) + sum
+}
+
+// unheldSum returns the blob that a key of unheldRows names.
+func (s state) unheldSum(key string) string {
+	_, sum := s.cut(key, len(ordinaryRank)+2*numberLen)
+	return sum
 }
 
 func (b *blob) fields(c *codec) {
@@ -146,6 +166,7 @@ func (w *work) fields(c *codec) {
 type job struct {
 	work
 	pipeline   string
+	number     uint64 // in pipelineJobRows
 	blobs      []string
 	unverified []string // the results of a tenant's job that are not the output of a verdict; all content of a part
 	verdict    string
@@ -156,6 +177,7 @@ type job struct {
 func (j *job) fields(c *codec) {
 	j.work.fields(c)
 	c.text(&j.pipeline)
+	c.number(&j.number)
 	list(c, &j.blobs, (*codec).text)
 	list(c, &j.unverified, (*codec).text)
 	c.text(&j.verdict)
@@ -168,6 +190,7 @@ func (j *job) fields(c *codec) {
 type pipeline struct {
 	work
 	blobs, jobs uint64 // the numbers of its pipelineBlobRows and pipelineJobRows
+	submitted   uint64 // the number of jobs that it has ever had
 	deleted     bool   // The row stays, because the pipeline's jobs are deleted after it.
 	damaged     bool   // One of its manifests is missing or corrupt.
 }
@@ -176,6 +199,7 @@ func (p *pipeline) fields(c *codec) {
 	p.work.fields(c)
 	c.number(&p.blobs)
 	c.number(&p.jobs)
+	c.number(&p.submitted)
 	c.flag(&p.deleted)
 	c.flag(&p.damaged)
 }
@@ -224,17 +248,49 @@ func (s state) mark(key string, exists bool) {
 }
 
 func (s state) deleteAll(prefix string) {
-	for _, rest := range s.keys(prefix) {
+	for rest := range s.keys(prefix) {
 		s.Delete(prefix + rest)
 	}
 }
 
-// keys returns the keys that begin with prefix, without it. Unlike a scan, it lets the caller change rows.
-func (s state) keys(prefix string) (keys []string) {
-	for key := range s.Scan(prefix) {
-		keys = append(keys, key)
+// An entry is a row, without the prefix of its key.
+type entry struct{ key, value string }
+
+// entriesPerPage is the number of rows that pages reads at once.
+const entriesPerPage = 1 << 16
+
+// pages yields the rows whose keys begin with prefix. Unlike a scan, it lets the caller change rows.
+func (s state) pages(prefix string) iter.Seq[[]entry] {
+	return func(yield func([]entry) bool) {
+		for first, more := "", true; more; {
+			more = false
+			var page []entry
+			for key, value := range s.ScanFrom(prefix, first) {
+				if len(page) == entriesPerPage {
+					first = key
+					more = true
+					break
+				}
+				page = append(page, entry{key: key, value: value})
+			}
+			if !yield(page) {
+				return
+			}
+		}
 	}
-	return keys
+}
+
+// keys yields the keys of pages.
+func (s state) keys(prefix string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for page := range s.pages(prefix) {
+			for _, e := range page {
+				if !yield(e.key) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (s state) blob(sum string) (b blob) {
@@ -274,6 +330,9 @@ func (s state) storedBytes(tenant string) uint64 {
 	return stored.bytes
 }
 
+// numberLen is the length of a time or a number in a key.
+const numberLen = 8
+
 func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
 
 // timeKey returns a key of endedRows, unusedRows or expiryRows.
@@ -286,7 +345,7 @@ func timeKey(prefix, tenant string, atUs int64, rest string) string {
 func (s state) before(prefix, tenant string, limitUs int64) iter.Seq2[int64, string] {
 	return func(yield func(int64, string) bool) {
 		for key := range s.Scan(prefix + tenant + "\x00") {
-			at, rest := s.cut(key, 8)
+			at, rest := s.cut(key, numberLen)
 			atUs := int64(binary.BigEndian.Uint64([]byte(at)))
 			if atUs >= limitUs || !yield(atUs, rest) {
 				return

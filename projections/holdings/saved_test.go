@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -59,20 +60,25 @@ func (x *fixture) writeRandomFact(random *rand.Rand, jobs *[]string, pipelines *
 	}
 }
 
-// carryOut writes the facts of a deletion as the deleter does, and calls check before each step.
-func (x *fixture) carryOut(r *eventv1.DeletionRequested, check func(*eventv1.DeletionRequested) Plan) {
+// carryOut writes the facts of a deletion as the deleter does, and calls check before each step. Its pages are tiny,
+// and it sometimes loses its cursor.
+func (x *fixture) carryOut(random *rand.Rand, r *eventv1.DeletionRequested, check func(*eventv1.DeletionRequested)) {
 	stream := deletion.Address(r.Number).Stream()
 	x.write(stream, r)
+	var at Cursor
 	for {
-		switch plan := check(r); {
-		case len(plan.Pipelines) > 0:
-			x.write("pipeline-"+plan.Pipelines[0].ID, &eventv1.ContentDeleted{})
-		case len(plan.Jobs) > 0:
-			x.write("job-"+plan.Jobs[0].ID, &eventv1.ContentDeleted{})
-		case len(plan.Claims) > 0:
-			x.write(fmt.Sprintf("content-%x", plan.Claims[0].Sum), &eventv1.ClaimReleased{Owner: plan.Claims[0].Owner})
-		case len(plan.Erase) > 0:
-			for _, sum := range plan.Erase {
+		check(r)
+		at = []Cursor{at, at, at, "", AfterWork}[random.IntN(5)]
+		page, next, err := x.Releases(x.t.Context(), r, nil, at, 1+random.IntN(3))
+		round, _, unheldErr := x.Unheld(x.t.Context(), AllUnheld, "", 1+random.IntN(8))
+		switch {
+		case err != nil || unheldErr != nil:
+			x.t.Fatal(err, unheldErr)
+		case len(page) > 0:
+			x.writeReleases(page)
+			at = next
+		case len(round) > 0:
+			for _, sum := range round {
 				x.write(stream, &eventv1.ErasureAnnounced{Sha256: [][]byte{sum[:]}})
 			}
 			check(r)
@@ -84,8 +90,18 @@ func (x *fixture) carryOut(r *eventv1.DeletionRequested, check func(*eventv1.Del
 	}
 }
 
+func (x *fixture) writeReleases(page []Release) {
+	for _, r := range page {
+		if r.At.Room == actors.ContentType {
+			x.write(r.At.Stream(), &eventv1.ClaimReleased{Owner: r.Owner})
+		} else {
+			x.write(r.At.Stream(), &eventv1.ContentDeleted{})
+		}
+	}
+}
+
 // writeRandomHistory writes work and deletions of every scope.
-func (x *fixture) writeRandomHistory(random *rand.Rand, check func(*eventv1.DeletionRequested) Plan) {
+func (x *fixture) writeRandomHistory(random *rand.Rand, check func(*eventv1.DeletionRequested)) {
 	jobs := []string{idOf("none")}
 	pipelines := []string{idOf("none")}
 	for number := range uint64(12) {
@@ -103,18 +119,18 @@ func (x *fixture) writeRandomHistory(random *rand.Rand, check func(*eventv1.Dele
 		r.Cancel = random.IntN(2) == 0
 		check(r)
 		r.Number = number + 1
-		x.carryOut(r, check)
+		x.carryOut(random, r, check)
 	}
 }
 
-func answers(t *testing.T, x *Index, r *eventv1.DeletionRequested) (Plan, string) {
+func answers(t *testing.T, x *Index, r *eventv1.DeletionRequested) string {
 	plan, planErr := x.Plan(t.Context(), r)
 	stored, storedErr := x.AllStoredBytes(t.Context())
 	oldest, oldestErr := x.Oldest(t.Context())
 	if err := errors.Join(planErr, storedErr, oldestErr); err != nil {
 		t.Fatal(err)
 	}
-	return plan, fmt.Sprint(plan, stored, oldest)
+	return fmt.Sprint(plan, stored, oldest)
 }
 
 func TestRestartsChangeNoAnswer(t *testing.T) {
@@ -126,20 +142,19 @@ func TestRestartsChangeNoAnswer(t *testing.T) {
 	logger := slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	restarted := NewSaved(dir, x.log, emptyStore{}, logger)
 	defer func() { restarted.Close() }()
-	x.writeRandomHistory(random, func(r *eventv1.DeletionRequested) Plan {
-		plan, want := answers(t, x.Index, r)
-		if _, got := answers(t, restarted, r); got != want {
+	x.writeRandomHistory(random, func(r *eventv1.DeletionRequested) {
+		want := answers(t, x.Index, r)
+		if got := answers(t, restarted, r); got != want {
 			t.Fatalf("for %v, the saved index answers\n%s, want\n%s", r, got, want)
 		}
 		if random.IntN(4) > 0 {
-			return plan
+			return
 		}
 		restarted.Close()
 		restarted = NewSaved(dir, x.log, emptyStore{}, logger)
 		if p, err := restarted.Projection(t.Context()); err != nil || p.Position() == 0 || warnings.Len() > 0 {
 			t.Fatalf("the index was not resumed: %v\n%s", err, &warnings)
 		}
-		return plan
 	})
 }
 

@@ -173,12 +173,12 @@ func (s state) applyChain(id string, j job, fact events.Fact, atUs int64) {
 func (s state) finishChains(pipeline string, atUs int64) {
 	ids := s.keys(chainRows + pipeline)
 	verified := map[uint64]bool{}
-	for _, id := range ids {
+	for id := range ids {
 		if j, _ := s.job(id); j.verdict != "" && !j.failed {
 			verified[j.chunk] = true
 		}
 	}
-	for _, id := range ids {
+	for id := range ids {
 		j, _ := s.job(id)
 		s.setFinished(id, !j.failed || verified[j.chunk], atUs)
 	}
@@ -196,10 +196,10 @@ func (s state) storeChain(id string, j job, atUs int64) {
 	if !j.finished || j.computes() {
 		return
 	}
-	for _, sum := range s.keys(stateRows + id) {
+	for sum := range s.keys(stateRows + id) {
 		s.releaseState(id, &j, sum)
 	}
-	for _, disputed := range s.keys(disputedRows + id) {
+	for disputed := range s.keys(disputedRows + id) {
 		part, _ := s.job(disputed)
 		s.setExpiry(disputed, &part, atUs+disputeGrace.Microseconds())
 		s.store(jobRows+disputed, &part)
@@ -321,7 +321,7 @@ func (s state) beginCleanup(stream string, beforeUs int64) {
 
 // dropUnneeded removes the unneededRows of an owner or, for "", of all.
 func (s state) dropUnneeded(owner string) {
-	for _, key := range s.keys(unneededRows + owner) {
+	for key := range s.keys(unneededRows + owner) {
 		_, sum := s.cut(owner+key, events.EntityIDLen)
 		s.changeBlob(use{sum: sum}, (*blob).unref)
 		s.Delete(unneededRows + owner + key)
@@ -337,7 +337,7 @@ func (s state) deleteSegmented(id string, j *job) {
 		s.Delete(disputedRows + j.chain + id)
 		s.Delete(obsoleteRows + id)
 	case j.role == chainRole:
-		for _, sum := range s.keys(stateRows + id) {
+		for sum := range s.keys(stateRows + id) {
 			s.release(j.tenant, sum)
 			s.Delete(stateRows + id + sum)
 		}
@@ -348,7 +348,7 @@ func (s state) deleteSegmented(id string, j *job) {
 
 // deleteOwner leaves the parts and the unneeded states of deleted work to the running deletion.
 func (s state) deleteOwner(id string) {
-	for _, part := range s.keys(partRows + id) {
+	for part := range s.keys(partRows + id) {
 		s.mark(obsoleteRows+part, true)
 	}
 	s.dropUnneeded(id)

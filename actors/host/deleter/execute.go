@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -76,46 +77,47 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 		return d.decide(ctx, number, s)
 	case s.Phase == deletion.Erasing:
 		return d.erase(ctx, number, s)
-	case len(d.attempt.unannounced) > 0:
-		return d.announceNext(ctx, number, s, d.attempt.unannounced)
-	case s.Request.Retries != 0 && !d.attempt.inherited:
+	case s.Request.Retries != 0 && !d.attempt.hasInherited:
 		return d.inherit(ctx, s.Request)
+	case len(d.attempt.inherited) > 0:
+		return d.announceInherited(ctx, number, s)
+	case d.attempt.erasing:
+		_, err := d.announceUnheld(ctx, number, s)
+		return err
 	}
-	plan, err := d.cfg.Holdings.PlanWithout(ctx, s.Request, d.attempt.skipped)
+	if worked, err := d.releaseNext(ctx, number, s); worked || err != nil {
+		return err
+	}
+	if announced, err := d.announceUnheld(ctx, number, s); announced || err != nil {
+		return err
+	}
+	if len(d.attempt.skipped) > 0 {
+		return d.postpone(ctx, s, errSkipped)
+	}
+	totals, err := d.cfg.Holdings.Totals(ctx, s.Request)
 	if err != nil {
 		return err
 	}
-	needed := len(plan.Pipelines) + len(plan.Jobs) + len(plan.Claims)
-	switch budget := d.budget(s); {
-	case needed > budget && len(plan.Unheld) > 0: // This makes space for further events.
-		return d.announceNext(ctx, number, s, plan.Unheld)
-	case needed > 0 && budget == 0:
-		return d.postpone(ctx, s, errNoSpace)
-	case needed > 0:
-		return d.releaseAll(ctx, s, nextReleases(plan, budget))
-	case len(plan.Erase) > 0:
-		return d.announceNext(ctx, number, s, plan.Erase)
-	case len(d.attempt.skipped) > 0:
-		return d.postpone(ctx, s, errSkipped)
-	}
 	return d.command(ctx, number, &eventv1.Command{
-		Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: plan.Totals}},
+		Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: totals}},
 	})
 }
 
-// announceNext begins a round with the first of the blobs. It keeps the others for the following rounds, because a
-// new plan for each round would take quadratic time. A blob that is used again meanwhile is spared by its round.
-func (d *Deleter) announceNext(ctx context.Context, number uint64, s *deletion.State, sums [][32]byte) error {
-	n := min(len(sums), deletion.MaxRound)
-	d.attempt.unannounced = nil
-	if err := d.announce(ctx, number, s.Round+1, 0, sums[:n]); err != nil {
-		d.attempt.inherited = false
-		return err
+// announceUnheld begins a round with the next blobs, and reports whether there were any. The deletion must have made
+// all its releases. It looks for further ones only after the last round, because each look scans what it has released.
+// A blob that is used again meanwhile is spared by its round.
+func (d *Deleter) announceUnheld(ctx context.Context, number uint64, s *deletion.State) (announced bool, err error) {
+	a := &d.attempt
+	sums, next, err := d.cfg.Holdings.Unheld(ctx, holdings.AllUnheld, a.eraseAt, deletion.MaxRound)
+	if err == nil && len(sums) > 0 {
+		err = d.announce(ctx, number, s.Round+1, 0, sums)
 	}
-	if n < len(sums) {
-		d.attempt.unannounced = sums[n:]
+	if err != nil {
+		return false, err
 	}
-	return nil
+	a.erasing = len(sums) > 0
+	a.eraseAt = next
+	return a.erasing, nil
 }
 
 // checkTakeover returns errWaiting unless this member may replace the given one, which may be none.

@@ -46,9 +46,9 @@ type Gate struct {
 	leaseEnd   time.Time      // see Lease
 	joined     bool           // whether the log has been read since this process became a member
 	announced  map[[32]byte]bool
-	erased     map[[32]byte]int64 // the time of the erasure, in seconds since the Unix epoch
-	passed     *sync.WaitGroup    // the appends and the stores in progress since the last drain
-	leave      func()             // passed.Done
+	erased     recentErasures
+	passed     *sync.WaitGroup // the appends and the stores in progress since the last drain
+	leave      func()          // passed.Done
 }
 
 // OpenGate reads the recent deletions. forget is called with the blobs of each completed round, and
@@ -56,7 +56,7 @@ type Gate struct {
 func OpenGate(ctx context.Context, log holdings.Log, store *blobs.Store, forget func(sums [][32]byte)) (*Gate, error) {
 	g := &Gate{
 		log: log, store: store, forget: forget, reading: make(chan struct{}, 1), changed: make(chan struct{}),
-		announced: map[[32]byte]bool{}, erased: map[[32]byte]int64{}, passed: new(sync.WaitGroup),
+		announced: map[[32]byte]bool{}, passed: new(sync.WaitGroup),
 	}
 	g.leave = g.passed.Done
 	_, fences := log.(events.Atomic)
@@ -92,7 +92,7 @@ func (g *Gate) Enter(stream string, facts []events.Fact) (leave func()) {
 	if !g.joined {
 		return nil
 	}
-	if len(g.announced)+len(g.erased) > 0 {
+	if len(g.announced) > 0 || !g.erased.empty() {
 		for _, fact := range facts {
 			if used, manifest := deletion.Uses(stream, fact); manifest != nil || slices.ContainsFunc(used, g.suspects) {
 				return nil
@@ -105,7 +105,7 @@ func (g *Gate) Enter(stream string, facts []events.Fact) (leave func()) {
 
 // suspects reports whether a blob is being erased or was erased recently. g.mu must be held.
 func (g *Gate) suspects(ref *eventv1.BlobRef) bool {
-	return g.announced[[32]byte(ref.Sha256)] || g.erased[[32]byte(ref.Sha256)] != 0
+	return g.announced[[32]byte(ref.Sha256)] || g.erased.has([32]byte(ref.Sha256))
 }
 
 // Check admits facts that Enter has not, or returns actors.ErrErasing. It does not wait for a round.
@@ -155,7 +155,7 @@ func (g *Gate) checkStored(ctx context.Context, used []*eventv1.BlobRef) (leave 
 		return nil, nil
 	}
 	for _, ref := range suspects {
-		delete(g.erased, [32]byte(ref.Sha256))
+		g.erased.remove([32]byte(ref.Sha256))
 	}
 	g.passed.Add(1)
 	return g.leave, nil
@@ -300,9 +300,7 @@ func (g *Gate) apply(e logread.Entry) error {
 		}
 	case *eventv1.ErasureCompleted:
 		g.announced = map[[32]byte]bool{}
-		for _, sum := range g.current.Sums {
-			g.erased[sum] = time.Now().Unix()
-		}
+		g.erased.add(g.current.Sums, time.Now())
 	}
 	g.current = next
 	g.rev = e.Rev + 1
@@ -323,22 +321,7 @@ func (g *Gate) moveTo(number uint64) {
 
 // expire forgets the blobs that were erased long ago.
 func (g *Gate) expire() {
-	limit := time.Now().Add(-erasedMemory).Unix()
-	var old [][32]byte
-	g.mu.RLock()
-	for sum, at := range g.erased {
-		if at < limit {
-			old = append(old, sum)
-		}
-	}
-	g.mu.RUnlock()
-	for batch := range slices.Chunk(old, deletion.MaxBatch) {
-		g.mu.Lock()
-		for _, sum := range batch {
-			if g.erased[sum] < limit {
-				delete(g.erased, sum)
-			}
-		}
-		g.mu.Unlock()
-	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.erased.expire(time.Now().Add(-erasedMemory))
 }

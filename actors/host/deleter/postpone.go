@@ -59,12 +59,12 @@ func (d *Deleter) movesOn(ctx context.Context, s *deletion.State, failure error)
 
 // postpone ends a deletion that still has work to release.
 func (d *Deleter) postpone(ctx context.Context, s *deletion.State, cause error) error {
-	plan, err := d.cfg.Holdings.Plan(ctx, s.Request)
+	totals, err := d.cfg.Holdings.Totals(ctx, s.Request)
 	if err != nil {
 		return err
 	}
 	err = d.command(ctx, s.Request.Number, &eventv1.Command{Kind: &eventv1.Command_FinishDeletion{
-		FinishDeletion: &eventv1.FinishDeletion{Node: d.cfg.Node, Totals: plan.Totals, Incomplete: true},
+		FinishDeletion: &eventv1.FinishDeletion{Node: d.cfg.Node, Totals: totals, Incomplete: true},
 	}})
 	if err != nil {
 		clear(d.attempt.skipped)
@@ -227,10 +227,39 @@ func (d *Deleter) inherit(ctx context.Context, retry *eventv1.DeletionRequested)
 			return err
 		}
 	}
-	// An attempt that was interrupted has listed some blobs twice.
-	slices.SortFunc(left, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
-	d.attempt.unannounced = slices.Compact(left)
-	d.attempt.inherited = true
-	d.backlog.timers[requesterOf(retry)].rounds = len(d.attempt.unannounced) / deletion.MaxRound
+	d.attempt.inherited = withoutRepetitions(left) // An attempt that was interrupted has listed some blobs twice.
+	d.attempt.hasInherited = true
+	d.backlog.timers[requesterOf(retry)].rounds = len(d.attempt.inherited) / deletion.MaxRound
+	return nil
+}
+
+// withoutRepetitions removes all but the first occurrence of each hash. It keeps their order, which is that of the log.
+func withoutRepetitions(sums [][32]byte) [][32]byte {
+	order := make([]int32, len(sums)) // A map would take several times the memory.
+	for i := range order {
+		order[i] = int32(i)
+	}
+	slices.SortFunc(order, func(a, b int32) int {
+		return cmp.Or(bytes.Compare(sums[a][:], sums[b][:]), cmp.Compare(a, b))
+	})
+	order = slices.CompactFunc(order, func(a, b int32) bool { return sums[a] == sums[b] })
+	slices.Sort(order)
+	for i, first := range order {
+		sums[i] = sums[first]
+	}
+	return sums[:len(order)]
+}
+
+// announceInherited begins a round with the first of the inherited blobs.
+func (d *Deleter) announceInherited(ctx context.Context, number uint64, s *deletion.State) error {
+	a := &d.attempt
+	n := min(len(a.inherited), deletion.MaxRound)
+	if err := d.announce(ctx, number, s.Round+1, 0, a.inherited[:n]); err != nil {
+		return err
+	}
+	a.inherited = a.inherited[n:]
+	if len(a.inherited) == 0 {
+		a.inherited = nil // This frees the list.
+	}
 	return nil
 }

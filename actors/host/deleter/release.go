@@ -3,7 +3,6 @@ package deleter
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -19,6 +18,8 @@ import (
 )
 
 const (
+	// releasesPerPage is the number of jobs, pipelines and claims that a deletion holds in memory.
+	releasesPerPage = 1 << 14
 	// parallelCommands is the number of commands to jobs and claims that a deletion has in flight.
 	parallelCommands = 128
 	// bytesPerCommand is a generous estimate of the disk space for the events and index rows of one such command.
@@ -28,13 +29,6 @@ const (
 	minCommands = 256
 )
 
-// A release makes a job, a pipeline or an upload give up its content.
-type release struct {
-	at     actors.Address
-	cancel bool   // whether the job or the pipeline is open
-	owner  string // of the upload
-}
-
 // fittingCommands returns the number of releases whose events fit on the disk.
 func (d *Deleter) fittingCommands() int {
 	if d.cfg.SpaceForEvents == nil {
@@ -43,7 +37,8 @@ func (d *Deleter) fittingCommands() int {
 	return int(min(d.cfg.SpaceForEvents()/bytesPerCommand, math.MaxInt32))
 }
 
-// budget returns the number of releases that the next step may make. Each step needs a plan, so there are no tiny ones.
+// budget returns the number of releases that the next step may make. Each step can need a scan, so a tiny
+// budget counts as none.
 func (d *Deleter) budget(s *deletion.State) int {
 	switch n := d.fittingCommands(); {
 	case n >= minCommands:
@@ -54,34 +49,50 @@ func (d *Deleter) budget(s *deletion.State) int {
 	return max(minCommands-d.attempt.commands, 0)
 }
 
-// nextReleases returns the releases of a plan's next step. Each part of a plan assumes that the earlier parts succeed,
-// so a step has only the first one. If the jobs exceed the budget, the claims get half of it nevertheless, because they
-// may hold most of the bytes. A job that then refuses still holds its content.
-func nextReleases(plan holdings.Plan, budget int) (next []release) {
-	for _, w := range plan.Pipelines[:min(len(plan.Pipelines), budget)] {
-		next = append(next, release{at: actors.PipelineAddress(w.ID), cancel: w.Open})
+// releaseNext makes the next page of releases, or makes space for it. It reports whether any were left.
+//
+// If space is scarce, a page takes half of the budget, and the work takes turns with the uploads, which may hold most
+// of the bytes.
+func (d *Deleter) releaseNext(ctx context.Context, number uint64, s *deletion.State) (worked bool, err error) {
+	a := &d.attempt
+	budget := d.budget(s)
+	scarce := budget < releasesPerPage
+	uploadsFirst := scarce && a.uploadsNext
+	from := a.releaseAt
+	if uploadsFirst {
+		from = holdings.AfterWork
 	}
-	forClaims := 0
-	switch {
-	case len(next) > 0:
-		return next
-	case len(plan.Jobs) == 0:
-		forClaims = budget
-	case len(plan.Jobs) > budget:
-		forClaims = budget / 2
+	limit := releasesPerPage
+	if scarce {
+		limit = max(budget/2, 1)
 	}
-	for _, c := range plan.Claims[:min(len(plan.Claims), forClaims)] {
-		at := actors.Address{Room: actors.ContentType, ID: hex.EncodeToString(c.Sum[:])}
-		next = append(next, release{at: at, owner: c.Owner})
+	page, next, err := d.cfg.Holdings.Releases(ctx, s.Request, a.skipped, from, limit)
+	if len(page) == 0 || err != nil {
+		return false, err
 	}
-	for _, w := range plan.Jobs[:min(len(plan.Jobs), budget-len(next))] {
-		next = append(next, release{at: actors.JobAddress(w.ID), cancel: w.Open})
+	if scarce && len(page) == limit {
+		sums, _, err := d.cfg.Holdings.Unheld(ctx, holdings.EarlyUnheld, "", deletion.MaxRound)
+		switch {
+		case err != nil:
+			return true, err
+		case len(sums) > 0:
+			return true, d.announce(ctx, number, s.Round+1, 0, sums)
+		case budget == 0:
+			return true, d.postpone(ctx, s, errNoSpace)
+		}
 	}
-	return next
+	if err := d.releaseAll(ctx, s, page); err != nil {
+		return true, err
+	}
+	if !uploadsFirst {
+		a.releaseAt = next
+	}
+	a.uploadsNext = !uploadsFirst
+	return true, nil
 }
 
 // releaseAll makes the releases concurrently. One that fails does not stop the others, and is skipped in the end.
-func (d *Deleter) releaseAll(ctx context.Context, s *deletion.State, all []release) error {
+func (d *Deleter) releaseAll(ctx context.Context, s *deletion.State, all []holdings.Release) error {
 	failures := make([]error, len(all))
 	group, sending := errgroup.WithContext(ctx)
 	for first := range min(len(all), parallelCommands) {
@@ -105,7 +116,7 @@ func (d *Deleter) releaseAll(ctx context.Context, s *deletion.State, all []relea
 		case err == nil:
 			d.attempt.commands++
 		case movesOn:
-			d.attempt.skipped[all[i].at] = true
+			d.attempt.skipped[all[i].At] = true
 		}
 	}
 	if movesOn {
@@ -114,18 +125,18 @@ func (d *Deleter) releaseAll(ctx context.Context, s *deletion.State, all []relea
 	return failure
 }
 
-func (d *Deleter) release(ctx context.Context, s *deletion.State, r release) error {
-	if r.at.Room != actors.ContentType {
-		return d.deleteWork(ctx, s, r.at, r.cancel)
+func (d *Deleter) release(ctx context.Context, s *deletion.State, r holdings.Release) error {
+	if r.At.Room != actors.ContentType {
+		return d.deleteWork(ctx, s, r.At, r.Open)
 	}
-	_, err := d.cfg.Host.Do(ctx, r.at, &eventv1.Command{
-		Kind: &eventv1.Command_ReleaseClaim{ReleaseClaim: &eventv1.ReleaseClaim{Owner: r.owner, Deletion: s.ID}},
+	_, err := d.cfg.Host.Do(ctx, r.At, &eventv1.Command{
+		Kind: &eventv1.Command_ReleaseClaim{ReleaseClaim: &eventv1.ReleaseClaim{Owner: r.Owner, Deletion: s.ID}},
 	})
 	return err
 }
 
 // deleteWork makes a job or a pipeline give up its content. That fails if it has been opened again, which the
-// next plan considers, or if a job must first deliver a correction.
+// next page considers, or if a job must first deliver a correction.
 func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.Address, cancel bool) error {
 	if cancel {
 		const reason = "its content is being deleted"
