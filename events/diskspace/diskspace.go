@@ -7,6 +7,9 @@
 // Other programs do not respect the reserve. When a disk gets short of space, half of the reserve is therefore
 // allocated as a ballast file, which counts as available and is removed when little else is left.
 //
+// A Guard that records the available space also forecasts when each disk will be full. Forecasts only inform the
+// operator; no refusal depends on them.
+//
 // This package is not offered to other programs, and may change in any release.
 package diskspace
 
@@ -80,6 +83,7 @@ type Guard struct {
 	refusedAt time.Time
 	err       error // the reason why a disk counts as full, or nil
 	notify    func(error)
+	histories map[string]history // by the name of the disk; nil until Record is called
 }
 
 // New measures the disks. Call it before anything writes to them, because it removes the ballast from a full one.
