@@ -89,6 +89,8 @@ func (svc *systemService) restrictStatus(
 	res.InFlight = 0
 	res.Counters = nil
 	res.CertificateWarning = "" // The cause can name private addresses.
+	res.DiskForecast = ""
+	res.DaysUntilDiskFull = nil
 	if svc.counts == nil {
 		return nil
 	}

@@ -22,6 +22,7 @@ func (oneJobEach) CountJobs(_ context.Context, q readmodel.JobQuery) ([]*operato
 func TestStatusCountsOnlyAClientsOwnWork(t *testing.T) {
 	all := &operatorv1.GetStatusResponse{
 		OpenJobs: 9, DeadLetters: 9, WaitingSlots: 9, InFlight: 9, Counters: []*operatorv1.Counter{{Value: 9}},
+		DiskForecast: "full in 9 days", DaysUntilDiskFull: new(9.0),
 	}
 	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) {
 		d.Counts = oneJobEach{}

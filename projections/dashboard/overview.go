@@ -56,6 +56,7 @@ type overviewView struct {
 	DeadLetters  table
 	Note         string // notice about the state of the process
 	Warnings     []string
+	DiskForecast string
 }
 
 // recentRows is the number of rows in the short lists of summary pages.
@@ -139,6 +140,7 @@ func (pg *overviewPages) addStatistics(ctx context.Context, q *pageRequest, v *o
 		statistic{"In flight", formatCount(f.InFlight), withQuery(linkJobs(), "state", "open"), toneRunning},
 	)
 	v.Warnings = f.Warnings
+	v.DiskForecast = capitalize(f.DiskForecast)
 	switch {
 	case f.Draining:
 		v.Note = "The process is shutting down and dispatches no new work."

@@ -137,6 +137,7 @@ type Figures struct {
 	Recovering   int64         // jobs and pipelines that remain to be recovered after startup
 	Draining     bool          // whether the process is shutting down
 	Warnings     []string      // faults that need an operator, such as an expired certificate
+	DiskForecast string        // says when a disk will be full; empty if that is unknown or among the warnings
 }
 
 // TierFigures counts the connected workers of one tier.

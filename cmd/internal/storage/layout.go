@@ -23,6 +23,10 @@ const ContributionsFile = "contributions"
 // HoldingsDir is the name of the directory in a data directory in which package holdings saves its index.
 const HoldingsDir = "holdings"
 
+// DiskHistoryFile is the name of the file in a data directory in which package diskspace saves its samples. They
+// describe this machine's disks, so a backup omits them.
+const DiskHistoryFile = "disk-history.json"
+
 // VotedFile is the name of the file in a data directory that records how far the orchestrator's key has voted on each
 // chain. It lies beside that key, and so survives the loss of MeshDir.
 const VotedFile = "voted.json"

@@ -25,6 +25,9 @@ func (o *Orchestrator) dashboardStats(ctx context.Context) (dashboard.Figures, e
 		WaitingSlots: stats.Dispatch.WaitingSlots, InFlight: stats.Dispatch.InFlight, Sessions: o.gateway.Stats().Sessions,
 		Recovering: stats.Recovering, Draining: o.draining.Load(), Warnings: o.warnings(),
 	}
+	if text, warning := o.storage.diskNotice(); !warning {
+		f.DiskForecast = text
+	}
 	for _, t := range stats.Dispatch.Tiers {
 		f.Tiers = append(f.Tiers, dashboard.TierFigures{Tier: t.Tier, Connected: t.Workers, Idle: t.Idle})
 	}
@@ -36,8 +39,8 @@ func (o *Orchestrator) warnings() (all []string) {
 	if text := o.certificateWarning(); text != "" {
 		all = append(all, text)
 	}
-	if err := o.storage.disk.Err(); err != nil {
-		all = append(all, err.Error())
+	if text, warning := o.storage.diskNotice(); warning {
+		all = append(all, text)
 	}
 	if err := o.storage.archiveErr; err != nil {
 		all = append(all, err.Error())

@@ -1,16 +1,28 @@
 package orchestrator
 
 import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/diskspace"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 )
 
-// watchDisks starts to keep the reserve. It must run before the process writes to its data directory.
+// diskWarningDays is the forecast below which the dashboard warns. The alert ShardyDiskFilling has the same limit.
+const diskWarningDays = 3
+
+// watchDisks starts to keep the reserve and to record the free space. It must run before the process writes to its data
+// directory.
 func (s *stores) watchDisks() {
 	cfg := diskspace.Config{Reserve: s.cfg.DiskReserve, Measure: pebblelog.DiskSpace, Logger: s.cfg.Logger}
+	historyFile := ""
 	if s.cfg.DataDir != "" {
+		historyFile = filepath.Join(s.cfg.DataDir, storage.DiskHistoryFile)
 		cfg.Disks = append(cfg.Disks, diskspace.Disk{Name: "data", Dir: s.cfg.DataDir})
 	}
 	if dir := blobs.DirOf(s.cfg.BlobURL); dir != "" {
@@ -18,6 +30,28 @@ func (s *stores) watchDisks() {
 	}
 	s.disk = diskspace.New(cfg)
 	s.closers.run(s.disk.Run)
+	s.closers.run(func(ctx context.Context) { s.disk.Record(ctx, historyFile) })
+}
+
+// diskForecast returns the forecast for the disk that will be full first, or false if there is none yet.
+func (s *stores) diskForecast() (diskspace.Forecast, bool) {
+	all := s.disk.Forecasts()
+	if len(all) == 0 {
+		return diskspace.Forecast{}, false
+	}
+	return slices.MinFunc(all, func(a, b diskspace.Forecast) int { return cmp.Compare(a.Days, b.Days) }), true
+}
+
+// diskNotice returns the dashboard's text about the disks, if there is one, and whether it is a warning.
+func (s *stores) diskNotice() (text string, warning bool) {
+	if err := s.disk.Err(); err != nil {
+		return err.Error(), true
+	}
+	f, ok := s.diskForecast()
+	if !ok {
+		return "", false
+	}
+	return f.String(), f.Days < diskWarningDays
 }
 
 // pauseIfFull keeps workers from computing outputs that cannot be stored.
@@ -43,6 +77,13 @@ func (s *stores) diskMetrics() []metrics.Figure {
 		}, metrics.Figure{
 			Name: "disk_size_bytes", Label: "directory", Of: d.Name, Value: float64(d.Size),
 			Help: "Size of the same file systems.",
+		})
+	}
+	const secondsPerDay = 24 * 60 * 60
+	for _, f := range s.disk.Forecasts() {
+		all = append(all, metrics.Figure{
+			Name: "disk_time_until_full_seconds", Label: "directory", Of: f.Name, Value: f.Days * secondsPerDay,
+			Help: "Forecast of the time until only the reserve is left. It is +Inf without growth, and absent for the first day.",
 		})
 	}
 	return all

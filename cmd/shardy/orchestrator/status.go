@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -55,6 +56,12 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	}
 	if err := o.storage.disk.Err(); err != nil {
 		res.DiskFull = err.Error()
+	}
+	if f, ok := o.storage.diskForecast(); ok {
+		res.DiskForecast = f.String()
+		if !math.IsInf(f.Days, 1) {
+			res.DaysUntilDiskFull = &f.Days
+		}
 	}
 	res.CertificateWarning = o.certificateWarning()
 	if o.views.tree != nil {

@@ -6211,8 +6211,13 @@ type GetStatusResponse struct {
 	// deployment was never restored.
 	Restored string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
 	// The reason why the process refuses uploads and new work for lack of disk space. It is empty while there is space.
-	DiskFull   string      `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	TaskTarget *TaskTarget `protobuf:"bytes,150,opt,name=task_target,json=taskTarget,proto3" json:"task_target,omitempty"` // It is absent if few workers leave, and in earlier releases.
+	DiskFull string `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	// Says which of the process's disks will be full first and when, or that it is not filling up. It is empty until the
+	// process has watched its disks for a day, and for clients.
+	DiskForecast string `protobuf:"bytes,141,opt,name=disk_forecast,json=diskForecast,proto3" json:"disk_forecast,omitempty"`
+	// The days until that disk is full. It is absent if there is no forecast, or if no disk is filling up.
+	DaysUntilDiskFull *float64    `protobuf:"fixed64,142,opt,name=days_until_disk_full,json=daysUntilDiskFull,proto3,oneof" json:"days_until_disk_full,omitempty"`
+	TaskTarget        *TaskTarget `protobuf:"bytes,150,opt,name=task_target,json=taskTarget,proto3" json:"task_target,omitempty"` // It is absent if few workers leave, and in earlier releases.
 	// Says that a TLS certificate of the process is missing, has expired or is overdue for renewal. It is empty otherwise.
 	CertificateWarning string `protobuf:"bytes,160,opt,name=certificate_warning,json=certificateWarning,proto3" json:"certificate_warning,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -6380,6 +6385,20 @@ func (x *GetStatusResponse) GetDiskFull() string {
 		return x.DiskFull
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetDiskForecast() string {
+	if x != nil {
+		return x.DiskForecast
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetDaysUntilDiskFull() float64 {
+	if x != nil && x.DaysUntilDiskFull != nil {
+		return *x.DaysUntilDiskFull
+	}
+	return 0
 }
 
 func (x *GetStatusResponse) GetTaskTarget() *TaskTarget {
@@ -7440,7 +7459,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xff\x05\n" +
+	"\x10GetStatusRequest\"\xf5\x06\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -7466,10 +7485,13 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"lagSeconds\x12)\n" +
 	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\x12\x1a\n" +
 	"\brestored\x18} \x01(\tR\brestored\x12\x1c\n" +
-	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\x12@\n" +
+	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\x12$\n" +
+	"\rdisk_forecast\x18\x8d\x01 \x01(\tR\fdiskForecast\x125\n" +
+	"\x14days_until_disk_full\x18\x8e\x01 \x01(\x01H\x00R\x11daysUntilDiskFull\x88\x01\x01\x12@\n" +
 	"\vtask_target\x18\x96\x01 \x01(\v2\x1e.shardy.operator.v1.TaskTargetR\n" +
 	"taskTarget\x120\n" +
-	"\x13certificate_warning\x18\xa0\x01 \x01(\tR\x12certificateWarning\":\n" +
+	"\x13certificate_warning\x18\xa0\x01 \x01(\tR\x12certificateWarningB\x17\n" +
+	"\x15_days_until_disk_full\":\n" +
 	"\n" +
 	"TaskTarget\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x12\n" +
@@ -7887,6 +7909,7 @@ func file_shardy_operator_v1_operator_proto_init() {
 		(*DiscardDeadLettersRequest_Filter)(nil),
 	}
 	file_shardy_operator_v1_operator_proto_msgTypes[77].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[86].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -39,7 +40,8 @@ func StatusCommand(a *core.App) *cobra.Command {
 				"node", s.Node, "version", s.Version, "key", core.Hex(s.ServerKey), "started", core.FormatTime(s.StartedUs),
 				"log", fmt.Sprintf("position %d, read model %s", s.Head, core.FormatLag(s.Lag > 0, s.LagSeconds)),
 				"jobs", jobsText(s),
-				"not signing", s.CheckpointError, "restored", s.Restored, "disk", s.DiskFull, "certificate", s.CertificateWarning,
+				"not signing", s.CheckpointError, "restored", s.Restored, "disk", cmp.Or(s.DiskFull, s.DiskForecast),
+				"certificate", s.CertificateWarning,
 			}
 			for _, t := range s.Workers {
 				pairs = append(pairs, fmt.Sprintf("tier %d", t.Tier), fmt.Sprintf("%d workers, %d idle", t.Connected, t.Idle))
