@@ -85,12 +85,10 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The orchestrator signs no checkpoints."}
       - alert: ShardyDiskFilling
-        expr: |
-          predict_linear(shardy_disk_free_bytes[6h], 3 * 86400) < 0
-          and shardy_disk_free_bytes / shardy_disk_size_bytes < 0.4
+        expr: shardy_disk_time_until_full_seconds / 86400 < 3
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "A disk will be full within three days."}
+        annotations: {summary: 'The disk of the {{ $labels.directory }} directory will be full in {{ printf "%.1f" $value }} days.'}
       - alert: ShardyDiskAlmostFull
         expr: shardy_disk_free_bytes / shardy_disk_size_bytes < 0.05
         for: 5m

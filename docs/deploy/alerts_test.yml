@@ -177,10 +177,15 @@ tests:
   - name: ShardyDiskFilling
     interval: 1m
     input_series:
-      - {series: 'shardy_disk_free_bytes{job="shardy-bad", instance="a", directory="data"}', values: '3000-1x60'}
-      - {series: 'shardy_disk_free_bytes{job="shardy-good", instance="a", directory="data"}', values: '3000x60'}
-      - {series: 'shardy_disk_size_bytes{job="shardy-bad", instance="a", directory="data"}', values: '10000x60'}
-      - {series: 'shardy_disk_size_bytes{job="shardy-good", instance="a", directory="data"}', values: '10000x60'}
+      - {series: 'shardy_disk_time_until_full_seconds{job="shardy-bad", instance="a", directory="data"}', values: '216000x60'}
+      - {series: 'shardy_disk_time_until_full_seconds{job="shardy-good", instance="a", directory="data"}', values: '300000x60'}
+      - {series: 'shardy_disk_time_until_full_seconds{job="shardy-good", instance="a", directory="log"}', values: '+Inf+0x60'}
+    alert_rule_test:
+      - alertname: ShardyDiskFilling
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: shardy-bad, instance: a, directory: data, severity: warning}
+            exp_annotations: {summary: "The disk of the data directory will be full in 2.5 days."}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="ShardyDiskFilling", alertstate="firing"})
         eval_time: 60m
