@@ -85,7 +85,13 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The orchestrator signs no checkpoints."}
       - alert: ShardyDiskFilling
-        expr: shardy_disk_time_until_full_seconds / 86400 < 3
+        # The forecast notices a new load only after a day, so a disk that is mostly used is also judged by six hours.
+        expr: |
+          shardy_disk_time_until_full_seconds / 86400 < 3
+          or (
+            shardy_disk_free_bytes / (-deriv(shardy_disk_free_bytes[6h]) > 0) / 86400 < 3
+            and shardy_disk_free_bytes / shardy_disk_size_bytes < 0.4
+          )
         for: 30m
         labels: {severity: warning}
         annotations: {summary: 'The disk of the {{ $labels.directory }} directory will be full in {{ printf "%.1f" $value }} days.'}

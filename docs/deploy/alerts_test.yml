@@ -190,6 +190,17 @@ tests:
       - expr: count by (job) (ALERTS{alertname="ShardyDiskFilling", alertstate="firing"})
         eval_time: 60m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
+  - name: ShardyDiskFilling without a forecast
+    interval: 1m
+    input_series:
+      - {series: 'shardy_disk_free_bytes{job="shardy-bad", instance="a", directory="data"}', values: '3000-1x60'}
+      - {series: 'shardy_disk_free_bytes{job="shardy-good", instance="a", directory="data"}', values: '3000+1x60'}
+      - {series: 'shardy_disk_size_bytes{job="shardy-bad", instance="a", directory="data"}', values: '10000x60'}
+      - {series: 'shardy_disk_size_bytes{job="shardy-good", instance="a", directory="data"}', values: '10000x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyDiskFilling", alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyDiskAlmostFull
     interval: 1m
     input_series:
