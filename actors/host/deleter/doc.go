@@ -13,6 +13,9 @@
 //  3. The blobs that nothing holds any more (see package holdings) are erased, in rounds.
 //  4. When a new look at the log finds nothing to do for steps 1 to 3, DeletionFinished is recorded.
 //
+// The index hands out this work in pages. Jobs and blobs are in the order of the log, so that all rounds together copy
+// each of the log's files about once.
+//
 // A cleanup is a deletion that the deleter requests by itself, for the states that work in segments no longer needs.
 // A segment holds its states until its outcome is recorded and any review has ended. One that outvoted a worker holds
 // them an hour longer than its chunk's job, so that the referee can confirm a slash. A ringer or a check of a segment
@@ -72,8 +75,10 @@
 //
 // # Costs
 //
-// A deletion keeps the index entries of the deleted work in memory, and appends one fact for each job and upload. A
-// worker's output that is listed in a round waits for the round's end. Its task can miss its deadline meanwhile, and
+// A deletion holds one page or one round in memory, and appends one fact for each job and upload. Each gate keeps 8
+// bytes for an erased blob for an hour. A retry holds 36 bytes for each blob whose erasure has failed.
+//
+// A worker's output that is listed in a round waits for the round's end. Its task can miss its deadline meanwhile, and
 // is then computed again. On a log that cannot fence, each round takes a second longer, and each process reads the
 // current deletion twice a second.
 //
