@@ -122,8 +122,11 @@ func (s state) holdForJob(id string, j *job, u use) {
 	j.blobs = append(j.blobs, u.sum)
 	s.hold(j.tenant, u)
 	if j.tenant == "" {
-		s.changeBlob(u, func(b *blob) { b.copies++ })
+		b := s.changeBlob(u, func(b *blob) { b.copies++ })
 		s.mark(blobRows+u.sum+copyInfix+id, true)
+		for tenant := range s.keys(releasedRows + u.sum) { // The copy was on its way when its original was deleted.
+			s.mark(b.lingeringKey(tenant, u.sum), tenant != "")
+		}
 	}
 }
 
@@ -256,11 +259,14 @@ func (s state) applyClaim(id string, fact events.Fact, used []use, atUs int64) {
 			return
 		}
 		c := claim{owner: f.Owner, atUs: atUs, epoch: s.progress().epoch}
-		if p, found := s.pipeline(f.Pipeline); found {
+		p, ofPipeline := s.pipeline(f.Pipeline)
+		if ofPipeline {
 			c.epoch = p.epoch // Every deletion that covers the pipeline also covers its uploads.
-			s.holdUpload(f.Pipeline, &p, used[0])
 		}
 		s.addClaim(used[0], c)
+		if ofPipeline {
+			s.holdUpload(f.Pipeline, &p, used[0])
+		}
 	case *eventv1.ClaimReleased:
 		sum, _ := hex.DecodeString(id)
 		if c, claimed := s.claim(f.Owner, string(sum)); claimed {
@@ -273,7 +279,7 @@ func (s state) applyClaim(id string, fact events.Fact, used []use, atUs int64) {
 // upload, the blob counts as released by it, so that the running or the next deletion takes the claim.
 func (s state) holdUpload(id string, p *pipeline, u use) {
 	if p.deleted {
-		s.noteReleased(p.tenant, u.sum, s.changeBlob(u, func(*blob) {}))
+		s.noteReleased(p.tenant, u.sum, s.blob(u.sum))
 		return
 	}
 	s.holdForPipeline(id, p, u)
@@ -334,6 +340,7 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 			return nil
 		}
 		s.deleteAll(releasedRows)
+		s.deleteAll(lingeringRows)
 		s.changeProgress(func(p *progress) { *p = progress{epoch: p.epoch} })
 	}
 	return nil

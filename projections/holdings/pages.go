@@ -64,6 +64,18 @@ func (x *Index) Unheld(
 	return page, next, err
 }
 
+// Outcome returns the totals of the running deletion, or nil if it still has something to release or to erase.
+func (x *Index) Outcome(ctx context.Context, r *eventv1.DeletionRequested) (totals *eventv1.DeletionTotals, err error) {
+	err = x.view(ctx, func(s state) {
+		totals = nil
+		p := planner{selection: selection{state: s, request: r}, limit: x.maxEffects}
+		if countUpTo(p.releases(""), 1) == 0 && countUpTo(s.Scan(unheldRows), 1) == 0 {
+			totals = p.run().Totals
+		}
+	})
+	return totals, err
+}
+
 // readPage returns up to limit distinct items from a cursor on or, if there are none, from the beginning. The next
 // page begins with the key of this one's last item, whose other items may not have fitted.
 func readPage[T comparable](items source[T], from Cursor, limit int) (page []T, next Cursor) {
@@ -91,7 +103,7 @@ func (s selection) releases(first string) iter.Seq2[string, Release] {
 		return s.staysOpen(root) || yield(root)
 	})
 	work := concat(roots, s.leftovers, s.obsolete())
-	afterWork := concat(flatMap(s.released(), s.yieldDependents), flatMap(s.uploads(), s.yieldClaims))
+	afterWork := concat(flatMap(s.lingering(), s.yieldDependents), flatMap(s.uploads(), s.yieldClaims))
 	return flatMap(concat(work, afterWork), func(r Release, yield func(Release) bool) bool {
 		return s.skipped[r.At] || yield(r)
 	})(first)

@@ -117,6 +117,55 @@ func TestJobsAreReleasedInTheOrderOfTheLog(t *testing.T) {
 	}
 }
 
+func TestDeletionFindsWhatArrivesDuringIt(t *testing.T) {
+	x := newFixture(t)
+	x.verified("job", "ann", "input", "output")
+	x.write("job-"+idOf("open"), &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "ann"}})
+	x.write("pipeline-"+idOf("p"), &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Tenant: "ann"}}, &eventv1.PipelineFailed{})
+	r := &eventv1.DeletionRequested{Number: 1, Scope: eventv1.DeletionScope_DELETION_SCOPE_RETENTION, Tenant: "ann", BeforeUs: 1 << 62}
+	x.write(deletion.Address(1).Stream(), r)
+	wantPage := func(want ...Release) {
+		t.Helper()
+		if totals, err := x.Outcome(t.Context(), r); totals != nil || err != nil {
+			t.Errorf("the deletion could finish with %v: %v", totals, err)
+		}
+		page, _, err := x.Releases(t.Context(), r, nil, "", 10)
+		if err != nil || !slices.Equal(page, want) {
+			t.Fatalf("the page is %v, want %v: %v", page, want, err)
+		}
+		x.writeReleases(page)
+	}
+	wantPage(Release{At: actors.JobAddress(idOf("job"))}, Release{At: actors.PipelineAddress(idOf("p"))})
+	wantPage()
+
+	x.write("job-"+idOf("ringer"), &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Input: refOf("input")}})
+	wantPage(Release{At: actors.JobAddress(idOf("ringer")), Open: true})
+	x.write("job-"+idOf("open"), &eventv1.JobCancelled{})
+	wantPage(Release{At: actors.JobAddress(idOf("open"))})
+
+	r.BeforeUs = 0 // Only its pipeline can now lead to the upload.
+	upload := contentAddress(string(refOf("late").Sha256))
+	x.write(upload.Stream(), &eventv1.ContentClaimed{Owner: "ann", Size: 4, Pipeline: idOf("p")})
+	wantPage(Release{At: upload, Owner: "ann"})
+}
+
+func TestUploadsAreReleasedInTheOrderOfTheLog(t *testing.T) {
+	x := newFixture(t)
+	x.write("pipeline-"+idOf("p"), &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Tenant: "ann"}})
+	var want []Release
+	for n := range 20 {
+		at := contentAddress(string(refOf(fmt.Sprint(n)).Sha256))
+		x.write(at.Stream(), &eventv1.ContentClaimed{Owner: "ann", Size: 1, Pipeline: idOf("p")})
+		want = append(want, Release{At: at, Owner: "ann"})
+	}
+	r := &eventv1.DeletionRequested{Number: 1, Scope: eventv1.DeletionScope_DELETION_SCOPE_PIPELINE, Tenant: "ann", Work: idOf("p")}
+	x.write(deletion.Address(1).Stream(), r)
+	x.write("pipeline-"+idOf("p"), &eventv1.ContentDeleted{})
+	if got, _, err := x.Releases(t.Context(), r, nil, AfterWork, 100); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the order is %v, want %v: %v", got, want, err)
+	}
+}
+
 func TestModuleAndManifestOutlastTheReleases(t *testing.T) {
 	x := newFixture(t)
 	admitted := &eventv1.ModuleAdmitted{Name: refOf("module").Sha256, Size: 6, Source: refOf("source")}

@@ -41,6 +41,7 @@ func (s state) park(prefix string) {
 		for _, sum := range append(s.blob(released).sources, released) {
 			if b := s.blob(sum); b.refs > 0 {
 				s.store(prefix+releasedRows+sum+tenant, &amount{bytes: b.size})
+				s.mark(prefix+b.lingeringKey(tenant, sum), true)
 			}
 		}
 	}

@@ -72,9 +72,14 @@ func (s state) unhold(tenant, sum string) blob {
 	return b
 }
 
-// noteReleased keeps the blob's size, because the totals of a deletion need it after the blob is erased.
+// noteReleased keeps the blob's size, because the totals of a deletion need it after the blob is erased. It also lists
+// the few blobs that the deletion must look at again, so that it need not scan all that it has released.
 func (s state) noteReleased(tenant, sum string, b blob) {
 	s.store(releasedRows+sum+tenant, &amount{bytes: b.size})
+	key := b.lingeringKey(tenant, sum)
+	if lingers := tenant != "" && (b.refs > 0 || len(b.sources) > 0); lingers != s.has(key) {
+		s.mark(key, lingers)
+	}
 }
 
 // replaceHolding changes a tenant's references to a blob, and its stored bytes and unused claims with them.

@@ -32,12 +32,13 @@ const (
 	progressKey   = "d" // progress
 	announcedRows = "a" // stream of a deletion: the sums of its current round
 	releasedRows  = "x" // sum, tenant whose holding the running deletion has reduced: the blob's size
+	lingeringRows = "h" // tenant, 0, first use and sum of a released blob that may lead to claims or copies: nothing
 	unheldRows    = "n" // rank, first use and sum of a blob that is unheld: nothing
 
 	// These rows exist only after a deletion was incomplete; see postponed.go.
 	postponedRows = "f" // stream of a postponed deletion: the stream of its latest attempt
 	retryRows     = "c" // stream of a retry that has not finished: the stream of the postponed deletion
-	parkedRows    = "y" // stream of a postponed deletion, key of its leftoverRows, obsoleteRows or releasedRows: the value
+	parkedRows    = "y" // stream of a postponed deletion, key of a row that park has set aside: the value
 
 	// These rows exist only for work in segments; see states.go.
 	stateRows    = "s" // chain job, sum of a state that it holds: nothing
@@ -78,6 +79,11 @@ type firstUse struct {
 	index    uint64 // among the blobs of that fact
 }
 
+// firstUseLen is the length of the result of key.
+const firstUseLen = 2 * numberLen
+
+func (f firstUse) key() string { return bigEndian(f.position) + bigEndian(f.index) }
+
 // Blobs are erased in the order of these ranks.
 const (
 	ordinaryRank = "0"
@@ -94,12 +100,17 @@ func (b *blob) unheldKey(sum string) string {
 	case len(b.sources) > 0:
 		rank = moduleRank
 	}
-	return rank + bigEndian(b.firstUse.position) + bigEndian(b.firstUse.index) + sum
+	return rank + b.firstUse.key() + sum
+}
+
+// lingeringKey returns the whole key of the blob's row in lingeringRows.
+func (b *blob) lingeringKey(tenant, sum string) string {
+	return lingeringRows + tenant + "\x00" + b.firstUse.key() + sum
 }
 
 // unheldSum returns the blob that a key of unheldRows names.
 func (s state) unheldSum(key string) string {
-	_, sum := s.cut(key, len(ordinaryRank)+2*numberLen)
+	_, sum := s.cut(key, len(ordinaryRank)+firstUseLen)
 	return sum
 }
 

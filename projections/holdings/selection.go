@@ -228,6 +228,17 @@ func (s selection) released() source[string] {
 	})
 }
 
+// lingering returns those of the released blobs that may lead to claims or copies, in the order of the log.
+func (s selection) lingering() source[string] {
+	if !s.resumes() {
+		return concat[string]()
+	}
+	return rowSource(s.state, lingeringRows+s.request.Tenant+"\x00", "", func(key, _ string) []string {
+		_, sum := s.cut(key, firstUseLen)
+		return []string{sum}
+	})
+}
+
 // releasedSize returns the size of a blob that is among the released ones.
 func (s selection) releasedSize(sum string) (size uint64, released bool) {
 	var a amount

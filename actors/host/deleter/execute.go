@@ -94,8 +94,8 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 	if len(d.attempt.skipped) > 0 {
 		return d.postpone(ctx, s, errSkipped)
 	}
-	totals, err := d.cfg.Holdings.Totals(ctx, s.Request)
-	if err != nil {
+	totals, err := d.cfg.Holdings.Outcome(ctx, s.Request)
+	if totals == nil || err != nil { // The next step finds what has changed since the looks above.
 		return err
 	}
 	return d.command(ctx, number, &eventv1.Command{

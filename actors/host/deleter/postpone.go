@@ -38,7 +38,7 @@ func stopsAllDeletions(ctx context.Context, err error) bool {
 	return ctx.Err() != nil || errors.Is(err, events.ErrUnavailable) || errors.Is(err, host.ErrBusy)
 }
 
-// movesOn reports whether a part of a deletion with the given outcome has succeeded, or has failed for long enough.
+// movesOn reports whether an erasure with the given outcome has succeeded, or has failed for long enough.
 func (d *Deleter) movesOn(ctx context.Context, s *deletion.State, failure error) bool {
 	a := &d.attempt
 	switch {
@@ -51,10 +51,14 @@ func (d *Deleter) movesOn(ctx context.Context, s *deletion.State, failure error)
 	case time.Since(a.failingSince) < skipAfter:
 		return false
 	default:
-		d.cfg.Logger.Error("a part of a deletion has failed, and will be retried", "deletion", s.ID, "error", failure)
+		d.logSkipped(s, failure)
 	}
 	a.failingSince = time.Time{}
 	return true
+}
+
+func (d *Deleter) logSkipped(s *deletion.State, failure error) {
+	d.cfg.Logger.Error("a part of a deletion has failed, and will be retried", "deletion", s.ID, "error", failure)
 }
 
 // postpone ends a deletion that still has work to release.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -154,6 +155,64 @@ func TestDeletionDoesNotOverfillTheDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The inputs are large and the jobs many, so the few commands that a full disk allows must reach the uploads.
+func TestFullDiskIsFreedThroughUploads(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const jobs = 3 * minCommands
+		w := newWorld(t)
+		var space atomic.Int64
+		w.space = space.Load
+		w.beforeErasure(func(context.Context, [][32]byte) error {
+			space.Store(1 << 30)
+			return nil
+		})
+		m := w.start("a", true)
+		for i := range jobs {
+			m.ended(fmt.Sprint(i), "ann", fmt.Sprint("input ", i))
+			w.must(m.claim("ann", fmt.Sprint("input ", i)))
+		}
+		id := m.deleteTenant("ann")
+		time.Sleep(skipAfter)
+		m.wantPostponed(id, false)
+		if got := len(w.erasures()); got != jobs+1 { // with the module
+			t.Errorf("%d blobs are erased, want %d", got, jobs+1)
+		}
+	})
+}
+
+// Some job fails at any time, but none for long.
+func TestBriefFailuresDoNotPostponeADeletion(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const jobs = 3 * minCommands
+		w := newWorld(t)
+		w.space = func() int64 { return minCommands * bytesPerCommand }
+		var mu sync.Mutex
+		firstTried := map[actors.Address]time.Time{}
+		w.refuse = func(to actors.Address) error {
+			mu.Lock()
+			defer mu.Unlock()
+			if _, tried := firstTried[to]; !tried {
+				firstTried[to] = time.Now()
+			}
+			// The failures have two lengths, so that new jobs join a page while others still fail.
+			duration := time.Duration(1+to.ID[0]%2) * skipAfter / 3
+			if to.Room == actors.JobType && time.Since(firstTried[to]) < duration {
+				return events.ErrCorrupt
+			}
+			return nil
+		}
+		m := w.start("a", true)
+		for i := range jobs {
+			m.ended(fmt.Sprint(i), "ann", fmt.Sprint("input ", i))
+		}
+		id := m.deleteTenant("ann")
+		time.Sleep(time.Hour)
+		if last, err := m.Last(t.Context()); last != 1 || err != nil || m.outcome(id).Jobs != jobs {
+			t.Errorf("there are %d deletions, want 1: %v", last, err)
+		}
+	})
 }
 
 func (m *member) wantBacklog(want int) {

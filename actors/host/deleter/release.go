@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -49,28 +51,45 @@ func (d *Deleter) budget(s *deletion.State) int {
 	return max(minCommands-d.attempt.commands, 0)
 }
 
+// uploadTurns decides which pages begin with the uploads while space is scarce. The uploads may hold most of the bytes,
+// so they get every second page. A turn that finds none can have scanned the whole index, so it doubles the interval.
+type uploadTurns struct {
+	at       holdings.Cursor // where the next turn begins
+	interval int             // the number of other pages between two turns
+	waited   int
+}
+
+func (u *uploadTurns) due() bool { return u.waited >= max(u.interval, 1) }
+
+// taken records the page of a turn, and the cursor after it.
+func (u *uploadTurns) taken(page []holdings.Release, next holdings.Cursor) {
+	u.at = next
+	u.waited = 0
+	if slices.ContainsFunc(page, func(r holdings.Release) bool { return r.At.Room == actors.ContentType }) {
+		u.interval = 1
+	} else {
+		u.interval = 2 * max(u.interval, 1)
+	}
+}
+
 // releaseNext makes the next page of releases, or makes space for it. It reports whether any were left.
 //
-// If space is scarce, a page takes half of the budget, and the work takes turns with the uploads, which may hold most
-// of the bytes.
+// Erasing only after the last release copies the fewest files. But the events must not fill the disk meanwhile, so
+// the unheld blobs are erased whenever the releases since the last erasure exceed the remaining budget.
 func (d *Deleter) releaseNext(ctx context.Context, number uint64, s *deletion.State) (worked bool, err error) {
 	a := &d.attempt
 	budget := d.budget(s)
-	scarce := budget < releasesPerPage
-	uploadsFirst := scarce && a.uploadsNext
+	limit := min(max(budget/2, 1), releasesPerPage) // The other half is for the uploads.
+	uploadsFirst := limit < releasesPerPage && a.uploads.due()
 	from := a.releaseAt
 	if uploadsFirst {
-		from = holdings.AfterWork
-	}
-	limit := releasesPerPage
-	if scarce {
-		limit = max(budget/2, 1)
+		from = max(a.uploads.at, holdings.AfterWork)
 	}
 	page, next, err := d.cfg.Holdings.Releases(ctx, s.Request, a.skipped, from, limit)
 	if len(page) == 0 || err != nil {
 		return false, err
 	}
-	if scarce && len(page) == limit {
+	if a.sinceErasure+len(page) > budget {
 		sums, _, err := d.cfg.Holdings.Unheld(ctx, holdings.EarlyUnheld, "", deletion.MaxRound)
 		switch {
 		case err != nil:
@@ -80,14 +99,17 @@ func (d *Deleter) releaseNext(ctx context.Context, number uint64, s *deletion.St
 		case budget == 0:
 			return true, d.postpone(ctx, s, errNoSpace)
 		}
+		a.sinceErasure = 0
 	}
 	if err := d.releaseAll(ctx, s, page); err != nil {
 		return true, err
 	}
-	if !uploadsFirst {
+	if uploadsFirst {
+		a.uploads.taken(page, next)
+	} else {
 		a.releaseAt = next
+		a.uploads.waited++
 	}
-	a.uploadsNext = !uploadsFirst
 	return true, nil
 }
 
@@ -109,20 +131,36 @@ func (d *Deleter) releaseAll(ctx context.Context, s *deletion.State, all []holdi
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	failure := cmp.Or(failures...)
-	movesOn := d.movesOn(ctx, s, failure)
+	return d.noteOutcomes(s, all, failures)
+}
+
+// noteOutcomes counts the releases that have succeeded, and skips those that have failed for long enough. It returns
+// one of the other failures.
+func (d *Deleter) noteOutcomes(s *deletion.State, all []holdings.Release, failures []error) (repeat error) {
+	a := &d.attempt
+	failing := map[actors.Address]time.Time{}
+	var skipped error
 	for i, err := range failures {
-		switch {
-		case err == nil:
-			d.attempt.commands++
-		case movesOn:
-			d.attempt.skipped[all[i].At] = true
+		if err == nil {
+			a.commands++
+			a.sinceErasure++
+			continue
+		}
+		at := all[i].At
+		since := cmp.Or(a.failing[at], time.Now())
+		if time.Since(since) < skipAfter {
+			failing[at] = since
+			repeat = cmp.Or(repeat, err)
+		} else {
+			a.skipped[at] = true
+			skipped = cmp.Or(skipped, err)
 		}
 	}
-	if movesOn {
-		return nil
+	a.failing = failing
+	if skipped != nil {
+		d.logSkipped(s, skipped)
 	}
-	return failure
+	return repeat
 }
 
 func (d *Deleter) release(ctx context.Context, s *deletion.State, r holdings.Release) error {
