@@ -108,6 +108,9 @@ func (o Options) pebble(d *guardedFS, cache *pebble.Cache) *pebble.Options {
 		po.Levels[i].FilterType = pebble.TableFilter
 	}
 	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
+	// Only the keys of blobs are deleted in numbers, and only a sweep scans them. Compacting tombstones early would
+	// rewrite all of those keys several times for each round of an erasure.
+	po.Experimental.TombstoneDenseCompactionThreshold = -1
 	po.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{}, keyRangeEnd(key), nil
 	}

@@ -37,9 +37,9 @@ func openDatabase(fs vfs.FS, dir string, lock *pebble.Lock, readOnly bool) (*dat
 		CacheSize:                   32 << 20,
 		MemTableSize:                256 << 10, // A larger batch is flushed without being copied into a write buffer.
 		MemTableStopWritesThreshold: 1 << 20,   // After a failed flush, a stalled write would never continue.
-		L0CompactionThreshold:       8,
-		L0StopWritesThreshold:       1 << 20, // The same holds after a failed compaction.
-		LBaseMaxBytes:               16 << 20,
+		L0CompactionThreshold:       16,        // The keys are random, so each compaction rewrites the whole base level.
+		L0StopWritesThreshold:       1 << 20,   // The same holds after a failed compaction.
+		LBaseMaxBytes:               128 << 20,
 		MaxManifestFileSize:         64 << 10, // Open reads the whole manifest.
 		Logger:                      d,
 		EventListener: &pebble.EventListener{
@@ -51,6 +51,8 @@ func openDatabase(fs vfs.FS, dir string, lock *pebble.Lock, readOnly bool) (*dat
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		o.TargetFileSizes[i] = 4 << 20 // A lookup loads the whole filter of a file.
 	}
+	// With the default of 0.1, most saves during a large deletion would be compacted into the whole table at once.
+	o.Experimental.TombstoneDenseCompactionThreshold = 0.5
 	// The rows consist mostly of hashes.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	db, err := d.fs.OpenDB(dir, o)
