@@ -435,6 +435,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	defer stop()
 	var working sync.WaitGroup
 	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
+	working.Go(func() { trimMemory(work) })
 	working.Go(func() { o.views.quotas.Govern(work, o.host) })
 	if o.ledger.node != nil {
 		working.Go(func() { o.ledger.countCapacity(work, o.host) })
