@@ -73,7 +73,7 @@ func (s state) unhold(tenant, sum string) blob {
 }
 
 // noteReleased keeps the blob's size, because the totals of a deletion need it after the blob is erased. It also lists
-// the few blobs that the deletion must look at again, so that it need not scan all that it has released.
+// the blobs that the deletion must look at again, so that it need not scan all that it has released.
 func (s state) noteReleased(tenant, sum string, b blob) {
 	s.store(releasedRows+sum+tenant, &amount{bytes: b.size})
 	key := b.lingeringKey(tenant, sum)
