@@ -98,6 +98,7 @@ var facts = []Fact{
 	&eventv1.BackupStarted{},
 	&eventv1.BackupCompleted{},
 	&eventv1.DeploymentRestored{},
+	&eventv1.HorizonMoved{},
 	&eventv1.TenantChanged{},
 	&eventv1.TokenCreated{},
 	&eventv1.TokenRevoked{},

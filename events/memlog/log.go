@@ -1,8 +1,8 @@
 // Package memlog implements the event log in memory. It meets the whole [events.Log] contract
 // except that nothing survives the process.
 //
-// It is meant for tests and experiments. It never discards a record, so its memory use grows with
-// the number of events.
+// It is meant for tests and experiments. Its memory use grows with the number of events, even if they
+// are dropped.
 package memlog
 
 import (
@@ -19,14 +19,16 @@ import (
 const tailBatch = 256
 
 // Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
-// [events.Stager], [events.Eraser], [events.Tombstoner] and [events.Backward]. It is safe for
-// concurrent use.
+// [events.Stager], [events.Eraser], [events.Tombstoner], [events.Backward] and [events.Dropper]. It
+// is safe for concurrent use.
 type Log struct {
 	mu      sync.RWMutex // guards the fields through closed
 	records []events.Record
 	streams map[string]*stream
 	staged  map[[32]byte]blob
-	wake    chan struct{} // closed and replaced by every append
+	drops   uint64          // the number of the latest drop
+	base    []events.Record // the records of events.BaseStream
+	wake    chan struct{}   // closed and replaced by every append
 	closed  bool
 
 	done  chan struct{}  // closed by Close
@@ -57,6 +59,7 @@ var (
 
 	_ events.Tombstoner = (*Log)(nil)
 	_ events.Backward   = (*Log)(nil)
+	_ events.Dropper    = (*Log)(nil)
 )
 
 // New returns an empty log.
@@ -128,7 +131,7 @@ func (l *Log) Read(ctx context.Context, name string, span events.Span) iter.Seq2
 		}
 		defer l.calls.Done()
 		l.mu.RLock()
-		s, all := l.streams[name], l.records
+		s, all := l.streamToRead(name)
 		if !s.exists() {
 			err := events.ErrNotFound
 			if s.isTombstoned() {
@@ -183,7 +186,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 				yield(events.Record{}, err)
 				return
 			}
-			if f.Match(all[i].Stream, all[i].Type) && !yield(copied(all[i]), nil) {
+			if matches(&f, &all[i]) && !yield(copied(all[i]), nil) {
 				return
 			}
 		}
@@ -207,7 +210,7 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 				yield(events.Record{}, err)
 				return
 			}
-			if r := &all[i-2]; f.Match(r.Stream, r.Type) && !yield(copied(*r), nil) {
+			if r := &all[i-2]; matches(&f, r) && !yield(copied(*r), nil) {
 				return
 			}
 		}
@@ -238,7 +241,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 						return
 					}
 					r := &all[int(at)+i]
-					if !f.Match(r.Stream, r.Type) {
+					if !matches(&f, r) {
 						continue
 					}
 					c := copied(*r)

@@ -1,4 +1,5 @@
-// Package deployment records the identity of a log, its backups and its restores, each in a stream of its own.
+// Package deployment records the identity of a log, its backups, its restores and its horizon, each in a stream of
+// its own.
 // A log gets its identity once and never changes it.
 package deployment
 
@@ -31,10 +32,13 @@ var EntityType = actors.EntityType[State]{
 	Evolve:      Evolve,
 }
 
-// Decide accepts the first identity and refuses every later one. It records every backup and restore.
+// Decide accepts the first identity and refuses every later one. It records every backup, restore and move of
+// the horizon.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	c := cmd.GetIdentifyDeployment()
 	switch {
+	case cmd.GetMoveHorizon() != nil:
+		return decideHorizon(cmd)
 	case c == nil:
 		return decideBackup(cmd)
 	case len(c.Id) != idBytes:
@@ -50,7 +54,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	switch fact.(type) {
 	case *eventv1.DeploymentIdentified:
 		return State{Identified: true}, nil
-	case *eventv1.BackupStarted, *eventv1.BackupCompleted, *eventv1.DeploymentRestored:
+	case *eventv1.BackupStarted, *eventv1.BackupCompleted, *eventv1.DeploymentRestored, *eventv1.HorizonMoved:
 		return s, nil
 	}
 	return s, fmt.Errorf("deployment: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))

@@ -111,6 +111,7 @@ type Command struct {
 	//	*Command_StartBackup
 	//	*Command_CompleteBackup
 	//	*Command_RestoreDeployment
+	//	*Command_MoveHorizon
 	//	*Command_CreateToken
 	//	*Command_RevokeToken
 	//	*Command_RecordReload
@@ -911,6 +912,15 @@ func (x *Command) GetRestoreDeployment() *RestoreDeployment {
 	return nil
 }
 
+func (x *Command) GetMoveHorizon() *MoveHorizon {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_MoveHorizon); ok {
+			return x.MoveHorizon
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetCreateToken() *CreateToken {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_CreateToken); ok {
@@ -1283,6 +1293,10 @@ type Command_RestoreDeployment struct {
 	RestoreDeployment *RestoreDeployment `protobuf:"bytes,127,opt,name=restore_deployment,json=restoreDeployment,proto3,oneof"`
 }
 
+type Command_MoveHorizon struct {
+	MoveHorizon *MoveHorizon `protobuf:"bytes,170,opt,name=move_horizon,json=moveHorizon,proto3,oneof"`
+}
+
 type Command_CreateToken struct {
 	CreateToken *CreateToken `protobuf:"bytes,130,opt,name=create_token,json=createToken,proto3,oneof"`
 }
@@ -1465,6 +1479,8 @@ func (*Command_CompleteBackup) isCommand_Kind() {}
 
 func (*Command_RestoreDeployment) isCommand_Kind() {}
 
+func (*Command_MoveHorizon) isCommand_Kind() {}
+
 func (*Command_CreateToken) isCommand_Kind() {}
 
 func (*Command_RevokeToken) isCommand_Kind() {}
@@ -1582,7 +1598,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa80\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xec0\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1690,6 +1706,7 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\fstart_backup\x18} \x01(\v2\x1c.shardy.event.v1.StartBackupH\x00R\vstartBackup\x12J\n" +
 	"\x0fcomplete_backup\x18~ \x01(\v2\x1f.shardy.event.v1.CompleteBackupH\x00R\x0ecompleteBackup\x12S\n" +
 	"\x12restore_deployment\x18\x7f \x01(\v2\".shardy.event.v1.RestoreDeploymentH\x00R\x11restoreDeployment\x12B\n" +
+	"\fmove_horizon\x18\xaa\x01 \x01(\v2\x1c.shardy.event.v1.MoveHorizonH\x00R\vmoveHorizon\x12B\n" +
 	"\fcreate_token\x18\x82\x01 \x01(\v2\x1c.shardy.event.v1.CreateTokenH\x00R\vcreateToken\x12B\n" +
 	"\frevoke_token\x18\x83\x01 \x01(\v2\x1c.shardy.event.v1.RevokeTokenH\x00R\vrevokeToken\x12E\n" +
 	"\rrecord_reload\x18\x84\x01 \x01(\v2\x1d.shardy.event.v1.RecordReloadH\x00R\frecordReload\x12?\n" +
@@ -1805,10 +1822,11 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*StartBackup)(nil),        // 82: shardy.event.v1.StartBackup
 	(*CompleteBackup)(nil),     // 83: shardy.event.v1.CompleteBackup
 	(*RestoreDeployment)(nil),  // 84: shardy.event.v1.RestoreDeployment
-	(*CreateToken)(nil),        // 85: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 86: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 87: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 88: shardy.event.v1.AddRuntime
+	(*MoveHorizon)(nil),        // 85: shardy.event.v1.MoveHorizon
+	(*CreateToken)(nil),        // 86: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 87: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 88: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 89: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1894,16 +1912,17 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	82, // 80: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
 	83, // 81: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
 	84, // 82: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	85, // 83: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	86, // 84: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	87, // 85: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	88, // 86: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 87: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	88, // [88:88] is the sub-list for method output_type
-	88, // [88:88] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	85, // 83: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
+	86, // 84: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	87, // 85: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	88, // 86: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	89, // 87: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 88: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	89, // [89:89] is the sub-list for method output_type
+	89, // [89:89] is the sub-list for method input_type
+	89, // [89:89] is the sub-list for extension type_name
+	89, // [89:89] is the sub-list for extension extendee
+	0,  // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1918,6 +1937,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_content_proto_init()
 	file_shardy_event_v1_deletion_proto_init()
 	file_shardy_event_v1_deployment_proto_init()
+	file_shardy_event_v1_horizon_proto_init()
 	file_shardy_event_v1_job_proto_init()
 	file_shardy_event_v1_pipeline_proto_init()
 	file_shardy_event_v1_pool_proto_init()
@@ -2012,6 +2032,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_StartBackup)(nil),
 		(*Command_CompleteBackup)(nil),
 		(*Command_RestoreDeployment)(nil),
+		(*Command_MoveHorizon)(nil),
 		(*Command_CreateToken)(nil),
 		(*Command_RevokeToken)(nil),
 		(*Command_RecordReload)(nil),
