@@ -101,6 +101,9 @@ func (f *feed) loop(ctx context.Context) {
 func (f *feed) follow(ctx context.Context, after events.Position) error {
 	return logread.Tail(ctx, f.log, after, events.Filter{}, func(tick events.Tick) error {
 		if r := tick.Event; r != nil {
+			if r.IsGap() { // Only a projection's own tail can tell what the gap means for it.
+				return errEvicted
+			}
 			r.Shared = f.facts.factOf(r)
 		}
 		f.put(tick)

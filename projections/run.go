@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +20,8 @@ type projectionRun struct {
 	log  Log
 	feed *feed // nil if the projection always uses its own tail
 	opts Options
+	// drops is set by attempt, before it starts a tail.
+	drops logread.Drops
 
 	mu     sync.Mutex // guards the following fields
 	status Status
@@ -56,7 +59,10 @@ func (r *projectionRun) loop(ctx context.Context) error {
 			r.recordFailure(err)
 			r.answerRebuilds(err)
 			return err
-		case errors.Is(err, errRebuild):
+		case errors.Is(err, errRebuild), errors.Is(err, events.ErrDropped):
+			if !errors.Is(err, errRebuild) {
+				r.opts.Logger.Warn("projection is behind the horizon and will be rebuilt", "projection", r.p.Name())
+			}
 			err = r.p.Reset(ctx)
 			r.recordReset(err == nil)
 			r.answerRebuilds(err)
@@ -94,6 +100,13 @@ func (r *projectionRun) attempt(ctx context.Context) error {
 	if asked {
 		return errRebuild
 	}
+	if streams, ok := r.log.(logread.StreamReader); ok && r.p.Position() == 0 {
+		drops, err := logread.DropsBefore(ctx, streams, 0)
+		if err != nil {
+			return err
+		}
+		r.drops = drops
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop(nil)
@@ -122,8 +135,15 @@ func (r *projectionRun) startTail(
 	at := r.p.Position()
 	b = newBuffer(r.opts.MaxBatch, r.opts.MaxBatchBytes, at)
 	wg.Go(func() {
-		err := logread.Tail(ctx, r.log, at, r.p.Filter(), func(tick events.Tick) error {
-			if tick.Event != nil && r.opts.OwnStreams && !rooms.Owns(tick.Event.Stream) {
+		filter := r.p.Filter()
+		err := logread.Tail(ctx, r.log, at, filter.WithGaps(), func(tick events.Tick) error {
+			if tick.Event == nil {
+				return b.put(ctx, tick)
+			}
+			if err := r.drops.Check(tick.Event); err != nil {
+				return err
+			}
+			if !r.receives(&filter, tick.Event) {
 				tick.Event = nil
 			}
 			return b.put(ctx, tick)
@@ -134,6 +154,17 @@ func (r *projectionRun) startTail(
 		}
 	})
 	return b, end
+}
+
+// receives reports whether a record of the projection's own tail is passed to the projection.
+func (r *projectionRun) receives(filter *events.Filter, record *events.Record) bool {
+	switch {
+	case !filter.Match(record.Stream, record.Type):
+		return false
+	case record.IsGap() && slices.Contains(filter.Types, events.GapType):
+		return true
+	}
+	return !r.opts.OwnStreams || rooms.Owns(record.Stream)
 }
 
 // setSource records the current source for the watchdog.

@@ -34,7 +34,8 @@ type Projection interface {
 	// it fails, it MUST have changed nothing. It MUST NOT retain the slice or modify the contents
 	// of the records, which other projections share.
 	Apply(ctx context.Context, batch []events.Record, upTo events.Position) error
-	// Reset discards all state, so that Position returns zero.
+	// Reset discards all state, so that Position returns zero. If history was dropped from the log, it may instead
+	// load the state at the horizon. The runner also calls it if events are dropped before the projection has read them.
 	Reset(ctx context.Context) error
 }
 
@@ -108,7 +109,7 @@ type Options struct {
 	// Logger receives failures. Default: slog.Default().
 	Logger *slog.Logger
 	// OwnStreams withholds the records of other applications from the projections, even if their
-	// types are named like facts.
+	// types are named like facts. A projection then receives gaps only if its filter lists events.GapType.
 	OwnStreams bool
 
 	minCoalesce, maxCoalesce time.Duration // set from the projection's Batch method

@@ -26,12 +26,19 @@ type Projection interface {
 	Apply(ctx context.Context, batch []events.Record, upTo events.Position) error
 }
 
+// A BasedProjection can start at the horizon, so it never has to read a gap.
+type BasedProjection interface {
+	Projection
+	// Reset replaces the state by the one at the horizon, or empties it if nothing was dropped.
+	Reset(ctx context.Context) error
+}
+
 // CatchUp applies the log, at least up to head, to the projection that is needed, and waits through outages.
 //
 // The projection runner never lets one projection wait for another, so it would read the history once for each.
 // CatchUp therefore passes the same records to those of the others that are not further behind. One of those that
 // fails is left where it is, and its runner reports the error when it meets it again.
-func (s *Scanner) CatchUp(ctx context.Context, head events.Position, needed Projection, others ...Projection) error {
+func (s *Scanner) CatchUp(ctx context.Context, head events.Position, needed BasedProjection, others ...Projection) error {
 	behind := func(other Projection) bool { return other.Position() < needed.Position() }
 	p := pass{
 		needed:  needed,
@@ -40,6 +47,10 @@ func (s *Scanner) CatchUp(ctx context.Context, head events.Position, needed Proj
 	}
 	for needed.Position() < head {
 		err := p.read(ctx, head)
+		if errors.Is(err, events.ErrDropped) {
+			p.others = nil
+			err = needed.Reset(ctx)
+		}
 		if errors.Is(err, events.ErrUnavailable) {
 			s.Logger.Warn("cannot read the event log; trying again", "error", err)
 			err = ctxtime.Sleep(ctx, retryPause)
@@ -60,7 +71,7 @@ type pass struct {
 }
 
 func (p *pass) read(ctx context.Context, head events.Position) error {
-	filter := p.needed.Filter()
+	filter := p.needed.Filter().WithGaps()
 	if len(p.others) > 0 {
 		filter = events.Filter{Types: []string{""}} // The empty prefix also matches system events.
 	}
@@ -68,6 +79,9 @@ func (p *pass) read(ctx context.Context, head events.Position) error {
 	bytes := 0
 	last := p.needed.Position()
 	for r, err := range p.scanner.Log.ReadAll(ctx, last, filter) {
+		if err == nil && r.IsGap() {
+			err = events.ErrDropped
+		}
 		if err != nil {
 			return cmp.Or(p.apply(ctx, batch, last), err)
 		}

@@ -126,3 +126,5 @@ func TestCatchUpLeavesNoGapAndReportsProgress(t *testing.T) {
 		}
 	})
 }
+
+func (r *recorder) Reset(context.Context) error { return errors.New("the log has no gap") }

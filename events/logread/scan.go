@@ -28,17 +28,28 @@ type Scanner struct {
 	// A read that continues after an error is reported as one, so these fields outlive a call.
 	events          uint64
 	began, reported time.Time
+	drops           Drops
 }
 
 // Scan passes the matching records of Shardy's streams after a position to apply, at least up to head. It returns
-// the first error, also that of an outage.
+// the first error, also that of an outage. After events.ErrDropped, the index must be emptied; see [Drops].
 func (s *Scanner) Scan(
 	ctx context.Context, after, head events.Position, f events.Filter, apply func(events.Record) error,
 ) error {
 	if after >= head {
 		return nil
 	}
-	for r, err := range s.Log.ReadAll(ctx, after, f) {
+	if streams, ok := s.Log.(StreamReader); ok && after == 0 {
+		drops, err := DropsBefore(ctx, streams, after)
+		if err != nil {
+			return err
+		}
+		s.drops = drops
+	}
+	for r, err := range s.Log.ReadAll(ctx, after, f.WithGaps()) {
+		if err == nil {
+			err = s.drops.Check(&r)
+		}
 		if err == nil && s.Owns(r.Stream) {
 			s.count(&r, head)
 			err = apply(r)

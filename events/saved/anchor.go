@@ -11,12 +11,15 @@ import (
 	"github.com/shardy-network/orchestrator/events/logread"
 )
 
-// Config describes one piece of saved state. All fields but Path are required.
+// Config describes one piece of saved state. All fields but Path and Base are required.
 type Config struct {
 	// Path is the file of a snapshot, or the directory of a table. If it is empty, nothing is saved.
 	Path string
 	// Format MUST change whenever the same events would lead to other bytes, so that the state is derived again.
 	Format string
+	// Base is the name of a snapshot's state in the base of a log from which history was dropped. That state cannot be
+	// derived again, so the owner MUST keep reading every format that a release has put into a base.
+	Base   string
 	Log    logread.StreamReader
 	Logger *slog.Logger
 }
@@ -43,7 +46,7 @@ func AnchorOf(r *events.Record) Anchor {
 // WithAnchors returns a filter for the given types, and for those that a deployment writes even if it runs no job.
 // A start reads everything after the anchor, so the anchor must also advance while the state does not change.
 func WithAnchors(types ...string) events.Filter {
-	return events.Filter{Types: append([]string{"Deployment", "Member", "Worker"}, types...)}
+	return events.Filter{Types: append([]string{"Deployment", "Horizon", "Member", "Worker"}, types...)}
 }
 
 var (

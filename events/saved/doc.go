@@ -13,6 +13,9 @@
 //     if the process stops between the first part and the last.
 //   - A failed save is logged, and does not affect the answers. The state stays in memory until a save succeeds.
 //
+// If history was dropped from the log, the start of the log no longer yields totals. The log then keeps the state of
+// some snapshots at its horizon, and they are rebuilt from there.
+//
 // A [Snapshot] suits state that its owner holds in memory, such as the open jobs. A [Table] suits state that
 // grows with the history, because it reads from the disk only the rows that are asked for.
 //

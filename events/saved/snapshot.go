@@ -5,13 +5,17 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // A Snapshot saves state that its owner holds in memory. Its file consists of a header, the owner's bytes, and the
@@ -37,9 +41,52 @@ func NewSnapshot(cfg Config, delay time.Duration, encode func() (Anchor, []byte,
 	return s
 }
 
-// Load passes the saved bytes to decode, and returns their anchor. It returns the zero Anchor if there is no usable
-// file, and the owner must then discard whatever it has decoded. It fails only if ctx ends.
+// Load passes the saved bytes to decode, and returns their anchor. If there is no usable file, it does what LoadBase
+// does. decode must replace the owner's state. After the zero Anchor, the owner must discard whatever it has decoded.
 func (s *Snapshot) Load(ctx context.Context, decode func([]byte) error) (Anchor, error) {
+	anchor, err := s.loadFile(ctx, decode)
+	if err != nil || s.cfg.Base == "" {
+		return anchor, err
+	}
+	horizon, err := logread.Horizon(ctx, s.cfg.Log)
+	if err != nil || uint64(anchor.Pos) >= horizon.GetPosition() {
+		return anchor, err
+	}
+	return s.LoadBase(ctx, decode)
+}
+
+// LoadBase passes the state at the log's horizon to decode, and returns an anchor that has only the horizon's position.
+// It returns the zero Anchor if nothing was dropped from the log.
+func (s *Snapshot) LoadBase(ctx context.Context, decode func([]byte) error) (Anchor, error) {
+	base, states, err := logread.ReadBase(ctx, s.cfg.Log)
+	for errors.Is(err, events.ErrDropped) {
+		base, states, err = logread.ReadBase(ctx, s.cfg.Log)
+	}
+	if err != nil || base == nil {
+		return Anchor{}, err
+	}
+	i := slices.IndexFunc(states, func(state logread.State) bool { return state.Name == s.cfg.Base })
+	if i < 0 {
+		return Anchor{}, fmt.Errorf("%w: the base of the history lacks the state %q", events.ErrCorrupt, s.cfg.Base)
+	}
+	err = header{Format: states[i].Format}.checkFormat(s.cfg.Format)
+	if err == nil {
+		err = decode(states[i].Data)
+	}
+	if err != nil {
+		return Anchor{}, fmt.Errorf("the state %q in the base of the history: %w", s.cfg.Base, err)
+	}
+	return Anchor{Pos: events.Position(base.Position)}, nil
+}
+
+// BaseState returns the owner's state for the base of a log. The caller must not hold the owner's lock.
+func (s *Snapshot) BaseState() (logread.State, error) {
+	_, data, err := s.encode()
+	return logread.State{Name: s.cfg.Base, Format: s.cfg.Format, Data: data}, err
+}
+
+// loadFile returns the zero Anchor if there is no usable file. It fails only if ctx ends.
+func (s *Snapshot) loadFile(ctx context.Context, decode func([]byte) error) (Anchor, error) {
 	if s.cfg.Path == "" {
 		return Anchor{}, nil
 	}
@@ -112,7 +159,7 @@ func (s *Snapshot) Save() error {
 
 func (s *Snapshot) write() error {
 	anchor, body, err := s.encode()
-	if err != nil || anchor == (Anchor{}) {
+	if err != nil || anchor.Stream == "" {
 		return err
 	}
 	line := header{Format: s.cfg.Format, Anchor: anchor}.encode()

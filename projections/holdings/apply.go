@@ -27,8 +27,20 @@ func (s state) apply(stream string, fact events.Fact, used []use, atUs int64) er
 		s.applyModule(used)
 	case actors.DeletionType:
 		return s.applyDeletion(stream, fact)
+	case actors.DeploymentType:
+		s.applyHorizon(fact)
 	}
 	return nil
+}
+
+// applyHorizon forgets the pipelines that are dropped, because a repeated request can use their IDs again.
+func (s state) applyHorizon(fact events.Fact) {
+	moved, _ := fact.(*eventv1.HorizonMoved)
+	for _, stream := range moved.GetStreams() {
+		if id, ok := strings.CutPrefix(stream, actors.PipelineType+"-"); ok {
+			s.Delete(pipelineRows + id)
+		}
+	}
 }
 
 func (s state) newWork(tenant string) work {

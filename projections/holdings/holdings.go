@@ -111,7 +111,11 @@ func (x *Index) view(ctx context.Context, answer func(state)) error {
 // catchUp applies the log at least up to head.
 func (x *Index) catchUp(ctx context.Context, tx *saved.Tx, head events.Position) error {
 	apply := func(r events.Record) error { return x.apply(ctx, tx, &r) }
-	if err := x.scanner.Scan(ctx, tx.Position, head, indexed, apply); err != nil {
+	err := x.scanner.Scan(ctx, tx.Position, head, indexed, apply)
+	if errors.Is(err, events.ErrDropped) {
+		tx.Fail(err)
+	}
+	if err != nil {
 		return err
 	}
 	tx.Position = max(tx.Position, head)

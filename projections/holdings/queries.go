@@ -139,3 +139,15 @@ func (s state) earliest(prefix, tenant string) int64 {
 	}
 	return never
 }
+
+// AwaitErasure reports for each blob whether nothing holds it although it has not been erased. The events that name
+// such a blob must stay in the log, because a rebuilt index would not know it otherwise.
+func (x *Index) AwaitErasure(ctx context.Context, sums [][32]byte) (awaiting []bool, err error) {
+	err = x.view(ctx, func(s state) {
+		awaiting = make([]bool, len(sums))
+		for i, sum := range sums {
+			awaiting[i] = s.blob(string(sum[:])).unheld
+		}
+	})
+	return awaiting, err
+}

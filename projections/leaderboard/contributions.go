@@ -63,26 +63,43 @@ type Index struct {
 
 var _ projections.Projection = (*Index)(nil)
 
-// Open loads the checkpoint at path. Without a usable one, the index starts at the beginning of the log. An empty path
-// disables checkpoints.
+// Open loads the checkpoint at path. Without a usable one, the index starts at the log's horizon or beginning. An empty
+// path disables checkpoints.
 func Open(ctx context.Context, path string, log logread.StreamReader, logger *slog.Logger) (*Index, error) {
-	x := &Index{log: log, state: newState()}
+	x := &Index{log: log}
 	x.pipelines, _ = lru.New[string, *chunkJobs](cachedPipelines) // New fails only for a size below one.
-	x.file = saved.NewSnapshot(saved.Config{Path: path, Format: format, Log: log, Logger: logger}, 0, x.encode)
-	loaded := newState()
-	anchor, err := x.file.Load(ctx, func(data []byte) error {
-		return gob.NewDecoder(bytes.NewReader(data)).Decode(&loaded)
-	})
-	if err != nil {
+	cfg := saved.Config{Path: path, Format: format, Base: "contributions", Log: log, Logger: logger}
+	x.file = saved.NewSnapshot(cfg, 0, x.encode)
+	if err := x.load(ctx, x.file.Load); err != nil {
 		return nil, err
-	}
-	if anchor.Pos != 0 {
-		x.state = loaded
-		x.anchor = anchor
-		x.at = anchor.Pos
 	}
 	return x, nil
 }
+
+// load replaces the state by the one that a method of x.file reads.
+func (x *Index) load(ctx context.Context, read func(context.Context, func([]byte) error) (saved.Anchor, error)) error {
+	var loaded state
+	anchor, err := read(ctx, func(data []byte) error {
+		loaded = newState()
+		return gob.NewDecoder(bytes.NewReader(data)).Decode(&loaded)
+	})
+	if err != nil {
+		return err
+	}
+	if anchor.Pos == 0 {
+		loaded = newState()
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.state = loaded
+	x.anchor = anchor
+	x.at = anchor.Pos
+	x.pipelines.Purge()
+	return nil
+}
+
+// BaseState returns the state for the base of a log from which history is dropped.
+func (x *Index) BaseState() (logread.State, error) { return x.file.BaseState() }
 
 func (x *Index) encode() (saved.Anchor, []byte, error) {
 	x.mu.Lock()
@@ -119,16 +136,8 @@ func (x *Index) Position() events.Position {
 	return x.at
 }
 
-// Reset empties the projection.
-func (x *Index) Reset(context.Context) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.at = 0
-	x.anchor = saved.Anchor{}
-	x.state = newState()
-	x.pipelines.Purge()
-	return nil
-}
+// Reset returns the projection to the horizon, or empties it.
+func (x *Index) Reset(ctx context.Context) error { return x.load(ctx, x.file.LoadBase) }
 
 // Apply applies a batch. If a read of the log fails, the earlier records stay applied, and a retry skips them.
 func (x *Index) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {

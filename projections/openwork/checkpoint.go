@@ -82,8 +82,9 @@ func appendEntry(b []byte, kind byte, at uint64, data string) []byte {
 	return append(b, data...)
 }
 
-// decode loads a checkpoint into an empty projection.
+// decode replaces the state by that of a checkpoint.
 func (w *Work) decode(body []byte) error {
+	w.clear()
 	sets := w.sets()
 	r := bytes.NewReader(body)
 	last := map[byte]uint64{}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/saved"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -69,31 +70,36 @@ var (
 )
 
 // Open loads the projection from the checkpoint file at path. If the file is missing, corrupt or
-// belongs to another log, the projection starts empty and is rebuilt from the log. An empty path
-// disables checkpoints.
+// belongs to another log, the projection is rebuilt from the log, from its horizon if it has one. An empty
+// path disables checkpoints.
 func Open(ctx context.Context, path string, log projections.StreamReader, opts Options) (*Work, error) {
 	opts = opts.withDefaults()
 	w := new(Work)
-	cfg := saved.Config{Path: path, Format: checkpointFormat, Log: log, Logger: opts.Logger}
+	cfg := saved.Config{Path: path, Format: checkpointFormat, Base: "open work", Log: log, Logger: opts.Logger}
 	w.file = saved.NewSnapshot(cfg, opts.SaveEvery, w.encode)
-	w.clear()
-	if path == "" {
-		return w, nil
+	if path != "" {
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return nil, fmt.Errorf("open work: %w", err)
+		}
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return nil, fmt.Errorf("open work: %w", err)
-	}
-	anchor, err := w.file.Load(ctx, w.decode)
-	if err != nil {
+	if err := w.start(w.file.Load(ctx, w.decode)); err != nil {
 		return nil, err
 	}
+	return w, nil
+}
+
+// start completes the loading of a state. The caller must hold w.mu or have exclusive access to w.
+func (w *Work) start(anchor saved.Anchor, err error) error {
 	if anchor.Pos == 0 {
 		w.clear()
 	}
 	w.anchor = anchor
 	w.at = anchor.Pos
-	return w, nil
+	return err
 }
+
+// BaseState returns the state for the base of a log from which history is dropped.
+func (w *Work) BaseState() (logread.State, error) { return w.file.BaseState() }
 
 // clear empties the projection. The caller must hold w.mu or have exclusive access to w.
 func (w *Work) clear() {
@@ -162,12 +168,15 @@ func (w *Work) Apply(_ context.Context, batch []events.Record, upTo events.Posit
 	return nil
 }
 
-// Reset empties the projection and deletes its checkpoint.
-func (w *Work) Reset(context.Context) error {
+// Reset returns the projection to the horizon, or empties it, and deletes its checkpoint.
+func (w *Work) Reset(ctx context.Context) error {
 	w.mu.Lock()
-	w.clear()
+	err := w.start(w.file.LoadBase(ctx, w.decode))
 	w.mu.Unlock()
-	if err := w.file.Remove(); err != nil {
+	if err == nil {
+		err = w.file.Remove()
+	}
+	if err != nil {
 		return fmt.Errorf("open work: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/saved"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -24,6 +25,9 @@ type checkpoint struct {
 
 // Save writes a checkpoint, if the projection has changed.
 func (u *Usage) Save() error { return u.file.Save() }
+
+// BaseState returns the state for the base of a log from which history is dropped.
+func (u *Usage) BaseState() (logread.State, error) { return u.file.BaseState() }
 
 func (u *Usage) encode() (saved.Anchor, []byte, error) {
 	u.mu.Lock()
@@ -53,8 +57,9 @@ func (u *Usage) snapshot() (*checkpoint, error) {
 	return c, nil
 }
 
-// decode fills the empty projection from a checkpoint.
+// decode replaces the state by that of a checkpoint.
 func (u *Usage) decode(data []byte) error {
+	u.clear()
 	var c checkpoint
 	if err := gob.NewDecoder(bytes.NewReader(data)).Decode(&c); err != nil {
 		return err

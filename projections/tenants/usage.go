@@ -125,18 +125,22 @@ var (
 func OpenUsage(ctx context.Context, path string, log projections.StreamReader, logger *slog.Logger) (*Usage, error) {
 	u := &Usage{log: log, applied: make(chan struct{}, 1), reservedJobs: map[string]*reservations{}}
 	u.pipelines, _ = lru.New[string, string](1024) // New fails only for a size below one.
-	u.clear()
-	u.file = saved.NewSnapshot(saved.Config{Path: path, Format: checkpointFormat, Log: log, Logger: logger}, 0, u.encode)
-	anchor, err := u.file.Load(ctx, u.decode)
-	if err != nil {
+	cfg := saved.Config{Path: path, Format: checkpointFormat, Base: "usage", Log: log, Logger: logger}
+	u.file = saved.NewSnapshot(cfg, 0, u.encode)
+	if err := u.start(u.file.Load(ctx, u.decode)); err != nil {
 		return nil, err
 	}
+	return u, nil
+}
+
+// start completes the loading of a state. The caller must hold u.mu or have exclusive access to u.
+func (u *Usage) start(anchor saved.Anchor, err error) error {
 	if anchor.Pos == 0 {
 		u.clear()
 	}
 	u.anchor = anchor
 	u.at = anchor.Pos
-	return u, nil
+	return err
 }
 
 func (u *Usage) clear() {
@@ -170,12 +174,11 @@ func (u *Usage) Position() events.Position {
 	return u.at
 }
 
-// Reset empties the projection.
-func (u *Usage) Reset(context.Context) error {
+// Reset returns the projection to the horizon, or empties it.
+func (u *Usage) Reset(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.clear()
-	return nil
+	return u.start(u.file.LoadBase(ctx, u.decode))
 }
 
 // Apply applies a batch.

@@ -79,7 +79,7 @@ func readMark(ctx context.Context, log audit.Log, id string) (mark verification.
 	if err != nil {
 		return mark, err
 	}
-	for r, err := range projections.OwnRecords(log.ReadAll(ctx, submission.Pos, work.Filter())) {
+	for r, err := range projections.OwnRecords(log.ReadAll(ctx, max(submission.Pos, work.Position()), work.Filter())) {
 		if err == nil {
 			err = work.Apply(ctx, []events.Record{r}, r.Pos)
 		}
