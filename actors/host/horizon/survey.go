@@ -1,0 +1,242 @@
+package horizon
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/projections/leaderboard"
+	"github.com/shardy-network/orchestrator/projections/openwork"
+	"github.com/shardy-network/orchestrator/projections/tenants"
+	"github.com/shardy-network/orchestrator/projections/transparency"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// recordsPerMark is the distance between marks. A mark takes 16 bytes, and finding the leaf of a position reads
+	// half as many records on average.
+	recordsPerMark = 512
+	// surveyBatch is the number of records that are passed to the projections at once.
+	surveyBatch = 1024
+)
+
+// everything also matches system events, which must not end up inside a gap.
+var everything = events.Filter{Types: []string{""}}
+
+// A survey is what has been learnt by reading the log up to the place to which the horizon moves next.
+type survey struct {
+	log   Log
+	drops logread.Drops
+	// start is the position of the horizon when the survey began. The survey passes it whatever the limit is.
+	start events.Position
+
+	end       mark
+	beforeUs  int64  // the latest time of an append up to end
+	marks     []mark // in order of position; the first is the beginning of the log
+	sinceMark int
+	// pipelines has the pipelines that are not dropped, as of end.
+	pipelines   map[string]*pipeline
+	projections []basedProjection // at end, or at start while end precedes it
+}
+
+// A mark gives the number of leaves up to and including the record at a position.
+type mark struct {
+	pos    events.Position
+	leaves uint64
+}
+
+type pipeline struct {
+	deleted bool
+	jobs    uint64 // that are not dropped
+}
+
+// A basedProjection is one whose state at the horizon is stored in the log's base.
+type basedProjection interface {
+	logread.Projection
+	BaseState() (logread.State, error)
+}
+
+func newSurvey(ctx context.Context, log Log, base *eventv1.HistoryBase, logger *slog.Logger) (*survey, error) {
+	open, err := openwork.Open(ctx, "", log, openwork.Options{Logger: logger})
+	if err != nil {
+		return nil, err
+	}
+	usage, err := tenants.OpenUsage(ctx, "", log, logger)
+	if err != nil {
+		return nil, err
+	}
+	contributions, err := leaderboard.Open(ctx, "", log, logger)
+	if err != nil {
+		return nil, err
+	}
+	return &survey{
+		log:         log,
+		drops:       logread.Drops(base.GetNumber()),
+		start:       events.Position(base.GetPosition()),
+		beforeUs:    base.GetBeforeUs(),
+		marks:       []mark{{}},
+		pipelines:   map[string]*pipeline{},
+		projections: []basedProjection{open, usage, contributions},
+	}, nil
+}
+
+// leafLimit returns the limit that only a number of leaves sets.
+func leafLimit(leaves uint64) Limit {
+	return Limit{Before: time.UnixMicro(math.MaxInt64), Position: math.MaxUint64, Leaves: leaves}
+}
+
+// isLeaf reports whether a record is a leaf of the orchestrator's Merkle tree.
+func isLeaf(r *events.Record) bool { return !strings.HasPrefix(r.Type, "$") && rooms.Owns(r.Stream) }
+
+// advance reads the log up to a limit.
+func (s *survey) advance(ctx context.Context, limit Limit) error {
+	var batch []events.Record
+	for r, err := range s.log.ReadAll(ctx, s.end.pos, events.Filter{}) {
+		if err != nil {
+			return err
+		}
+		if !r.IsGap() && !isLeaf(&r) {
+			continue
+		}
+		beyond := r.Pos > limit.Position || s.end.leaves >= limit.Leaves || !r.Time.Before(limit.Before)
+		if beyond && r.Pos > s.start {
+			break
+		}
+		if err := s.take(&r); err != nil {
+			return err
+		}
+		if r.Pos <= s.start {
+			continue
+		}
+		s.beforeUs = max(s.beforeUs, r.Time.UnixMicro())
+		batch = append(batch, r)
+		if len(batch) < surveyBatch {
+			continue
+		}
+		if err := s.project(ctx, batch); err != nil {
+			return err
+		}
+		batch = batch[:0]
+	}
+	return s.project(ctx, batch)
+}
+
+// take moves the end of the survey past a leaf or a gap.
+func (s *survey) take(r *events.Record) error {
+	if err := s.drops.Check(r); err != nil {
+		return err
+	}
+	s.end.pos = r.Pos
+	if r.IsGap() {
+		gap, _, err := transparency.ParseGap(r.Data)
+		if err == nil && uint64(gap.First) != s.end.leaves {
+			err = fmt.Errorf("%w: the gap at position %d begins with leaf %d, not %d", events.ErrCorrupt, r.Pos, gap.First, s.end.leaves)
+		}
+		s.end.leaves = uint64(gap.End())
+		return err
+	}
+	s.end.leaves++
+	s.sinceMark++
+	if s.sinceMark >= recordsPerMark {
+		s.marks = append(s.marks, s.end)
+		s.sinceMark = 0
+	}
+	return s.notePipeline(r)
+}
+
+// notePipeline counts the jobs of pipelines, and notes their deletion.
+func (s *survey) notePipeline(r *events.Record) (err error) {
+	id, ofPipeline := strings.CutPrefix(r.Stream, actors.PipelineType+"-")
+	switch {
+	case ofPipeline && r.Rev == 0:
+		s.pipelines[strings.Clone(id)] = new(pipeline)
+	case ofPipeline && r.Type == typeContentDeleted && s.pipelines[id] != nil:
+		s.pipelines[id].deleted = true
+	case r.Type == typeJobSubmitted:
+		r.Shared, err = events.Decode(*r)
+		submitted, _ := r.Shared.(*eventv1.JobSubmitted)
+		if p := s.pipelines[submitted.GetSpec().GetPipeline()]; p != nil {
+			p.jobs++
+		}
+	}
+	return err
+}
+
+// retains reports whether a pipeline exists and was not deleted before the end of the survey. The ID may be empty.
+func (s *survey) retains(id string) bool {
+	p := s.pipelines[id]
+	return p != nil && !p.deleted
+}
+
+// project applies the leaves up to the end of the survey to the projections.
+func (s *survey) project(ctx context.Context, batch []events.Record) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	var matching []events.Record
+	for _, p := range s.projections {
+		filter := p.Filter()
+		matching = matching[:0]
+		for i := range batch {
+			r := &batch[i]
+			if !filter.Match(r.Stream, r.Type) {
+				continue
+			}
+			if r.Shared == nil {
+				r.Shared, _ = events.Decode(*r) // The projection decodes it again, and gets the error.
+			}
+			matching = append(matching, *r)
+		}
+		if err := p.Apply(ctx, matching, s.end.pos); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// states returns the states of the projections at the end of the survey.
+func (s *survey) states() (states []logread.State, _ error) {
+	for _, p := range s.projections {
+		state, err := p.BaseState()
+		if err != nil {
+			return nil, err
+		}
+		states = append(states, state)
+	}
+	return states, nil
+}
+
+// markBefore returns the last mark that precedes a position.
+func (s *survey) markBefore(pos events.Position) mark {
+	i, _ := slices.BinarySearchFunc(s.marks, pos, func(m mark, pos events.Position) int { return cmp.Compare(m.pos, pos) })
+	return s.marks[i-1]
+}
+
+// noteDrop forgets what a drop has removed.
+func (s *survey) noteDrop(number uint64, chosen *selection, gaps []events.Gap) {
+	s.drops = logread.Drops(number)
+	for _, u := range chosen.units {
+		if p := s.pipelines[u.pipeline]; p != nil {
+			p.jobs--
+		}
+		if u.at.Room == actors.PipelineType {
+			delete(s.pipelines, u.at.ID)
+		}
+	}
+	// A mark at the end of a gap goes too. A read from it would miss the gap, which could then not be extended.
+	s.marks = slices.DeleteFunc(s.marks, func(m mark) bool {
+		for len(gaps) > 0 && gaps[0].Last < m.pos {
+			gaps = gaps[1:]
+		}
+		return len(gaps) > 0 && m.pos > gaps[0].After
+	})
+}

@@ -1,0 +1,389 @@
+package horizon
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// These limits end the selection of a drop. Its fact is stored twice, because the command has it too, and must fit into
+// one append.
+const (
+	maxListedBytes = 256 << 10
+	maxRecords     = 128 << 10
+	maxListedSizes = 48 << 10 // of checkpoints; only a stream of very many records has more
+)
+
+// recheckShare limits the time that is spent on candidates which had to wait, to one part in this many.
+const recheckShare = 20
+
+// These are the types of facts that the horizon looks at.
+const (
+	typeJobSubmitted     = "JobSubmitted"
+	typeContentDeleted   = "ContentDeleted"
+	typeDeletionFinished = "DeletionFinished"
+	typeSnapshot         = "WorkerSnapshotTaken"
+	typeHorizonMoved     = "HorizonMoved"
+)
+
+// candidates matches the facts after which a stream, or its beginning, may be dropped. Deletions go by their numbers.
+var candidates = events.Filter{Types: []string{
+	typeContentDeleted, "ClaimReleased", "WorkerDisconnected", typeSnapshot, typeHorizonMoved,
+}}
+
+// A sweep goes through the candidates before the horizon in the order of the log. It does not keep those that must
+// wait for something else, because there is no bound on their number. It reads them again instead.
+type sweep struct {
+	after events.Position // the last position that was examined
+	// If waiting is set, the first candidate that must wait follows the position resume.
+	waiting bool
+	resume  events.Position
+	// The sweep reads candidates again while after precedes reached. The time that takes sets nextRecheck.
+	reached     events.Position
+	nextRecheck time.Time
+	// pipelines has the deleted pipelines that wait for their jobs to be dropped.
+	pipelines map[string]bool
+}
+
+// A verdict says what happens to a candidate.
+type verdict int
+
+const (
+	dropNow   verdict = iota
+	dropLater         // It is examined again.
+	keep              // It is gone already, or needs another candidate fact.
+)
+
+// A chooser is the state of one call of sweep.choose.
+type chooser struct {
+	*sweep
+	horizon *Horizon
+	policy  *Policy
+	selection
+	// follows has, for each unit, the position after which its candidate is found again.
+	follows     map[actors.Address]events.Position
+	truncations map[actors.Address]*unit
+	listedBytes int
+	records     int
+}
+
+// choose returns the units of the next drop. It returns an empty selection only at the end of the survey.
+func (s *sweep) choose(ctx context.Context, h *Horizon, p *Policy) (*selection, error) {
+	if s.waiting && s.after >= s.reached && !time.Now().Before(s.nextRecheck) {
+		s.reached = s.after
+		s.after = s.resume
+		s.waiting = false
+		s.nextRecheck = time.Now()
+	}
+	for {
+		c := &chooser{
+			sweep: s, horizon: h, policy: p,
+			follows: map[actors.Address]events.Position{}, truncations: map[actors.Address]*unit{},
+		}
+		if err := c.run(ctx); err != nil {
+			return nil, err
+		}
+		if !c.isEmpty() || s.after >= h.survey.end.pos {
+			return &c.selection, nil
+		}
+	}
+}
+
+func (c *chooser) run(ctx context.Context) error {
+	if err := c.addPipelines(ctx); err != nil {
+		return err
+	}
+	if err := c.addDeletions(ctx); err != nil {
+		return err
+	}
+	if err := c.addCandidates(ctx); err != nil {
+		return err
+	}
+	if err := c.removeUnerased(ctx); err != nil {
+		return err
+	}
+	return c.removeUnpaid(ctx)
+}
+
+func (c *chooser) isFull() bool { return c.listedBytes >= maxListedBytes || c.records >= maxRecords }
+
+func (c *chooser) add(u *unit) {
+	c.units = append(c.units, u)
+	c.listedBytes += len(u.at.Stream())
+	c.records += len(u.positions)
+}
+
+// wait makes a later pass of the sweep return to the candidates after a position.
+func (c *chooser) wait(after events.Position) {
+	if !c.waiting || after < c.resume {
+		c.resume = after
+	}
+	c.waiting = true
+}
+
+// isOld reports whether a unit exists and all its records precede the horizon.
+func (c *chooser) isOld(u *unit) bool { return u.last > 0 && u.last <= c.horizon.survey.end.pos }
+
+// addCandidates continues the sweep until the drop is full.
+func (c *chooser) addCandidates(ctx context.Context) error {
+	end := c.horizon.survey.end.pos
+	if c.after >= end {
+		return nil
+	}
+	began := time.Now()
+	for r, err := range c.horizon.log.ReadAll(ctx, c.after, candidates) {
+		if err != nil || c.isFull() {
+			return err
+		}
+		if r.Pos > end {
+			break
+		}
+		if err := c.examine(ctx, &r); err != nil {
+			return err
+		}
+		if c.after < c.reached {
+			now := time.Now()
+			c.nextRecheck = c.nextRecheck.Add(recheckShare * now.Sub(began))
+			began = now
+		}
+		c.after = r.Pos
+	}
+	c.after = end
+	return nil
+}
+
+// examine adds the unit of a candidate to the drop, or notes that it must wait.
+func (c *chooser) examine(ctx context.Context, r *events.Record) error {
+	at := addressOf(r.Stream)
+	if _, chosen := c.follows[at]; chosen || !rooms.Owns(r.Stream) {
+		return nil
+	}
+	var u *unit
+	var err error
+	v := keep
+	switch {
+	case r.Type == typeSnapshot || r.Type == typeHorizonMoved:
+		return c.truncate(ctx, at, r)
+	case at.Room == actors.PipelineType:
+		if c.pipelines == nil {
+			c.pipelines = map[string]bool{}
+		}
+		c.pipelines[at.ID] = true
+	case at.Room == actors.JobType:
+		u, v, err = c.examineJob(ctx, at.ID)
+	case at.Room == actors.ContentType:
+		u, v, err = c.examineUpload(ctx, at)
+	case at.Room == actors.WorkerType:
+		u, v, err = c.examineVisitor(ctx, at, r)
+	}
+	if err == nil && v == dropNow {
+		c.add(u)
+		c.follows[at] = c.after
+	}
+	if v == dropLater {
+		c.wait(c.after)
+	}
+	return err
+}
+
+// examineJob looks at a deleted job.
+func (c *chooser) examineJob(ctx context.Context, id string) (*unit, verdict, error) {
+	log, survey := c.horizon.log, c.horizon.survey
+	u, state, err := readJob(ctx, log, id)
+	if err != nil || state.Deleted == nil {
+		return nil, keep, err
+	}
+	isReused := slices.ContainsFunc(state.Reuses, func(r *eventv1.VerdictReused) bool { return survey.retains(r.Pipeline) })
+	if !c.isOld(u) || survey.retains(u.pipeline) || isReused {
+		return nil, dropLater, nil
+	}
+	if whole := state.Spec.GetSegment().GetJob(); whole != "" {
+		// A segment follows the job of its chunk, so it need not know why that job stays.
+		stays, err := logread.Optional(log, actors.JobAddress(whole).Stream()).Exists(ctx)
+		if err != nil || stays {
+			return nil, dropLater, err
+		}
+	}
+	return u, dropNow, nil
+}
+
+// examineUpload looks at an upload of which a claim was released.
+func (c *chooser) examineUpload(ctx context.Context, at actors.Address) (*unit, verdict, error) {
+	claims := 0
+	u, err := readWhole(ctx, c.horizon.log, at, func(fact events.Fact) error {
+		if _, released := fact.(*eventv1.ClaimReleased); released {
+			claims--
+		} else {
+			claims++
+		}
+		return nil
+	})
+	if err != nil || claims > 0 || !c.isOld(u) {
+		return nil, keep, err
+	}
+	return u, dropNow, nil
+}
+
+// examineVisitor looks at a worker that has disconnected.
+func (c *chooser) examineVisitor(ctx context.Context, at actors.Address, r *events.Record) (*unit, verdict, error) {
+	// Most disconnections are followed by another connection, which one record shows.
+	last, _, err := logread.Optional(c.horizon.log, r.Stream).Last(ctx)
+	if err != nil || last.Pos > c.horizon.survey.end.pos || last.Rev > r.Rev+worker.SnapshotInterval {
+		return nil, keep, err
+	}
+	state := worker.EntityType.Zero(at.ID)
+	u, err := readWhole(ctx, c.horizon.log, at, func(fact events.Fact) (err error) {
+		state, err = worker.Evolve(state, fact)
+		return err
+	})
+	if err != nil || !c.isOld(u) || !isVisitor(&state) {
+		return nil, keep, err
+	}
+	if truncation := c.truncations[at]; truncation != nil {
+		c.units = slices.DeleteFunc(c.units, func(u *unit) bool { return u == truncation })
+	}
+	return u, dropNow, nil
+}
+
+// isVisitor reports whether a worker has left, and has no standing that a new key would lack.
+func isVisitor(s *worker.State) bool {
+	counted := s.Record.Agreed > 0 || s.Record.Contradicted > 0 || s.Record.Rejected > 0 ||
+		s.Record.RingersPassed > 0 || s.Record.RingersFailed > 0
+	return !s.Connected && !s.Banned && !s.Drained && !s.NameHidden && !counted
+}
+
+// truncate drops the revisions before a record from which its stream can be read.
+func (c *chooser) truncate(ctx context.Context, at actors.Address, r *events.Record) error {
+	if r.Type == typeSnapshot {
+		fact, err := events.Decode(*r)
+		// A snapshot does not say who has banned the worker, or why.
+		if snapshot, _ := fact.(*eventv1.WorkerSnapshotTaken); err != nil || snapshot.Banned {
+			return err
+		}
+	}
+	u := c.truncations[at]
+	if u == nil {
+		u = newTruncation(r.Stream)
+	}
+	before := len(u.positions)
+	if err := u.extendTruncation(ctx, c.horizon.log, r.Rev); err != nil || len(u.positions) == before {
+		return err
+	}
+	if before > 0 {
+		c.records += len(u.positions) - before
+		return nil
+	}
+	c.truncations[at] = u
+	c.add(u)
+	return nil
+}
+
+// addPipelines adds the deleted pipelines whose jobs are all dropped.
+func (c *chooser) addPipelines(ctx context.Context) error {
+	for id := range c.pipelines {
+		p := c.horizon.survey.pipelines[id]
+		if p == nil {
+			delete(c.pipelines, id)
+			continue
+		}
+		if p.jobs > 0 || c.isFull() {
+			continue
+		}
+		u, err := readWhole(ctx, c.horizon.log, actors.PipelineAddress(id), nil)
+		if err != nil {
+			return err
+		}
+		if c.isOld(u) {
+			c.add(u)
+		}
+	}
+	return nil
+}
+
+// addDeletions adds the next deletions in the order of their numbers. Readers find the remaining ones by the number of
+// the last that was dropped. All from the first that must be retried stay.
+func (c *chooser) addDeletions(ctx context.Context) (err error) {
+	var postponed map[string]string
+	if c.policy.Postponed != nil {
+		postponed, err = c.policy.Postponed(ctx)
+	}
+	for number := c.horizon.base.GetDroppedDeletions() + 1; err == nil && !c.isFull(); number++ {
+		at := deletion.Address(number)
+		if _, waits := postponed[at.Stream()]; waits {
+			return nil
+		}
+		last, _, err := logread.Optional(c.horizon.log, at.Stream()).Last(ctx)
+		if err != nil || last.Type != typeDeletionFinished || last.Pos > c.horizon.survey.end.pos {
+			return err
+		}
+		u, err := readWhole(ctx, c.horizon.log, at, nil)
+		if err != nil || !c.isOld(u) {
+			return err
+		}
+		c.add(u)
+	}
+	return err
+}
+
+// removeUnerased takes the units out of the drop whose content is released but not erased.
+func (c *chooser) removeUnerased(ctx context.Context) error {
+	var blobs [][32]byte
+	for _, u := range c.units {
+		blobs = append(blobs, u.blobs...)
+	}
+	if c.policy.AwaitErasure == nil || len(c.units) == 0 {
+		return nil
+	}
+	awaiting, err := c.policy.AwaitErasure(ctx, blobs)
+	if err != nil {
+		return err
+	}
+	c.postpone(func(u *unit) bool {
+		own := awaiting[:len(u.blobs)]
+		awaiting = awaiting[len(u.blobs):]
+		return slices.Contains(own, true)
+	})
+	return nil
+}
+
+// removeUnpaid takes the jobs out of the drop that the settlement needs.
+func (c *chooser) removeUnpaid(ctx context.Context) error {
+	jobs := c.fact().Jobs
+	if c.policy.Unpaid == nil || len(jobs) == 0 {
+		return nil
+	}
+	unpaid, err := c.policy.Unpaid(ctx, jobs)
+	if err != nil {
+		return err
+	}
+	c.postpone(func(u *unit) bool {
+		if u.at.Room != actors.JobType {
+			return false
+		}
+		waits := unpaid[0]
+		unpaid = unpaid[1:]
+		return waits
+	})
+	return nil
+}
+
+// postpone calls waits for each unit in order, and takes those out of the drop for which it returns true.
+func (c *chooser) postpone(waits func(*unit) bool) {
+	var remaining []*unit
+	for _, u := range c.units {
+		if !waits(u) {
+			remaining = append(remaining, u)
+		} else if after, isCandidate := c.follows[u.at]; isCandidate {
+			c.wait(after)
+		}
+	}
+	c.units = remaining
+}
