@@ -20,6 +20,7 @@ import (
 //	positions      log position of the last record of each full level 0 tile; 8 bytes each, big-endian
 //	edge           the tree's size and its partial tiles
 //	checkpoints    the signed checkpoints
+//	sizes          the size of every checkpoint that was published
 //	scope          states that the tree has no foreign leaves
 //	2/             the same files for the successor of a tree that has foreign leaves
 //	restore-<ID>/  the same files for the tree of a restored log
@@ -28,6 +29,7 @@ const (
 	edgeFile        = "edge"
 	positionsFile   = "positions"
 	checkpointsFile = "checkpoints"
+	sizesFile       = "sizes"
 	scopeFile       = "scope"
 )
 

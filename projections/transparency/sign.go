@@ -53,9 +53,8 @@ func (t *Tree) flushAndSign() error {
 	if err := t.writeScope(); err != nil {
 		return err
 	}
-	if t.unpublished != nil {
-		t.publish(t.kept[len(t.kept)-1], t.unpublished)
-		t.unpublished = nil
+	if err := t.publishStored(); err != nil {
+		return err
 	}
 	if err := t.sign(); err != nil {
 		return err
@@ -114,10 +113,26 @@ func (t *Tree) sign() error {
 	t.kept = append(t.kept, k)
 	t.keptBytes += int64(len(entry))
 	t.checked = len(t.kept)
-	t.publish(k, t.live.clone())
+	t.unpublished = t.live.clone()
+	if err := t.publishStored(); err != nil {
+		return err
+	}
 	if err := t.pruneCheckpoints(); err != nil {
 		t.opts.Logger.Warn("cannot prune old checkpoints", "error", err)
 	}
+	return nil
+}
+
+// publishStored publishes the latest stored checkpoint, if that is still to be done.
+func (t *Tree) publishStored() error {
+	if t.unpublished == nil {
+		return nil
+	}
+	if err := t.recordSizes(); err != nil {
+		return err
+	}
+	t.publish(t.kept[len(t.kept)-1], t.unpublished)
+	t.unpublished = nil
 	return nil
 }
 

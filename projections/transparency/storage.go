@@ -3,6 +3,7 @@ package transparency
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,6 +17,8 @@ import (
 type storage interface {
 	// read returns the contents of a file, or fs.ErrNotExist.
 	read(name string) ([]byte, error)
+	// readAt returns exactly n bytes of a file from an offset, and the file's length.
+	readAt(name string, at, n int64) (_ []byte, length int64, _ error)
 	// create writes files that the edge file does not cover yet. It replaces existing files whose
 	// contents differ.
 	create(files []file) error
@@ -70,6 +73,21 @@ func (d *diskStorage) read(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, info.Size())
 	}
 	return os.ReadFile(d.path(name))
+}
+
+func (d *diskStorage) readAt(name string, at, n int64) ([]byte, int64, error) {
+	f, err := os.Open(d.path(name))
+	if err != nil {
+		return nil, 0, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, 0, err
+	}
+	b := make([]byte, n)
+	_, err = f.ReadAt(b, at)
+	return b, info.Size(), err
 }
 
 // syncAllThreshold is the number of files from which one sync of the whole file system is cheaper
@@ -203,6 +221,19 @@ func (m *memoryStorage) read(name string) ([]byte, error) {
 		return nil, fs.ErrNotExist
 	}
 	return append([]byte(nil), data...), nil
+}
+
+func (m *memoryStorage) readAt(name string, at, n int64) ([]byte, int64, error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	data, ok := m.files[name]
+	if !ok {
+		return nil, 0, fs.ErrNotExist
+	}
+	if at+n > int64(len(data)) {
+		return nil, 0, io.EOF
+	}
+	return append([]byte(nil), data[at:at+n]...), int64(len(data)), nil
 }
 
 func (m *memoryStorage) create(files []file) error {

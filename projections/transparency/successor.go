@@ -16,6 +16,10 @@ func (s successor) read(name string) ([]byte, error)       { return s.files().re
 func (s successor) create(files []file) error              { return s.files().create(files) }
 func (s successor) replace(name string, data []byte) error { return s.files().replace(name, data) }
 
+func (s successor) readAt(name string, at, n int64) ([]byte, int64, error) {
+	return s.files().readAt(name, at, n)
+}
+
 func (s successor) extend(name string, at int64, data []byte) error {
 	return s.files().extend(name, at, data)
 }
@@ -29,6 +33,10 @@ type subdirectory struct {
 }
 
 func (s subdirectory) read(name string) ([]byte, error) { return s.storage.read(s.prefix + name) }
+
+func (s subdirectory) readAt(name string, at, n int64) ([]byte, int64, error) {
+	return s.storage.readAt(s.prefix+name, at, n)
+}
 
 func (s subdirectory) create(files []file) error {
 	moved := make([]file, len(files))
@@ -102,7 +110,7 @@ func copyTree(from, to storage, size int64) error {
 		return err
 	}
 	// A crash must not leave a part of one of these, because a successor may start without a copy.
-	for _, name := range []string{positionsFile, edgeFile, checkpointsFile} {
+	for _, name := range []string{positionsFile, edgeFile, checkpointsFile, sizesFile} {
 		data, err := from.read(name)
 		if err == nil {
 			err = to.replace(name, data)

@@ -95,8 +95,9 @@ type Tree struct {
 	writtenAt     events.Position
 	kept          []Kept
 	keptBytes     int64           // length of the valid prefix of the checkpoints file
+	sizes         sizeList        // opened by recordSizes
 	checked       int             // number of stored checkpoints (entries of kept) whose root live has reproduced
-	unpublished   *edge           // after a rebuild, the tree at the latest stored checkpoint; nil once it is published again
+	unpublished   *edge           // the tree at the latest stored checkpoint; nil once that is published
 	ahead         *Checkpoint     // external checkpoint not yet reached; blocks signing
 	held          []Checkpoint    // published checkpoints; see HoldPublished
 	heldUntil     events.Position // the head of the log after they were published
