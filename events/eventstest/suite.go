@@ -55,6 +55,7 @@ var extensionCases = []testCase{
 	{"stages blobs", testStager},
 	{"erases blobs", testEraser},
 	{"tombstones a stream", testTombstoner},
+	{"drops history", testDropper},
 }
 
 // Run runs the conformance suite. Each subtest calls open for an empty log and closes the log

@@ -109,6 +109,9 @@ func (m *maintainer) archiveSegments(ctx context.Context, before time.Time, minE
 	var ends []address
 	last = from.last
 	for n := first; n < m.seq.durableTip().end.segment; n++ {
+		if s.dirOf(n) == "" { // It was retired.
+			continue
+		}
 		to, err := s.tipAfter(n)
 		if err != nil {
 			return 0, err

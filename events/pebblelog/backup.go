@@ -82,7 +82,7 @@ func (m *maintainer) copySegments(to string) error {
 		return nil
 	}
 	var names []string
-	for n := uint32(1); n < end.segment; n++ {
+	for _, n := range s.numbers(end.segment) {
 		if s.dirOf(n) == s.dir {
 			names = append(names, segmentName(n))
 		}

@@ -68,9 +68,9 @@ func (seq *sequencer) unstageAll(ctx context.Context, sums [][32]byte) error {
 	})
 }
 
-// removeLeftovers removes the copies of segments that an interrupted Archive has left behind.
+// removeLeftovers removes the copies of segments that an interrupted Archive or Drop has left behind.
 func (m *maintainer) removeLeftovers() error {
-	return errors.Join(m.removeIncompleteArchives(), m.segments.removeArchived(), m.syncIfPresent(m.archiveDir()))
+	return errors.Join(m.removeIncompleteArchives(), m.segments.removeArchived(), m.removeRetired(), m.syncIfPresent(m.archiveDir()))
 }
 
 // eraseFromSegments performs steps 3 and 4 of Log.EraseStaged. The removal of the blobs from the
@@ -85,7 +85,7 @@ func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]
 		prefixes[le.Uint64(sum[:])] = true
 	}
 	dirs := map[string]bool{m.segments.dir: true}
-	for n := uint32(1); n <= sealed; n++ {
+	for _, n := range m.segments.numbers(sealed + 1) {
 		if err := m.life.stopError(ctx); err != nil {
 			return err
 		}

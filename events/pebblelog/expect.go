@@ -17,6 +17,7 @@ type part struct {
 	events.Batch
 	head     *head // valid only while the sequencer stays locked
 	got      events.Appended
+	ofDrop   bool // whether it is the announcement of the drop that has frozen its stream
 	repeated bool // whether the stream already contains these events
 }
 

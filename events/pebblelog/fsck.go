@@ -60,7 +60,7 @@ func (d *Damage) Unwrap() error { return d.Err }
 // Fsck verifies the whole log in dir, which must not be open, without modifying it. It checks:
 //
 //   - the checksum of every frame and record
-//   - that positions and revisions have no gaps
+//   - that positions and revisions are consecutive, except where history was dropped
 //   - that records and stream index entries correspond one to one
 //   - the digests in envelopes
 //   - that every blob matches its SHA-256
@@ -108,34 +108,54 @@ func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 // A checker runs the passes of Fsck. Its log is read-only and has no other user, so it reads the
 // state of the sequencer and the index without locks.
 type checker struct {
-	log   *Log
-	rep   *Report
-	heads map[string]*head // cached heads of recently checked streams
+	log     *Log
+	rep     *Report
+	heads   map[string]*head // cached heads of recently checked streams
+	dropped uint64           // the number of positions that gaps cover
 }
 
 // events verifies every record and checks that its stream's index refers to it.
-func (c *checker) events() (err error) {
+func (c *checker) events() error {
 	var b block
-	for pos, last := uint64(1), c.log.seq.durable.Load(); pos <= last; pos++ {
-		if !b.has(pos) {
-			if b, err = c.log.records.block(pos, last); err != nil {
-				return c.unreadable("a record is missing, or its block is damaged", pos, err)
+	for pos, last := uint64(1), c.log.seq.durable.Load(); pos <= last; {
+		page, limit, err := c.log.records.keptPage(pos, last)
+		for _, e := range page {
+			if e.record == nil {
+				c.dropped += e.last - e.first + 1
+			} else if err := c.checkRecord(e.last, e.record); err != nil {
+				return err
+			}
+			pos = e.last + 1
+		}
+		if len(page) == 0 && err == nil && !b.has(pos) {
+			b, err = c.log.records.block(pos, limit)
+		}
+		if err != nil {
+			return c.unreadable("a record is missing, or its block is damaged", pos, err)
+		}
+		for ; len(page) == 0 && pos <= limit && b.has(pos); pos++ {
+			if err := c.checkRecord(pos, b.at(pos)); err != nil {
+				return err
 			}
 		}
-		r, err := parseRecord(pos, b.at(pos))
-		if err != nil {
-			return c.unreadable("a record is damaged", pos, err)
-		}
-		at := Damage{Stream: string(r.stream), Rev: r.rev, Pos: events.Position(pos)}
-		if err := c.checkStreamEntry(&at); err != nil {
-			return err
-		}
-		if err := c.checkDigest(&r, &at); err != nil {
-			return err
-		}
-		c.rep.Events++
-		c.rep.Head = events.Position(pos)
 	}
+	return nil
+}
+
+func (c *checker) checkRecord(pos uint64, encoded []byte) error {
+	r, err := parseRecord(pos, encoded)
+	if err != nil {
+		return c.unreadable("a record is damaged", pos, err)
+	}
+	at := Damage{Stream: string(r.stream), Rev: r.rev, Pos: events.Position(pos)}
+	if err := c.checkStreamEntry(&at); err != nil {
+		return err
+	}
+	if err := c.checkDigest(&r, &at); err != nil {
+		return err
+	}
+	c.rep.Events++
+	c.rep.Head = events.Position(pos)
 	return nil
 }
 
@@ -224,6 +244,9 @@ func (c *checker) streams() error {
 			}
 			name = string(e.stream)
 			next = 0
+			if c.log.index.drops > 0 && e.hidden >= e.rev { // A drop has cut the earlier revisions.
+				next = e.rev
+			}
 			last = 0
 			hidden = 0
 			c.rep.Streams++
@@ -251,8 +274,8 @@ func (c *checker) streams() error {
 	if err := cmp.Or(err, end()); err != nil {
 		return err
 	}
-	if entries != indexed {
-		return &Damage{What: fmt.Sprintf("streams refer to %d records, but the log has %d", entries, indexed)}
+	if entries != indexed-c.dropped {
+		return &Damage{What: fmt.Sprintf("streams refer to %d records, but the log has %d", entries, indexed-c.dropped)}
 	}
 	for _, h := range c.log.seq.active.heads.byKey {
 		if h.base() == 0 {
@@ -277,14 +300,20 @@ func (c *checker) blobs() error {
 // rebuild the index.
 func (c *checker) frames() (err error) {
 	s := c.log.segments
-	// The end of a segment is recorded in the header of the next one, so the segments are visited
-	// from the last to the first.
-	for to := c.log.seq.durableTip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
-		if err := s.scan(firstGroup(to.end.segment), to.end, frame.checkIntact); err != nil {
+	end := c.log.seq.durableTip()
+	for _, n := range slices.Backward(s.numbers(end.end.segment + 1)) {
+		to := end
+		if n < end.end.segment {
+			to, err = s.tipAfter(n)
+		}
+		if err == nil {
+			err = s.scan(firstGroup(n), to.end, frame.checkIntact)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // unknownKeys checks that the index has no keys outside the documented format.
@@ -292,12 +321,15 @@ func (c *checker) unknownKeys() error {
 	for _, gap := range [][2]string{
 		{"", blobPrefix},
 		{blobsEnd, eventPrefix},
-		{eventsEnd, blockPrefix},
-		{blocksEnd, streamPrefix},
+		{eventsEnd, basePrefix},
+		{baseEnd, keptPrefix},
+		{keptEnd, blockPrefix},
+		{blocksEnd, retiredPrefix},
+		{retiredEnd, streamPrefix},
 		{streamsEnd, keysEnd},
 	} {
 		err := eachKey(c.log.index.db, gap[0], gap[1], func(k, _ []byte) error {
-			if bytes.Equal(k, keyFormat) || bytes.Equal(k, keyIndexed) || bytes.Equal(k, keyArchived) {
+			if slices.ContainsFunc([][]byte{keyFormat, keyIndexed, keyArchived, keyPending}, func(known []byte) bool { return bytes.Equal(k, known) }) {
 				return nil
 			}
 			return &Damage{What: fmt.Sprintf("the index has the unknown key %q", k)}

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -31,6 +32,14 @@ type diskIndex struct {
 	state indexState
 	// upgraded is true if the format key names the current format. After Open, the committer owns it.
 	upgraded bool
+
+	drops uint64 // the number of the latest drop; guarded by maintainer.mu
+	// droppedStreams counts the streams that were dropped since the last write, which subtracts them from the state.
+	droppedStreams atomic.Uint64
+	// reach is at least the last position that a kept entry covers. It is 0 if there is none.
+	reach atomic.Uint64
+	// version changes after records have moved or were dropped. A read that has failed across a change is repeated.
+	version atomic.Uint64
 }
 
 // loadState reads how much of the log Pebble covers. If no generation was ever flushed, it covers
@@ -45,14 +54,14 @@ func (x *diskIndex) loadState(legacyLast uint64) error {
 		return err
 	}
 	x.blocks.indexedUpTo = x.state.last
-	return nil
+	return x.loadDrops()
 }
 
 // checkFormat returns ErrFormat unless the database has a known format. If the database is empty
 // and writable, it writes the format key.
 func (x *diskIndex) checkFormat(readOnly bool) error {
 	v, err := get(x.db, keyFormat)
-	x.upgraded = string(v) == format
+	x.upgraded = string(v) == format || string(v) == formatWithGaps
 	switch {
 	case err != nil:
 		return err
@@ -76,12 +85,20 @@ func (x *diskIndex) upgrade() error {
 		return nil
 	}
 	x.upgraded = true
-	if err := x.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
+	if err := x.db.Set(keyFormat, x.format(), pebble.Sync); err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
 	// guardedFS hides write errors from Pebble, so the success of Set does not show that the key is
 	// stored.
 	return x.life.disk.Cause()
+}
+
+// format returns the value that the format key must have before anything is written.
+func (x *diskIndex) format() []byte {
+	if v, err := get(x.db, keyFormat); err == nil && string(v) == formatWithGaps {
+		return v
+	}
+	return []byte(format)
 }
 
 // flushGeneration writes a generation's index changes to Pebble. The argument to is the end of the
@@ -121,7 +138,7 @@ func (x *diskIndex) write(g *generation, to tip) (err error) {
 		set(blockKey(key, b.last), appendExtent(value, b.extent))
 	}
 	runtime.Gosched()
-	state := indexState{tip: to, streams: x.state.streams}
+	state := indexState{tip: to, streams: x.state.streams - min(x.state.streams, x.droppedStreams.Swap(0))}
 	for _, h := range g.heads.sorted(func(a, b *head) int { return strings.Compare(a.stream, b.stream) }) {
 		rev := h.base()
 		if rev == 0 && len(h.recent) > 0 {

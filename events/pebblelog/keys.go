@@ -17,6 +17,13 @@ import (
 //	                            tombstoned), and the delta-encoded positions from this revision on
 //	b/<sha256>                  0x01, time of staging in microseconds, extent of the blob
 //
+// Format 5 adds these keys. Unlike those above, they cannot be derived from the segments:
+//
+//	h/<revision>                number of the latest drop, data of a record of the base
+//	k/<position>                a gap that ends with this position, or the record of a retired segment (kept.go)
+//	r/<segment>                 a run of retired segments that begins with this one, in 4 bytes (retired.go)
+//	m/pending                   a drop that is being made (drop.go)
+//
 // Entries written by formats 1 and 2 are never converted. The integers in their values are 8 bytes,
 // big endian, so these values start with 0x00:
 //
@@ -27,15 +34,21 @@ import (
 //
 // Stream names contain no control characters, so 0x00 terminates them unambiguously.
 const (
-	eventPrefix  = "e/"
-	eventsEnd    = "e0"
-	streamPrefix = "s/"
-	streamsEnd   = "s0"
-	blobPrefix   = "b/"
-	blobsEnd     = "b0"
-	blockPrefix  = "p/"
-	blocksEnd    = "p0"
-	keysEnd      = "\xff\xff"
+	eventPrefix   = "e/"
+	eventsEnd     = "e0"
+	streamPrefix  = "s/"
+	streamsEnd    = "s0"
+	blobPrefix    = "b/"
+	blobsEnd      = "b0"
+	blockPrefix   = "p/"
+	blocksEnd     = "p0"
+	basePrefix    = "h/"
+	baseEnd       = "h0"
+	keptPrefix    = "k/"
+	keptEnd       = "k0"
+	retiredPrefix = "r/"
+	retiredEnd    = "r0"
+	keysEnd       = "\xff\xff"
 )
 
 // tombstoned is the number of hidden revisions that marks a permanently deleted stream.
@@ -45,12 +58,16 @@ const tombstoned = math.MaxUint64
 // rules and facts of a log.
 const format = "shardy event log 4"
 
+// A log gets format 5 with its first drop.
+const formatWithGaps = "shardy event log 5"
+
 var (
 	olderFormats = []string{"shardy event log 1", "shardy event log 2", "shardy event log 3"}
 
 	keyFormat   = []byte("m/format")
 	keyIndexed  = []byte("m/indexed")
 	keyArchived = []byte("m/archived")
+	keyPending  = []byte("m/pending")
 )
 
 const (
@@ -101,7 +118,7 @@ func parseExtent(v []byte) (extent, error) {
 // therefore overlaps few older tables and is rarely rewritten.
 func keyRangeEnd(key []byte) []byte {
 	for _, end := range []string{
-		blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job.",
+		blobsEnd, eventsEnd, baseEnd, keptEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job.",
 	} {
 		if string(key) < end {
 			return []byte(end)

@@ -215,7 +215,7 @@ func (m *maintainer) archiveLegacyRecords(ctx context.Context, before time.Time,
 	b := m.index.db.NewBatch()
 	defer b.Close()
 	err = errors.Join(
-		b.Set(keyFormat, []byte(format), nil), b.Set(keyArchived, binary.BigEndian.AppendUint64(nil, last), nil),
+		b.Set(keyFormat, m.index.format(), nil), b.Set(keyArchived, binary.BigEndian.AppendUint64(nil, last), nil),
 		b.DeleteRange(eventKey(nil, 0), eventKey(nil, last+1), nil),
 	)
 	if err == nil {

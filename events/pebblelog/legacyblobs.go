@@ -33,7 +33,7 @@ func (m *maintainer) purgeLegacyBlobs(ctx context.Context) error {
 	ctx, cancel := m.life.disk.untilFailure(ctx)
 	defer cancel()
 	// Releases that store content in Pebble refuse the current format.
-	if err := m.index.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
+	if err := m.index.db.Set(keyFormat, m.index.format(), pebble.Sync); err != nil {
 		return err
 	}
 	err := eachKey(m.index.db, blobPrefix, blobsEnd, func(k, v []byte) error {

@@ -1,9 +1,9 @@
 // Package pebblelog implements a durable event log on the local disk, for use by a single process.
-// Every acknowledged append is synced to disk. Positions have no gaps, and all readers and tails
+// Every acknowledged append is synced to disk. Positions are consecutive, and all readers and tails
 // see events in position order.
 //
 // Events and small ("staged") blobs are written once, to append-only segment files. Pebble, an
-// embedded key-value store, holds only the index, which can be rebuilt from the segments.
+// embedded key-value store, holds the index, which can be rebuilt from the segments until history is dropped.
 //
 // # Write path
 //
@@ -28,8 +28,14 @@
 //	<dir>/archive/<first>-<last>/  archives of old events, named by position (archive.go)
 //	<dir>/summaries/               a cache of the blobs in each segment, for erasure (summary.go)
 //
-// Events are never removed, but old segments can be moved into archives. Formats 1 and 2 stored
-// records in Pebble itself, and those records are still read from there (legacy.go).
+// Old segments can be moved into archives. Formats 1 and 2 stored records in Pebble itself, and those
+// records are still read from there (legacy.go).
+//
+// # Drops
+//
+// Only Drop removes events (drop.go). It writes gaps to Pebble, which hide the records that they cover (kept.go). A
+// segment of which little is left is then retired: Pebble takes its remaining records, and the file is removed
+// (retire.go). From the first drop on, Pebble therefore holds more than an index, and cannot be rebuilt.
 //
 // # Locks
 //
@@ -37,8 +43,8 @@
 //     it, and readers take it briefly to copy a stream's head. It is never held during a write to
 //     disk. Stream heads are read from Pebble without it; only the check for a repeated append,
 //     Unstage and moveToSegment read the disk while holding it.
-//   - maintainer.mu is held exclusively by Archive, Reclaim and EraseStaged, which move or replace
-//     files, and is shared by Backup. It is acquired before sequencer.mu.
+//   - maintainer.mu is held exclusively by Archive, Reclaim, EraseStaged and Drop, which move or
+//     replace files, and is shared by Backup. It is acquired before sequencer.mu.
 //   - lifecycle.mu only orders Close against the start of other calls.
 //   - The caches of blocks, iterators and open segments each have their own mutex, which may be
 //     acquired while sequencer.mu is held.
@@ -84,8 +90,8 @@ var (
 const closeTimeout = 3 * time.Second
 
 // Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
-// [events.Stager], [events.Eraser], [events.Ahead], [events.Tombstoner] and [events.Backward]. It is
-// safe for concurrent use.
+// [events.Stager], [events.Eraser], [events.Ahead], [events.Tombstoner], [events.Backward] and
+// [events.Dropper]. It is safe for concurrent use.
 type Log struct {
 	dir  string
 	opts Options
@@ -115,6 +121,7 @@ var (
 
 	_ events.Tombstoner = (*Log)(nil)
 	_ events.Backward   = (*Log)(nil)
+	_ events.Dropper    = (*Log)(nil)
 )
 
 // Head returns the position of the last durable event.

@@ -6,11 +6,12 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // A maintainer moves, copies and replaces the log's files while appends and reads continue. It
-// implements archiving (archive.go), backups (backup.go), and the removal of blobs from the files
-// (sweep.go, erase.go, legacyblobs.go).
+// implements archiving (archive.go), backups (backup.go), drops (drop.go, retire.go), and the removal
+// of blobs from the files (sweep.go, erase.go, legacyblobs.go).
 //
 // It never modifies a segment in place, because readers and backups may share the file, and it
 // never moves or replaces the last segment, which the committer writes. To change that one, it
@@ -36,6 +37,12 @@ type maintainer struct {
 	// holder may wait for a commit, so it must be acquired before the sequencer's lock.
 	mu        sync.RWMutex
 	summaries summaryCache // guarded by mu
+
+	// These fields belong to retire.go, and are guarded by mu.
+	uses             map[uint32]*segmentUse // by the number of a complete segment
+	lastDrop         time.Time
+	uncompactedCuts  uint64
+	freeSpaceFailure string // the last error that was logged
 }
 
 func (m *maintainer) archiveDir() string { return filepath.Join(m.dir, archiveDir) }

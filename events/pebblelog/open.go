@@ -36,8 +36,9 @@ func Open(dir string, opts Options) (*Log, error) {
 		done:   make(chan struct{}),
 	}
 	l.seq.filter.startCountingMisses(l.index.state.streams, opts.missesBeforeBloom)
-	l.life.calls.Add(1)
+	l.life.calls.Add(2)
 	go l.index.compactLoop()
+	go l.files.retireLoop()
 	go l.committer.run()
 	go l.committer.failPendingCallbacks()
 	if opts.ArchiveAfter > 0 {
@@ -76,13 +77,19 @@ func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := index.loadState(l.legacy.last); err != nil {
+	if err := errors.Join(index.loadState(l.legacy.last), l.segments.loadRetired(index)); err != nil {
 		return nil, err
 	}
 	l.records = &recordReader{life: life, index: index, legacy: l.legacy, segments: l.segments}
 	l.seq = newSequencer(opts, life, index, l.records)
 	if err := l.recover(readOnly); err != nil {
 		return nil, err
+	}
+	// A reader of an interrupted drop sees the log as it was before, followed by the announcement.
+	if !readOnly {
+		if err := l.finishPendingDrop(); err != nil {
+			return nil, err
+		}
 	}
 	l.files = l.newMaintainer()
 	return l, nil
@@ -99,6 +106,7 @@ func (l *Log) newMaintainer() *maintainer {
 		segments:  l.segments,
 		records:   l.records,
 		seq:       l.seq,
+		uses:      map[uint32]*segmentUse{},
 		inherited: l.seq.tip.end.segment,
 		summaries: summaryCache{
 			dir:      filepath.Join(l.dir, summaryDir),

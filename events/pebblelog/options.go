@@ -28,6 +28,7 @@ type Options struct {
 
 	fs               vfs.FS        // file system; tests inject faults here
 	archiveEvery     time.Duration // interval between checks for old events
+	retireDelay      time.Duration // see the constant of that name
 	archiveMinEvents uint64        // minimum number of events in an automatic archive
 
 	// When a group has groupEvents events or groupBytes bytes, further writes wait for the next one.
@@ -65,6 +66,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.segmentBytes, 64<<20)
 	setDefault(&o.groupEvents, maxGroupEvents)
 	setDefault(&o.groupBytes, maxGroupBytes)
+	setDefault(&o.retireDelay, retireDelay)
 	setDefault(&o.archiveEvery, time.Hour)
 	setDefault(&o.archiveMinEvents, 20_000_000)
 	if o.Logger == nil {

@@ -37,25 +37,51 @@ func readSeq[T any](ctx context.Context, l *Log, read func(emit func(T) error) e
 }
 
 // Read yields a stream's events, except those hidden by Delete. It yields ErrNotFound if the stream
-// has no visible events and ErrDeleted if it is tombstoned.
+// has no visible events and ErrDeleted if it is tombstoned. If a drop removes the next event during the
+// iteration, it yields ErrDropped.
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) error {
-		h, err := l.seq.durableHead(stream)
-		// The head may show a deletion that is not yet durable. A crash would undo it, so the
-		// reader waits for the sync. A failed log never syncs again, and must stay readable.
-		if err == nil && h.hiddenChanged && !l.life.disk.HasFailed() {
-			err = l.Synced(ctx)
+		emitted := false
+		noteAndEmit := func(r events.Record) error {
+			emitted = true
+			return emit(r)
 		}
-		switch {
-		case err != nil:
-			return err
-		case h.hidden == tombstoned:
-			return events.ErrDeleted
-		case !h.exists():
-			return events.ErrNotFound
+		for {
+			version := l.index.version.Load()
+			err := l.readStream(ctx, stream, span, noteAndEmit)
+			if !errors.Is(err, events.ErrCorrupt) || l.index.version.Load() == version {
+				return err
+			}
+			if emitted {
+				return events.ErrDropped
+			}
 		}
-		return l.records.readSpan(&h, span, emit)
 	})
+}
+
+// readStream is one attempt of Read. It fails with ErrCorrupt if a drop cuts the stream meanwhile.
+func (l *Log) readStream(ctx context.Context, stream string, span events.Span, emit func(events.Record) error) error {
+	if err := l.seq.awaitStream(ctx, stream); err != nil {
+		return err
+	}
+	if stream == events.BaseStream {
+		return l.index.readBase(span, emit)
+	}
+	h, err := l.seq.durableHead(stream)
+	// The head may show a deletion that is not yet durable. A crash would undo it, so the
+	// reader waits for the sync. A failed log never syncs again, and must stay readable.
+	if err == nil && h.hiddenChanged && !l.life.disk.HasFailed() {
+		err = l.Synced(ctx)
+	}
+	switch {
+	case err != nil:
+		return err
+	case h.hidden == tombstoned:
+		return events.ErrDeleted
+	case !h.exists():
+		return events.ErrNotFound
+	}
+	return l.records.readSpan(&h, span, emit)
 }
 
 // ReadAll yields the events after the given position that are durable when the iteration starts. It
@@ -63,7 +89,7 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at, end := uint64(after), l.seq.durable.Load(); at < end && err == nil; {
-			at, err = l.records.readBlock(ctx, at+1, end, &f, emit)
+			at, err = l.records.readForward(ctx, at+1, end, &f, emit)
 		}
 		return err
 	})
@@ -76,7 +102,7 @@ func (l *Log) ReadAllBack(
 ) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at := min(uint64(before), l.seq.durable.Load()+1); at > 1 && err == nil; {
-			at, err = l.records.readBlock(ctx, at-1, 1, &f, emit)
+			at, err = l.records.readBackward(ctx, at-1, &f, emit)
 		}
 		return err
 	})

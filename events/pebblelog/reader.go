@@ -42,12 +42,26 @@ func (rr *recordReader) recordAt(pos uint64) (rawRecord, error) {
 	if b := rr.index.blocks.record(pos); b != nil {
 		return parseRecord(pos, b)
 	}
+	if rr.segments.isRetired(pos) {
+		return rr.keptRecordAt(pos)
+	}
 	b, err := rr.block(pos, pos)
+	if err != nil && rr.segments.isRetired(pos) { // That has happened during the read.
+		return rr.keptRecordAt(pos)
+	}
 	if err != nil {
 		return rawRecord{}, err
 	}
 	rr.index.blocks.cache(b)
 	return parseRecord(pos, b.at(pos))
+}
+
+func (rr *recordReader) keptRecordAt(pos uint64) (rawRecord, error) {
+	b, err := rr.index.keptRecord(pos)
+	if err != nil {
+		return rawRecord{}, err
+	}
+	return parseRecord(pos, b)
 }
 
 // streamRecord reads the record at pos and checks that it has the stream and revision that the
@@ -101,16 +115,12 @@ func (rr *recordReader) readSpan(h *head, span events.Span, emit func(events.Rec
 	return nil
 }
 
-// readBlock reads the records from position pos through position to, in either direction, but stops
-// at the edge of the block that holds pos. It emits the records that match f and returns the last
+// emitBlock goes through the records from position pos through position to, in either direction, but
+// stops at the edge of the block, which holds pos. It emits the records that match f and returns the last
 // position that it examined.
-func (rr *recordReader) readBlock(
-	ctx context.Context, pos, to uint64, f *events.Filter, emit func(events.Record) error,
+func (rr *recordReader) emitBlock(
+	ctx context.Context, b block, pos, to uint64, f *events.Filter, emit func(events.Record) error,
 ) (uint64, error) {
-	b, err := rr.block(pos, to)
-	if err != nil {
-		return 0, err
-	}
 	to = min(max(to, b.first), b.last())
 	stream := ""
 	for {

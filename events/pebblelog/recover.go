@@ -67,13 +67,18 @@ func (l *Log) recover(readOnly bool) error {
 	return nil
 }
 
-// lastSegment returns the number of the last segment, or an error if any segment is missing.
+// lastSegment returns the number of the last segment, or an error if one is missing that was not retired.
 //
 // It runs before the log is shared, so it takes no locks.
 func (l *Log) lastSegment() (uint32, error) {
 	numbers := slices.Sorted(maps.Keys(l.segments.dirs))
-	for i, n := range numbers {
-		if n == uint32(i+1) {
+	var last uint32
+	for _, n := range numbers {
+		if run, retired := l.segments.retiredRunOf(last + 1); retired {
+			last = run.last
+		}
+		if n == last+1 {
+			last = n
 			continue
 		}
 		gap, err := l.segments.tipAfter(n - 1)
@@ -81,12 +86,12 @@ func (l *Log) lastSegment() (uint32, error) {
 			return 0, err
 		}
 		return 0, fmt.Errorf("%w: segments %d to %d, with events up to position %d, are neither in %s nor in %s",
-			ErrArchive, i+1, n-1, gap.last, filepath.Join(l.dir, archiveDir), l.segments.dir)
+			ErrArchive, last+1, n-1, gap.last, filepath.Join(l.dir, archiveDir), l.segments.dir)
 	}
-	if end := l.seq.tip.end; int(end.segment) > len(numbers) {
+	if end := l.seq.tip.end; end.segment > last {
 		return 0, fmt.Errorf("%w: segment %s is missing in %s", events.ErrCorrupt, segmentName(end.segment), l.segments.dir)
 	}
-	return uint32(len(numbers)), nil
+	return last, nil
 }
 
 // lastCompleteGroupEnd returns the end of the last complete group in the last segment, scanning

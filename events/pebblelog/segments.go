@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -31,8 +32,9 @@ func segmentName(n uint32) string { return fmt.Sprintf("%010d%s", n, segmentSuff
 // every frame that is not erased keeps its address, so the index never has to be updated.
 type segments struct {
 	fs      vfs.FS
-	dir     string    // directory of the segments that are not archived
-	buffers sync.Pool // read buffers of type *[]byte
+	dir     string                       // directory of the segments that are not archived
+	buffers sync.Pool                    // read buffers of type *[]byte
+	retired atomic.Pointer[[]retiredRun] // in order; replaced, never modified
 
 	mu   sync.Mutex        // guards the fields below
 	dirs map[uint32]string // directory of each segment, by number
@@ -53,6 +55,7 @@ type segment struct {
 // archive, the archived copy is used.
 func findSegments(disk vfs.FS, dir string, archives []archive) (*segments, error) {
 	s := &segments{fs: disk, dir: filepath.Join(dir, segmentDir), dirs: map[uint32]string{}, open: map[uint32]*segment{}}
+	s.retired.Store(new([]retiredRun))
 	s.buffers.New = func() any { return new([]byte) }
 	dirs := []string{s.dir}
 	for _, a := range archives {
@@ -254,8 +257,11 @@ func (s *segments) scan(from, end address, each func(frame) error) error {
 func firstGroup(segment uint32) address { return address{segment: segment, offset: beginSize} }
 
 // tipAfter returns the end of the log as it was when segment n was complete. It reads this from the
-// header of segment n+1, so n must not be the last segment.
+// header of segment n+1, so n must not be the last segment. At most one of the two may be retired.
 func (s *segments) tipAfter(n uint32) (tip, error) {
+	if run, retired := s.retiredRunOf(n + 1); retired && run.first == n+1 {
+		return run.before, nil
+	}
 	seg, err := s.acquire(n + 1)
 	if err != nil {
 		return tip{}, err

@@ -33,7 +33,10 @@ type sequencer struct {
 	// A blob location that was read without the lock is valid only while blobEpoch is unchanged.
 	blobEpoch uint64
 	filter    streamFilter
-	tip       tip // end of the durable log
+	// frozen has the streams that a drop is cutting, or is nil. thawed is closed when that drop ends.
+	frozen map[string]bool
+	thawed chan struct{}
+	tip    tip // end of the durable log
 	// last is the last position that was assigned. The positions in (tip.last, last] belong to
 	// inFlight and open, or to groups that failed.
 	last     uint64

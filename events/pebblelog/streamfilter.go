@@ -5,6 +5,8 @@ import (
 	"hash/maphash"
 	"slices"
 	"sync/atomic"
+
+	"github.com/shardy-network/orchestrator/events"
 )
 
 // A streamFilter recognises most new streams as new without reading Pebble. This matters because
@@ -19,7 +21,7 @@ import (
 type streamFilter struct {
 	gaps       [8]gap // known empty key ranges; cleared when a generation is dropped from memory
 	nextGap    int    // index of the gap to replace next
-	drops      uint64 // number of generations dropped so far
+	drops      uint64 // number of generations dropped and of calls of Log.Drop so far
 	streams    uint64 // estimated number of streams
 	missBudget uint64 // misses left until the Bloom filters are built; 0 if they are built or disabled
 	baseBudget uint64 // missBudget of an empty log
@@ -90,6 +92,30 @@ func (s *streamFilter) generationDropped(g *generation) {
 	}
 }
 
+// streamsChanged updates the filter after a drop has written to Pebble. A cut may have created its stream.
+func (s *streamFilter) streamsChanged(cuts []events.Cut) {
+	for _, c := range cuts {
+		if c.Whole {
+			s.streams -= min(s.streams, 1)
+		} else {
+			s.add(c.Stream)
+		}
+	}
+	clear(s.gaps[:])
+	s.drops++
+}
+
+// discardBloomFilters lets the Bloom filters be built again, without the streams that were dropped. It does nothing
+// during a scan. The sequencer must not be locked.
+func (seq *sequencer) discardBloomFilters() {
+	seq.mu.Lock()
+	defer seq.mu.Unlock()
+	if s := &seq.filter; s.indexed.Swap(nil) != nil {
+		s.recent = nil
+		s.missBudget = s.maxMissBudget()
+	}
+}
+
 // installLookup adds a looked-up stream to the active generation, unless another call has already
 // done so. The sequencer must be locked, and no generation may have been dropped since the lookup
 // began.
@@ -124,7 +150,13 @@ func (seq *sequencer) lockWithHeads(ctx context.Context, parts []part) error {
 		if err := seq.lockForWrite(ctx); err != nil {
 			return err
 		}
-		// If a generation was dropped during the lookups, they may be stale and are repeated.
+		if seq.frozen != nil && slices.ContainsFunc(parts, func(p part) bool { return seq.frozen[p.Stream] && !p.ofDrop }) {
+			if err := seq.awaitThaw(ctx); err != nil {
+				return err
+			}
+			continue
+		}
+		// If a generation was dropped or a stream was cut during the lookups, they may be stale and are repeated.
 		if drops == seq.filter.drops {
 			for _, f := range found {
 				seq.installLookup(f)
@@ -191,8 +223,8 @@ func (seq *sequencer) scanIndexedStreams(streams uint64) {
 	// triple the filter's size.
 	indexed.grow(int(min(streams+streams/16, maxBloomMembers)))
 	err := eachKey(seq.index.db, streamPrefix, streamsEnd, func(k, _ []byte) error {
-		stream, rev, err := parseStreamKey(k)
-		if err == nil && rev == 0 {
+		stream, _, err := parseStreamKey(k)
+		if err == nil {
 			indexed.add(maphash.Bytes(seq.filter.seed, stream))
 		}
 		if seq.life.isClosed() {

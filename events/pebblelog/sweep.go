@@ -53,7 +53,7 @@ func (m *maintainer) reclaimAll(ctx context.Context) error {
 	if err := m.seq.rollSegment(ctx); err != nil {
 		return err
 	}
-	for n, last := uint32(1), m.seq.durableTip().end.segment; n < last; n++ {
+	for _, n := range m.segments.numbers(m.seq.durableTip().end.segment) {
 		if m.segments.dirOf(n) != m.segments.dir {
 			continue
 		}

@@ -37,7 +37,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 		for err == nil {
 			switch end := l.seq.durable.Load(); {
 			case at < end && at-reported < progressEvery:
-				at, err = l.records.readBlock(ctx, at+1, end, &f, record)
+				at, err = l.records.readForward(ctx, at+1, end, &f, record)
 			case reported != at || !live:
 				reported, live = at, live || at >= end
 				err = emit(events.Tick{Pos: events.Position(at), Live: live})
