@@ -61,6 +61,7 @@ type serveFlags struct {
 	mesh                            meshFlags
 	cluster                         clusterFlags
 	backup                          backupFlags
+	history                         historyFlags
 	logFormat, logLevel             string
 	configFile                      string
 	printConfig                     bool
@@ -150,6 +151,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	f.mesh.register(flags)
 	f.cluster.register(flags)
 	f.backup.register(flags)
+	f.history.register(flags)
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flags.StringVar(&f.configFile, configFlag, "",
@@ -163,7 +165,7 @@ func groupServeFlags(cmd *cobra.Command) {
 	cmdline.GroupFlags(cmd, cmdline.CommonGroup, "data-dir", "listen", "policy", "tokens", "domain", "tls-cert", "tls-key",
 		configFlag, printFlag)
 	cmdline.GroupFlags(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
-		"backup-every", "backup-passphrase-file")
+		"backup-every", "backup-passphrase-file", "keep-history", "discard-history")
 	cmdline.GroupFlags(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror",
 		"acme-directory", "http-listen", "https-listen")
 	cmdline.GroupFlags(cmd, "Public page", "public", "operator-name", "operator-description", "operator-site",
@@ -270,6 +272,10 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		return cfg, err
 	}
 	cfg.Cluster, err = f.cluster.config()
+	if err != nil {
+		return cfg, err
+	}
+	cfg.History, err = f.history.config()
 	if err != nil {
 		return cfg, err
 	}

@@ -14,6 +14,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
+// Rules is the version of the rules that every member of a cluster must know before anything is dropped.
+const Rules = 8
+
 // Log is an event log from which history can be dropped.
 type Log interface {
 	events.Log

@@ -101,6 +101,8 @@ type Config struct {
 	Cluster *ClusterConfig
 	// Backup makes the process write backups. It requires a DataDir.
 	Backup BackupConfig
+	// History makes the process drop old events.
+	History HistoryConfig
 	// Traces configures trace export, which is enabled if an endpoint is set. The orchestrator sets
 	// its Node, Version and Logger fields.
 	Traces traces.Config
@@ -182,6 +184,9 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: --operator-site %w", ErrConfig, err)
 	}
 	if err := c.Backup.validate(c.DataDir); err != nil {
+		return err
+	}
+	if err := c.History.validate(&c); err != nil {
 		return err
 	}
 	if c.LogListen != "" {

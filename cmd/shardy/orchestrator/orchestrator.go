@@ -46,6 +46,7 @@ type Orchestrator struct {
 	ledger   sharedLedger
 	reloader reloader
 	backups  backups
+	history  history
 	cluster  *clusterNode // nil outside a cluster
 
 	member     *membership.Membership // nil unless the log is remote
@@ -91,7 +92,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 		}
 	}()
 	steps := []func(context.Context) error{
-		o.openStores, o.openGate, o.storage.readRestore, o.openBackups, o.ledger.open, o.buildProjections, o.buildHost,
+		o.openStores, o.openGate, o.storage.readRestore, o.openBackups, o.openHorizon, o.ledger.open, o.buildProjections, o.buildHost,
 		o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listenOnDomain, o.listen,
 	}
 	for _, build := range steps {
@@ -485,6 +486,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	working.Go(func() { o.reloader.watcher.Run(work, o.cfg.Reload) })
 	working.Go(func() { o.reloader.record(work, o.host) })
 	stopDeleting := o.startDeleter(work, &working)
+	o.startHorizon(work, &working)
 	if s := o.backups.schedule; s != nil {
 		working.Go(func() { s.Run(work) })
 	}

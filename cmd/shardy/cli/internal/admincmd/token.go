@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/gateway/written"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -92,13 +92,7 @@ func parseExpiry(text string, now time.Time) (int64, error) {
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
 		var lifetime time.Duration
-		if days, ok := strings.CutSuffix(text, "d"); ok {
-			var n uint64
-			n, err = strconv.ParseUint(days, 10, 15)
-			lifetime = time.Duration(n) * 24 * time.Hour
-		} else {
-			lifetime, err = time.ParseDuration(text)
-		}
+		lifetime, err = written.Period(text)
 		at = now.Add(lifetime)
 	}
 	if err != nil || !at.After(now) {

@@ -3,7 +3,6 @@ package core
 import (
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,12 +20,7 @@ func ParseTime(flag, text string, now time.Time) (int64, error) {
 	if at, err := time.Parse(time.RFC3339, text); err == nil && at.UnixMicro() > 0 {
 		return at.UnixMicro(), nil
 	}
-	ago, err := time.ParseDuration(text)
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		var n uint64
-		n, err = strconv.ParseUint(days, 10, 15)
-		ago = time.Duration(n) * 24 * time.Hour
-	}
+	ago, err := written.Period(text)
 	if err != nil || ago < 0 || now.Add(-ago).UnixMicro() <= 0 {
 		return 0, Usagef("--%s %q: want a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z", flag, text)
 	}

@@ -1,0 +1,107 @@
+package orchestrator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/host/horizon"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
+	"github.com/shardy-network/orchestrator/events/safetext"
+)
+
+// HistoryConfig makes an orchestrator drop the events of old work that is no longer retained.
+type HistoryConfig struct {
+	// Keep is the age below which no event is dropped. If it is 0, nothing is dropped.
+	Keep time.Duration
+	// Discard allows dropping events that no backup has. Without it, Keep requires BackupConfig.To.
+	Discard bool
+}
+
+func (c HistoryConfig) validate(cfg *Config) error {
+	switch {
+	case c.Keep < 0 || c.Keep > 0 && c.Keep < time.Second:
+		return fmt.Errorf("%w: --keep-history %s: want at least 1s", ErrConfig, c.Keep)
+	case c.Keep == 0 && c.Discard:
+		return fmt.Errorf("%w: --discard-history requires the period to keep (--keep-history)", ErrConfig)
+	case c.Keep == 0:
+		return nil
+	case !c.Discard && cfg.Backup.To == "":
+		return fmt.Errorf("%w: --keep-history removes old events for good, so it requires --backup-to, "+
+			"which keeps them for audits, or --discard-history", ErrConfig)
+	case cfg.lean():
+		return fmt.Errorf("%w: --keep-history requires the Merkle tree, which a lean member lacks; give it to a full member", ErrConfig)
+	case cfg.Mesh != nil:
+		return fmt.Errorf("%w: --keep-history cannot be combined with --mesh", ErrConfig)
+	}
+	return nil
+}
+
+// history is the orchestrator's state for dropping history.
+type history struct {
+	horizon *horizon.Horizon       // nil without HistoryConfig.Keep
+	failure atomic.Pointer[string] // why the latest round has failed; nil if it has not
+}
+
+// openHorizon checks that history can be dropped from the log, if the configuration asks for that.
+func (o *Orchestrator) openHorizon(context.Context) error {
+	if o.cfg.History.Keep == 0 {
+		return nil
+	}
+	log, ok := o.storage.log.(horizon.Log)
+	if !ok {
+		return fmt.Errorf("%w: --keep-history requires the local log", ErrConfig)
+	}
+	o.history.horizon = horizon.New(log, o.cfg.Logger)
+	return nil
+}
+
+// startHorizon drops history until ctx is done.
+func (o *Orchestrator) startHorizon(ctx context.Context, working *sync.WaitGroup) {
+	if h := o.history.horizon; h != nil {
+		working.Go(func() { h.Run(ctx, o.cfg.History.Keep, o.horizonPolicy, o.reportHorizon) })
+	}
+}
+
+// horizonPolicy returns what may be dropped now.
+func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error) {
+	v := &o.views
+	p := horizon.Policy{
+		Limit:        horizon.Limit{Position: math.MaxUint64, Leaves: v.tree.PublishedSize()},
+		Signed:       v.tree.SignedSizes,
+		AwaitErasure: v.holdings.AwaitErasure,
+		Postponed:    v.holdings.Postponed,
+	}
+	if err := v.tree.Err(); err != nil {
+		return p, fmt.Errorf("the Merkle tree is not signing: %w", err)
+	}
+	if o.host.Rules() < horizon.Rules {
+		return p, errors.New("the cluster has members of an earlier release")
+	}
+	for _, s := range v.runner.Status() {
+		p.Position = min(p.Position, s.Position)
+	}
+	if o.cfg.History.Discard {
+		return p, nil
+	}
+	p.Backup = o.backups.schedule.Name()
+	last, err := backup.LastCompleted(ctx, o.storage.log, p.Backup)
+	p.Leaves = min(p.Leaves, last.GetEvents())
+	return p, err
+}
+
+// reportHorizon records the outcome of a round, and logs a failure unless it repeats the previous one.
+func (o *Orchestrator) reportHorizon(err error) {
+	if err == nil {
+		o.history.failure.Store(nil)
+		return
+	}
+	text := safetext.RedactText(err.Error())
+	if previous := o.history.failure.Swap(&text); previous == nil || *previous != text {
+		o.cfg.Logger.Warn("cannot drop history", "error", err)
+	}
+}
