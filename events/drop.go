@@ -89,7 +89,12 @@ func (g *Gap) Record(number uint64) Record {
 
 // BaseRecord returns a record of BaseStream that the drop with the given number has written.
 func BaseRecord(number, rev uint64, data []byte) Record {
-	return Record{Draft: Draft{ID: derivedID(BaseStream, number, rev), Type: BaseType, Data: data}, Stream: BaseStream, Rev: rev}
+	return Record{
+		Draft:  Draft{ID: derivedID(BaseStream, number, rev), Type: BaseType, Data: data},
+		Stream: BaseStream,
+		Rev:    rev,
+		Time:   time.Unix(0, 0).UTC(), // Clients of the log server refuse an earlier time.
+	}
 }
 
 func derivedID(stream string, number, index uint64) ID {

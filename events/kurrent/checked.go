@@ -17,6 +17,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // checkedConn tracks whether the Guard has checked the server behind one grpc.ClientConn.
@@ -102,7 +103,7 @@ func (n *nodeConn) check(ctx context.Context, cc *connection) error {
 		return nil
 	}
 	connections, breaks := c.connections.Load(), c.breaks.Load()
-	first, err := n.guard.check(unchecked(ctx), func(ctx context.Context, b events.Bookmark) (bool, error) { return n.has(ctx, cc, b) })
+	first, err := n.guard.check(unchecked(ctx), func(ctx context.Context, w wantedEvent) (bool, error) { return n.has(ctx, cc, w) })
 	if first {
 		n.log.Error("event log was replaced", "error", err)
 	}
@@ -113,25 +114,39 @@ func (n *nodeConn) check(ctx context.Context, cc *connection) error {
 	return err
 }
 
-// has reports whether the log has an event. A follower redirects the read, but a leader that has been
-// replaced without noticing answers it from its old log. The event is therefore missing only if it
-// still is after the other nodes have confirmed the leader.
-func (n *nodeConn) has(ctx context.Context, cc *connection, b events.Bookmark) (bool, error) {
-	read := nodeReader{cc.ClientConn}.read
-	if found, err := b.In(ctx, read); found || err != nil {
+// has reports whether the log has an event, or has dropped it. A follower redirects the read, but a leader
+// that has been replaced without noticing answers it from its old log. The event is therefore missing only
+// if it still is after the other nodes have confirmed the leader.
+func (n *nodeConn) has(ctx context.Context, cc *connection, w wantedEvent) (bool, error) {
+	node := nodeReader{cc.ClientConn}
+	if found, err := node.has(ctx, w); found || err != nil {
 		return found, err
 	}
 	if err := n.leader.confirm(ctx, cc.addr); err != nil {
 		return false, err
 	}
-	return b.In(ctx, read)
+	return node.has(ctx, w)
 }
 
 // nodeReader reads from one node, provided that it calls itself leader.
 type nodeReader struct{ cc *grpc.ClientConn }
 
-// read yields the first event of a span, if there is one.
-func (n nodeReader) read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+// has reports whether the node has an event, or its horizon has passed it. The horizon of an older copy precedes
+// every event that the copy lacks.
+func (n nodeReader) has(ctx context.Context, w wantedEvent) (bool, error) {
+	found, err := w.In(ctx, n.Read)
+	if found || err != nil || w.pos == 0 {
+		return found, err
+	}
+	horizon, err := logread.Horizon(ctx, n)
+	if hidesBase(err) {
+		return false, nil
+	}
+	return horizon.GetPosition() >= uint64(w.pos), err
+}
+
+// Read yields the first event of a span, if there is one.
+func (n nodeReader) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()

@@ -19,7 +19,8 @@ var ErrReplaced = errors.New("the server's event log is empty, different or shor
 
 // Guard keeps a Log from using a server whose log was replaced. It remembers the newest event that
 // the Log has appended or read. After every reconnect, the Log checks that the server has that
-// event, and the one passed to Pin, before it sends any other call.
+// event, and the one passed to Pin, before it sends any other call. The newest event may be
+// missing if the horizon of the server's log has passed it; see [events.Dropper].
 //
 // A Guard serves one Log and is safe for concurrent use.
 type Guard struct {
@@ -33,7 +34,7 @@ type Guard struct {
 }
 
 // NewGuard returns a guard that remembers events of streams with the given prefixes. These streams
-// must never be deleted or truncated.
+// must never be deleted or truncated, except by a drop.
 func NewGuard(streams ...string) *Guard {
 	streams = slices.Clone(streams)
 	return NewGuardFunc(func(stream, _ string) bool {
@@ -89,12 +90,18 @@ func (g *Guard) observeRecord(r *events.Record) {
 	g.observe(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
 }
 
+// A wantedEvent is an event that the server must have.
+type wantedEvent struct {
+	events.Bookmark
+	pos events.Position // 0 if not even a drop may remove the event
+}
+
 // check calls the function has for the pinned and the newest event, and returns an ErrReplaced if
 // the server lacks either. The result first is true if this check found the log replaced and the
 // previous one did not.
-func (g *Guard) check(ctx context.Context, has func(context.Context, events.Bookmark) (bool, error)) (first bool, err error) {
+func (g *Guard) check(ctx context.Context, has func(context.Context, wantedEvent) (bool, error)) (first bool, err error) {
 	g.mu.Lock()
-	wanted := []events.Bookmark{g.pinned, g.newest}
+	wanted := []wantedEvent{{Bookmark: g.pinned}, {Bookmark: g.newest, pos: events.Position(g.at.Load())}}
 	g.mu.Unlock()
 	var replaced error
 	for _, b := range wanted {

@@ -46,6 +46,7 @@ type Log struct {
 	feed          *feed
 	batches       batchStreams
 	noBatchAppend atomic.Bool // whether the server lacks BatchAppend
+	baseHidden    atomic.Bool // whether the server is an EventStoreDB that has denied a read of events.BaseStream
 	linked        bool        // whether the server offered the log link; set once by Open
 	links         logLinks
 	fetches       fetchQueue

@@ -208,7 +208,7 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 		for more := true; more; {
 			var rs []events.Record
 			var err error
-			rs, more, err = l.readPageWithRetry(ctx, q)
+			rs, more, err = l.readStreamPage(ctx, q)
 			if !l.yieldAll(ctx, rs, yield) {
 				return
 			}

@@ -51,7 +51,7 @@ func WithAnchors(types ...string) events.Filter {
 
 var (
 	errDamaged  = errors.New("it is damaged, or another release wrote it")
-	errOtherLog = errors.New("it belongs to another log, or to a later state of this one")
+	errOtherLog = errors.New("it belongs to another log, or to a later state of this one, or its last event was dropped")
 	errPartial  = errors.New("the process stopped while it applied a large event")
 )
 

@@ -14,10 +14,9 @@ import (
 )
 
 // OfOtherLog reports whether the checkpoint file at path refers to an event that log does not
-// contain. It returns false if the file is missing or corrupt.
+// contain, and has not dropped. It returns false if the file is missing or corrupt.
 func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) (bool, error) {
-	anchor, err := saved.ReadAnchor(path)
-	last := anchor.Bookmark
+	last, err := saved.ReadAnchor(path)
 	if err != nil {
 		data, _ := os.ReadFile(path) // A file that cannot be read names no event.
 		last = lastEventOfEarlierFormat(data)
@@ -26,10 +25,14 @@ func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) 
 		return false, nil
 	}
 	r, found, err := logread.Optional(log, last.Stream).At(ctx, last.Rev)
+	if err != nil || found && r.ID == last.ID {
+		return false, err
+	}
+	horizon, err := logread.Horizon(ctx, log)
 	if err != nil {
 		return false, err
 	}
-	return !found || r.ID != last.ID, nil
+	return horizon == nil || uint64(last.Pos) > horizon.Position, nil
 }
 
 // lastEventOfEarlierFormat returns the last event of a checkpoint of an earlier release, without its checksum, or the
@@ -40,17 +43,20 @@ func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) 
 //	offset 24  its ID
 //	offset 40  's' and 0
 //	offset 42  the length of its stream's name (uvarint), and the name
-func lastEventOfEarlierFormat(data []byte) events.Bookmark {
+func lastEventOfEarlierFormat(data []byte) saved.Anchor {
 	end := len(data) - crc32.Size
 	if end < 42 || !bytes.HasPrefix(data, []byte("shardyw")) ||
 		crc32.Checksum(data[:end], crc32.MakeTable(crc32.Castagnoli)) != binary.BigEndian.Uint32(data[end:]) {
-		return events.Bookmark{}
+		return saved.Anchor{}
 	}
 	rest := data[42:end]
 	length, n := binary.Uvarint(rest)
 	if n <= 0 || length > uint64(len(rest)-n) {
-		return events.Bookmark{}
+		return saved.Anchor{}
 	}
 	stream := string(rest[n:][:length])
-	return events.Bookmark{Stream: stream, Rev: binary.BigEndian.Uint64(data[8:]), ID: events.ID(data[24:])}
+	return saved.Anchor{
+		Bookmark: events.Bookmark{Stream: stream, Rev: binary.BigEndian.Uint64(data[8:]), ID: events.ID(data[24:])},
+		Pos:      events.Position(binary.BigEndian.Uint64(data[16:])),
+	}
 }

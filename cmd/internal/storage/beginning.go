@@ -66,7 +66,7 @@ func skipForeign(records iter.Seq2[events.Record, error]) (events.Position, erro
 		if errors.Is(err, events.ErrCorrupt) {
 			break
 		}
-		if err != nil || rooms.Owns(r.Stream) {
+		if err != nil || r.IsGap() || rooms.Owns(r.Stream) {
 			return 0, err
 		}
 		n++

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 )
 
@@ -55,10 +56,10 @@ func (s Stores) observe(ctx context.Context) (o observation, err error) {
 		}
 	}
 	o.dir = dir.ID
-	if o.lostByDir, err = s.lost(ctx, dir.Last); err != nil {
+	if o.lostByDir, err = s.lost(ctx, dir); err != nil {
 		return o, err
 	}
-	if o.lostByBucket, err = s.lost(ctx, seenByBucket.Last); err != nil {
+	if o.lostByBucket, err = s.lost(ctx, seenByBucket); err != nil {
 		return o, err
 	}
 	if s.Dir != "" && o.dir.isZero() {
@@ -67,12 +68,16 @@ func (s Stores) observe(ctx context.Context) (o observation, err error) {
 	return o, err
 }
 
-// lost returns the bookmark if the log lacks its event, and otherwise the zero bookmark.
-func (s Stores) lost(ctx context.Context, b events.Bookmark) (events.Bookmark, error) {
-	if found, err := b.In(ctx, s.Log.Read); found || err != nil {
+// lost returns a record's bookmark if the log has lost its event, and otherwise the zero bookmark.
+func (s Stores) lost(ctx context.Context, r record) (events.Bookmark, error) {
+	if found, err := r.Last.In(ctx, s.Log.Read); found || err != nil {
 		return events.Bookmark{}, err
 	}
-	return b, nil
+	horizon, err := logread.Horizon(ctx, s.Log)
+	if err != nil || r.mayBeDropped(horizon) {
+		return events.Bookmark{}, err
+	}
+	return r.Last, nil
 }
 
 // check reads the state of the stores and returns an ErrMismatch if they do not belong together. It
@@ -126,7 +131,7 @@ func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error)
 	case o.unclaimedBucket():
 		logger.Warn("the log was copied here without its blob store; copy the store too, or the content that it holds will be missing", "blobs", BlobDir(s.Dir))
 	}
-	if err := s.mark(ctx, o, o.logEvent, false); err != nil {
+	if err := s.mark(ctx, o, record{ID: o.log, Last: o.logEvent}, false); err != nil {
 		return nil, err
 	}
 	if s.Bucket != nil {
@@ -168,11 +173,9 @@ func (s Stores) propose(ctx context.Context, id ID) error {
 	return err // A failed append may still have been written, so the claim must stay.
 }
 
-// mark writes the log's identity to the bucket if the bucket has none, and the identity with the
-// bookmark last to the data directory if the directory has none. If overwrite is set, it also
-// replaces the existing bookmarks of both with last.
-func (s Stores) mark(ctx context.Context, o observation, last events.Bookmark, overwrite bool) error {
-	r := record{ID: o.log, Last: last}
+// mark writes the log's identity to the bucket if the bucket has none, and r to the data directory if the
+// directory has no record. If overwrite is set, it also replaces the existing records of both with r.
+func (s Stores) mark(ctx context.Context, o observation, r record, overwrite bool) error {
 	if s.Bucket != nil && overwrite {
 		if err := s.writeBucketRecord(ctx, r); err != nil {
 			return err
@@ -226,8 +229,12 @@ func (s Stores) Adopt(ctx context.Context) (Adopted, error) {
 		}
 		o.log = id
 	}
+	r, err := s.recordOf(ctx, o.log, last.Bookmark(last.Stream, last.Rev))
+	if err != nil {
+		return Adopted{}, err
+	}
 	if err := s.forgetLog(ctx); err != nil {
 		return Adopted{}, err
 	}
-	return Adopted{ID: id, Shorter: o.shorter()}, s.mark(ctx, o, last.Bookmark(last.Stream, last.Rev), true)
+	return Adopted{ID: id, Shorter: o.shorter()}, s.mark(ctx, o, r, true)
 }

@@ -234,7 +234,7 @@ func TestADamagedRecordIsRefused(t *testing.T) {
 }
 
 func FuzzParseRecord(f *testing.F) {
-	f.Add(record{newID(), events.Bookmark{Stream: "shard-1", Rev: 2, ID: events.ID{3}, Checksum: 4}}.encode())
+	f.Add(record{ID: newID(), Last: events.Bookmark{Stream: "shard-1", Rev: 2, ID: events.ID{3}, Checksum: 4}, Drops: 5, AtUs: 6}.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r, err := parseRecord(data)
 		if err != nil {

@@ -5,7 +5,8 @@
 // # Identity
 //
 // All three stores hold the deployment's identity, a random ID. The directories and the bucket also hold a bookmark,
-// which is a reference to a recent event. A log that has the right identity but lacks that event is an older copy.
+// which is a reference to a recent event. A log that has the right identity but lacks that event is an older copy,
+// unless it has dropped history since, and its horizon has passed the event.
 //
 // The log is the authority on the identity. The identity is written in the following order, so that there is exactly
 // one identity and one bucket even after a crash between any two steps, or when many processes start at once:

@@ -24,7 +24,7 @@ var (
 )
 
 // NewGuard returns a guard that detects when a remote log is replaced by an empty, different or
-// older one. The guard remembers only events of entity streams, because those are never deleted.
+// older one. The guard remembers only events of entity streams, because only a drop removes those.
 func NewGuard() *kurrent.Guard {
 	return kurrent.NewGuardFunc(func(stream, eventType string) bool {
 		return !strings.HasPrefix(eventType, "$") && rooms.Owns(stream)

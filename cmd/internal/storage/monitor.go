@@ -35,7 +35,7 @@ type Monitor struct {
 
 	// The remaining fields are owned by the goroutine that calls Run.
 	head            events.Position // head of an embedded log when newest was last updated
-	newest          events.Bookmark
+	newest          record
 	inDir, inBucket events.Bookmark // the bookmarks that were last written to each store
 	dirFailed       bool
 
@@ -109,7 +109,7 @@ func (m *Monitor) save(ctx context.Context, withBucket bool) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	m.advance(ctx)
-	r := record{ID: m.id, Last: m.newest}
+	r := m.newest
 	if m.inDir != r.Last {
 		err := writeDir(m.stores.Dir, r)
 		if err == nil {
@@ -134,7 +134,7 @@ func (m *Monitor) save(ctx context.Context, withBucket bool) {
 // stops the process in any case.
 func (m *Monitor) advance(ctx context.Context) {
 	if m.stores.Guard != nil {
-		m.newest = m.stores.Guard.Newest()
+		m.setNewest(ctx, m.stores.Guard.Newest())
 		return
 	}
 	head, err := m.stores.Log.Head(ctx)
@@ -146,6 +146,22 @@ func (m *Monitor) advance(ctx context.Context) {
 		return
 	}
 	if m.head = head; r.Pos > 0 {
-		m.newest = r.Bookmark(r.Stream, r.Rev)
+		m.setNewest(ctx, r.Bookmark(r.Stream, r.Rev))
 	}
+}
+
+// setNewest sets m.newest to the record of an event.
+func (m *Monitor) setNewest(ctx context.Context, b events.Bookmark) {
+	if b == m.newest.Last {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, dirInterval) // The writes of the record need the remaining time.
+	defer cancel()
+	r, err := m.stores.recordOf(ctx, m.id, b)
+	if err != nil {
+		// A log that has just failed may return without the event, so it must be recorded all the same. The values
+		// of an earlier event can only make a start accept more.
+		r = record{ID: m.id, Last: b, Drops: m.newest.Drops, AtUs: m.newest.AtUs}
+	}
+	m.newest = r
 }

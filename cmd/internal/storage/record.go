@@ -13,7 +13,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // MaxFileBytes limits the size of the files that describe a data directory.
@@ -47,10 +49,36 @@ const (
 )
 
 // A record names the deployment that a store belongs to, and an event that the deployment's log
-// must contain.
+// must contain unless it was dropped.
 type record struct {
 	ID   ID
 	Last events.Bookmark
+	// Drops is the number of the log's latest drop at a time when the log had the event, and AtUs is the time of the
+	// event's append. Both are 0 in the files of releases that drop nothing.
+	Drops uint64
+	AtUs  int64
+}
+
+// mayBeDropped reports whether a log with the given horizon, which may be nil, can have dropped the event.
+//
+// A copy that ends before the event has no later drop, whatever the clocks say. If such a copy has been used since, it
+// is still recognised until its horizon passes the time of the event.
+func (r record) mayBeDropped(horizon *eventv1.HistoryBase) bool {
+	return horizon.GetNumber() > r.Drops && horizon.GetBeforeUs() >= r.AtUs
+}
+
+// recordOf returns the record for an event of the log. It fails with events.ErrDropped if the log no longer has it.
+func (s Stores) recordOf(ctx context.Context, id ID, last events.Bookmark) (record, error) {
+	horizon, err := logread.Horizon(ctx, s.Log)
+	if err != nil {
+		return record{}, err
+	}
+	// The event is read after the horizon, so none of those drops has removed it.
+	r, _, err := logread.Optional(s.Log, last.Stream).At(ctx, last.Rev)
+	if err == nil && r.Bookmark(r.Stream, r.Rev) != last {
+		err = events.ErrDropped
+	}
+	return record{ID: id, Last: last, Drops: horizon.GetNumber(), AtUs: r.Time.UnixMicro()}, err
 }
 
 type recordJSON struct {
@@ -59,10 +87,20 @@ type recordJSON struct {
 	Revision   uint64 `json:"revision"`
 	Event      string `json:"event"`
 	Checksum   uint32 `json:"checksum"`
+	Drops      uint64 `json:"drops,omitempty"`
+	AtUs       int64  `json:"at_us,omitempty"`
 }
 
 func (r record) encode() []byte {
-	data, _ := json.Marshal(recordJSON{r.ID.String(), r.Last.Stream, r.Last.Rev, ID(r.Last.ID).String(), r.Last.Checksum}) // cannot fail
+	data, _ := json.Marshal(recordJSON{ // cannot fail
+		Deployment: r.ID.String(),
+		Stream:     r.Last.Stream,
+		Revision:   r.Last.Rev,
+		Event:      ID(r.Last.ID).String(),
+		Checksum:   r.Last.Checksum,
+		Drops:      r.Drops,
+		AtUs:       r.AtUs,
+	})
 	return append(data, '\n')
 }
 
@@ -74,7 +112,7 @@ func parseRecord(data []byte) (record, error) {
 	id, idErr := parseID(j.Deployment)
 	event, eventErr := parseID(j.Event)
 	last := events.Bookmark{Stream: j.Stream, Rev: j.Revision, ID: events.ID(event), Checksum: j.Checksum}
-	return record{id, last}, errors.Join(idErr, eventErr, events.CheckStream(j.Stream))
+	return record{ID: id, Last: last, Drops: j.Drops, AtUs: j.AtUs}, errors.Join(idErr, eventErr, events.CheckStream(j.Stream))
 }
 
 func damaged(name string, err error) error {
