@@ -99,3 +99,28 @@ func restore(id string, f *eventv1.WorkerSnapshotTaken) State {
 	}
 	return s
 }
+
+// SnapshotFacts returns facts that lead to the session, admission, standing and record in a snapshot. They serve views
+// of a stream whose beginning was dropped. They lack the reasons for a ban or a drain, which a snapshot does not have.
+func SnapshotFacts(f *eventv1.WorkerSnapshotTaken) []events.Fact {
+	var facts []events.Fact
+	add := func(applies bool, fact events.Fact) {
+		if applies {
+			facts = append(facts, fact)
+		}
+	}
+	add(f.Identity != nil, f.Identity)
+	add(f.Session != nil, f.Session)
+	add(!f.Connected, &eventv1.WorkerDisconnected{})
+	add(f.Profile != nil, &eventv1.ProfileReported{Profile: f.Profile})
+	add(f.Failure != nil, f.Failure)
+	add(f.Proven != nil, &eventv1.ChallengePassed{Proven: f.Proven})
+	add(f.Admission.GetTier() > 0, f.Admission)
+	add(f.Rejection != nil, f.Rejection)
+	add(f.Record != nil, &eventv1.ReliabilityChanged{Delta: f.Record})
+	add(f.Conduct.GetQuarantine() != nil, f.Conduct.GetQuarantine())
+	add(f.Drained, &eventv1.WorkerDrained{})
+	add(f.Banned, &eventv1.WorkerBanned{})
+	add(f.NameHidden, &eventv1.WorkerNameModerated{Hidden: true})
+	return facts
+}

@@ -22,10 +22,11 @@ type batch struct {
 	s   *store
 
 	rec         *events.Record // the record being folded
+	after       int64          // number of the records that earlier batches have applied
 	ordinal     int64          // number of rec among all applied records, from 1
 	at          int64          // append time of rec, in Unix microseconds
 	err         error          // first database read error; if set, the batch is discarded
-	checkpoint  checkpoint     // identifies the last folded record; its position field is not used
+	checkpoint  checkpoint     // identifies the last folded record; store.transact sets its position
 	newRows     int            // estimated number of new jobs that will need rows of their own (see packed.go)
 	changedRows int            // number of modified jobs that already have rows
 	bytes       int            // total size of the facts
@@ -46,13 +47,17 @@ type batch struct {
 	latencies latencyDeltas
 	malformed int
 	scratch   []byte // reusable buffer for encoding
+
+	moved    *eventv1.HorizonMoved // set if that is the batch's last record; see horizon.go
+	deferred []events.Record       // the records after it, which belong to the next batch
 }
 
-func newBatch(s *store) *batch {
+func newBatch(s *store, after checkpoint) *batch {
 	return &batch{
 		s:          s,
-		checkpoint: s.checkpoint,
-		ordinal:    s.checkpoint.ordinal,
+		checkpoint: after,
+		after:      after.ordinal,
+		ordinal:    after.ordinal,
 		counts:     counterDeltas{},
 		series:     seriesDeltas{},
 		latencies:  latencyDeltas{},
@@ -72,7 +77,24 @@ const (
 
 func (b *batch) full() bool {
 	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.newRows >= maxBatchRows || b.changedRows >= maxBatchChanged ||
-		len(b.chunkJobs) >= maxBatchJobs || b.ordinal-b.s.checkpoint.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
+		len(b.chunkJobs) >= maxBatchJobs || b.ordinal-b.after >= maxBatchRecords || b.bytes >= maxBatchBytes || b.moved != nil
+}
+
+// fold folds records into the batch, and defers those that follow a move of the horizon.
+func (b *batch) fold(ctx context.Context, recs []events.Record) {
+	b.ctx = ctx
+	if b.ordinal == 0 && len(recs) > 0 {
+		b.noteEarlierDrops()
+	}
+	n := 0
+	for ; n < len(recs) && b.moved == nil; n++ {
+		b.foldRecord(&recs[n])
+	}
+	b.deferred = append(b.deferred, recs[n:]...)
+	if n > 0 {
+		last := &recs[n-1]
+		b.checkpoint = checkpoint{ordinal: b.ordinal, stream: last.Stream, rev: last.Rev, at: last.Pos, id: last.ID}
+	}
 }
 
 // data returns a copy of the current record's data. The original shares its memory with adjacent
@@ -94,7 +116,9 @@ func (b *batch) foldRecord(r *events.Record) {
 	switch entityType {
 	case "job", "assignment", "pipeline", "worker", "module":
 	default:
-		return
+		if r.Stream != horizonStream {
+			return
+		}
 	}
 	fact, err := projections.Fact(r)
 	if err != nil {
@@ -114,6 +138,8 @@ func (b *batch) foldRecord(r *events.Record) {
 		b.foldWorker(id, fact)
 	case "module":
 		b.foldModule(fact)
+	default:
+		b.moved, _ = fact.(*eventv1.HorizonMoved)
 	}
 }
 

@@ -34,6 +34,7 @@ const (
 	totalMismatches
 	totalModules
 	totalRefused
+	totalIncompleteBefore // not a count, but Totals.IncompleteBefore in Unix microseconds
 )
 
 // counterDeltas holds the amounts by which a batch changes the counters.

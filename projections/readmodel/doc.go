@@ -5,7 +5,7 @@
 // sees the rows of a single position. A database that is missing or corrupt, or that belongs to
 // another log or an incompatible version, is rebuilt automatically. The log is the only source of
 // truth: the database may be deleted at any time, and closed jobs beyond a configured number are
-// pruned.
+// pruned. So is everything that is dropped from the log (horizon.go).
 //
 // Records are folded into a batch in memory (batch.go), so that each affected row is written once
 // (write.go). Jobs that succeed without incident within one batch are stored in a compact form

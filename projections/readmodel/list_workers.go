@@ -32,7 +32,7 @@ func (r row) worker() Worker {
 		Owner: r.blob(6), Group: r.text(7), Node: r.text(8), Claim: readMessage[eventv1.Profile](r.blob(9)),
 		Proven: readMessage[eventv1.Proven](r.blob(10)), Record: readMessage[eventv1.Tally](r.blob(11)), ChunkBytes: uint64(r.int(12)),
 		Rejection: eventv1.RejectionReason(r.int(13)), Detail: r.text(14), Registered: timeOf(r.int(15)), LastSeen: timeOf(r.int(16)),
-		Sessions: uint64(r.int(17)), NameHidden: r.int(5)&flagNameHidden != 0,
+		Sessions: uint64(r.int(17)), NameHidden: r.int(5)&flagNameHidden != 0, Truncated: r.int(5)&flagTruncated != 0,
 	}
 	if w.Record == nil {
 		w.Record = new(eventv1.Tally)

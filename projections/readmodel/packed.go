@@ -203,7 +203,7 @@ func decodePackedRow(data []byte) ([]packedJob, error) {
 
 // packable reports whether a job can be stored in a packed row.
 func (b *batch) packable(j *job) bool {
-	if j.seq <= b.s.checkpoint.ordinal || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing ||
+	if j.seq <= b.after || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing ||
 		len(j.progress) > 0 {
 		return false
 	}
@@ -273,6 +273,7 @@ func (b *batch) writeMarks(ctx context.Context) error {
 			return err
 		}
 	}
+	b.marks = b.marks[:0]
 	return nil
 }
 

@@ -22,9 +22,9 @@ const (
 	sumKnown          = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = ''`
 	listKinds         = `SELECT DISTINCT a FROM counters WHERE what = ? AND scope = ''`
 	oldClosed         = `SELECT seq, id, tenant, pipeline, body FROM jobs WHERE kind = ? AND state = ? AND seq < ? ORDER BY seq LIMIT ?`
-	deleteJob         = `DELETE FROM jobs WHERE seq = ?`
-	dropFacts         = `DELETE FROM turns WHERE job = ?`
-	dropAttempts      = `DELETE FROM attempts WHERE job = ?`
+	deleteJobs        = `DELETE FROM jobs WHERE seq IN (SELECT value FROM json_each(?))`
+	dropFacts         = `DELETE FROM turns WHERE job IN (SELECT value FROM json_each(?))`
+	dropAttempts      = `DELETE FROM attempts WHERE job IN (SELECT value FROM json_each(?))`
 	oldPipelines      = `SELECT seq, id, tenant FROM pipelines WHERE state = ? ORDER BY seq LIMIT ?`
 	deletePipeline    = `DELETE FROM pipelines WHERE seq = ?`
 	dropStages        = `DELETE FROM stages WHERE pipeline = ?`
@@ -148,14 +148,16 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 			return err
 		}
 	}
-	for _, o := range all {
-		for _, text := range []string{deleteJob, dropFacts, dropAttempts} {
-			if err == nil && !o.packed {
-				err = b.s.w.run(ctx, text, o.seq)
-			}
-		}
-		if err != nil {
-			return err
+	b.s.closedJobs -= int64(len(all))
+	return b.removeJobs(ctx, all)
+}
+
+// removeJobs deletes jobs with their attempts and index entries. The caller rewrites the rows of packed ones.
+func (b *batch) removeJobs(ctx context.Context, jobs []pruneCandidate) error {
+	var unpacked []int64
+	for _, o := range jobs {
+		if !o.packed {
+			unpacked = append(unpacked, o.seq)
 		}
 		b.counts.moveJob(&job{kind: eventv1.JobKind(o.kind), tenant: o.tenant, pipeline: o.pipeline}, o.state, 0)
 		if o.pipeline != "" && o.state == int64(verified) {
@@ -164,9 +166,30 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 			b.unindexed = append(b.unindexed, reusable{hash: body.reuseHash, job: o.seq})
 		}
 		b.s.jobs.drop(o.id)
-		b.s.closedJobs--
 	}
-	return err
+	if len(unpacked) == 0 {
+		return nil
+	}
+	seqs := jsonArray(unpacked)
+	for _, text := range []string{deleteJobs, dropFacts, dropAttempts} {
+		if err := b.s.w.run(ctx, text, seqs); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *packedJob) candidate() pruneCandidate {
+	return pruneCandidate{
+		seq:      j.seq,
+		id:       j.id,
+		tenant:   j.tenant,
+		pipeline: j.pipeline,
+		kind:     int64(j.kind),
+		state:    int64(verified),
+		packed:   true,
+		body:     j.body,
+	}
 }
 
 type packedRow struct {
@@ -185,17 +208,7 @@ func (b *batch) oldestPacked(ctx context.Context, n int) (all []pruneCandidate, 
 		jobs, err := decodePackedRow(r.blob(1))
 		rows = append(rows, packedRow{first: r.int(0), jobs: jobs})
 		for i := range jobs {
-			j := &jobs[i]
-			all = append(all, pruneCandidate{
-				seq:      j.seq,
-				id:       j.id,
-				tenant:   j.tenant,
-				pipeline: j.pipeline,
-				kind:     int64(j.kind),
-				state:    int64(verified),
-				packed:   true,
-				body:     j.body,
-			})
+			all = append(all, jobs[i].candidate())
 		}
 		return err
 	})
@@ -222,15 +235,22 @@ func (b *batch) prunePipelines(ctx context.Context) error {
 		}
 	}
 	for _, o := range oldest(all, n) {
-		for _, text := range []string{deletePipeline, dropStages, dropHoles, dropChunkJobs} {
-			if err := b.s.w.run(ctx, text, o.seq); err != nil {
-				return err
-			}
+		if err := b.removePipeline(ctx, o); err != nil {
+			return err
 		}
-		b.counts.addPipeline(&pipeline{tenant: o.tenant}, o.state, -1)
-		b.s.pipelines.drop(o.id)
 		b.s.endedPipelines--
 	}
+	return nil
+}
+
+func (b *batch) removePipeline(ctx context.Context, o pruneCandidate) error {
+	for _, text := range []string{deletePipeline, dropStages, dropHoles, dropChunkJobs} {
+		if err := b.s.w.run(ctx, text, o.seq); err != nil {
+			return err
+		}
+	}
+	b.counts.addPipeline(&pipeline{tenant: o.tenant}, o.state, -1)
+	b.s.pipelines.drop(o.id)
 	return nil
 }
 
@@ -259,18 +279,26 @@ func (b *batch) pruneWorkers(ctx context.Context) error {
 			})
 		}
 	}
+	if err != nil {
+		return err
+	}
 	for _, o := range oldest(all, n) {
-		for _, text := range []string{deleteWorker, dropSessions} {
-			if err == nil {
-				err = b.s.w.run(ctx, text, o.seq)
-			}
-		}
-		if err != nil {
+		if err := b.removeWorker(ctx, o); err != nil {
 			return err
 		}
-		b.counts.add(counter{family: countWorkers, scope: "", a: o.kind, b: o.state}, -1)
-		b.s.workers.drop(hex.EncodeToString([]byte(o.id)))
 		b.s.workerCount--
 	}
-	return err
+	return nil
+}
+
+// removeWorker deletes a worker with its sessions. The candidate's ID is the key, and its kind is the tier.
+func (b *batch) removeWorker(ctx context.Context, o pruneCandidate) error {
+	for _, text := range []string{deleteWorker, dropSessions} {
+		if err := b.s.w.run(ctx, text, o.seq); err != nil {
+			return err
+		}
+	}
+	b.counts.add(counter{family: countWorkers, scope: "", a: o.kind, b: o.state}, -1)
+	b.s.workers.drop(hex.EncodeToString([]byte(o.id)))
+	return nil
 }

@@ -122,4 +122,7 @@ type Totals struct {
 	Verdicts     int64 // all verdicts ever reached, including those of pruned jobs
 	Contradicted int64 // all verdicts ever reached that contradict a result
 	Mismatches   int64 // all waves whose results ever disagreed
+	// IncompleteBefore is zero unless the model was built after history had been dropped from the log. The three fields
+	// above, the throughput and the latencies then lack the dropped work, all of which precedes this time.
+	IncompleteBefore time.Time
 }

@@ -44,7 +44,7 @@ func (b *batch) indexVerdicts(ctx context.Context) error {
 	for _, j := range b.jobs {
 		switch {
 		case j.reuseHash == 0:
-		case j.state == verified && j.verdictSeq > b.s.checkpoint.ordinal:
+		case j.state == verified && j.verdictSeq > b.after:
 			added = append(added, j)
 		case j.state != verified && j.storedState == verified:
 			b.unindexed = append(b.unindexed, reusable{j.reuseHash, j.seq})

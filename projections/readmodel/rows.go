@@ -254,7 +254,10 @@ type Worker struct {
 	LastSeen   time.Time
 	Sessions   uint64 // total number of sessions so far
 	NameHidden bool   // whether public pages omit the display name
-	Position   events.Position
+	// Truncated means that the row was built from a snapshot, whose time is in Registered. The worker registered
+	// earlier, and Sessions and the record's Refuted and Redone count only from then.
+	Truncated bool
+	Position  events.Position
 }
 
 // Session is one connection of a worker.

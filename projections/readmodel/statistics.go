@@ -51,6 +51,8 @@ func (t *Totals) add(family, a, b, n int64) {
 			t.Mismatches = n
 		case totalModules:
 			t.Modules = n
+		case totalIncompleteBefore:
+			t.IncompleteBefore = time.UnixMicro(n).UTC()
 		}
 	}
 }

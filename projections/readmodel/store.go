@@ -30,6 +30,7 @@ const cachedJobs = 4096
 type store struct {
 	path string // empty for an in-memory database
 	opts Options
+	log  projections.StreamReader
 
 	goal events.Position // position at which the database is complete; written with Model.mu held
 
@@ -72,7 +73,7 @@ func dsn(path string, reader bool) string {
 // openStore opens or creates the database at path. If the database is unusable, the error satisfies
 // needsRebuild.
 func openStore(ctx context.Context, path string, log projections.StreamReader, o Options) (*store, error) {
-	s := &store{path: path, opts: o}
+	s := &store{path: path, opts: o, log: log}
 	s.resetCaches()
 	if err := s.open(ctx, log); err != nil {
 		return nil, errors.Join(err, s.close())
@@ -279,18 +280,18 @@ func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Pos
 	b := s.fold(ctx, recs)
 	s.folded = nil
 	defer s.useWriter()()
-	to := b.checkpoint
-	to.position = upTo
-	err = b.err
-	if err == nil {
-		err = s.transact(b, to)
-	}
+	last, err := s.transact(b, upTo)
 	if err != nil {
 		s.resetCaches() // The caches hold changes that were not written.
 		return 0, err
 	}
-	s.checkpoint = to
+	s.checkpoint = last.checkpoint
 	s.reached.Store(uint64(upTo))
+	return last.malformed, nil
+}
+
+// trimCaches is called when a batch has been written.
+func (s *store) trimCaches(b *batch) {
 	for _, j := range b.jobs {
 		if j.state != open { // A job that is not open rarely changes again, and is read back if it does.
 			s.jobs.drop(j.id)
@@ -299,25 +300,17 @@ func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Pos
 	s.jobs.evict()
 	s.pipelines.evict()
 	s.workers.evict()
-	return b.malformed, nil
+	s.w.packedRows = nil
 }
 
 // fold adds records to the pending batch.
 func (s *store) fold(ctx context.Context, recs []events.Record) *batch {
 	defer s.useWriter()()
 	if s.folded == nil {
-		s.folded = newBatch(s)
+		s.folded = newBatch(s, s.checkpoint)
 	}
-	b := s.folded
-	b.ctx = ctx
-	for i := range recs {
-		b.foldRecord(&recs[i])
-	}
-	if n := len(recs); n > 0 {
-		last := &recs[n-1]
-		b.checkpoint = checkpoint{ordinal: b.ordinal, stream: last.Stream, rev: last.Rev, at: last.Pos, id: last.ID}
-	}
-	return b
+	s.folded.fold(ctx, recs)
+	return s.folded
 }
 
 // useWriter acquires the write connection, which an in-memory database shares with its readers. The
@@ -334,25 +327,42 @@ func (s *store) useWriter() (done func()) {
 	}
 }
 
-// transact writes the batch and the checkpoint atomically. Statements are not interrupted; the
-// batch checks its context between them.
-func (s *store) transact(b *batch, to checkpoint) (err error) {
+// transact writes a batch, the batches of its deferred records and the checkpoint atomically, and returns the last
+// batch. Statements are not interrupted; a batch checks its context between them.
+func (s *store) transact(b *batch, upTo events.Position) (last *batch, err error) {
+	if b.err != nil {
+		return nil, b.err
+	}
 	ctx := context.Background()
 	if err := s.w.run(ctx, "BEGIN IMMEDIATE"); err != nil {
-		return err
+		return nil, err
 	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.rollback())
 		}
 	}()
-	if err := b.write(ctx); err != nil {
-		return err
+	for {
+		if err := b.write(ctx); err != nil {
+			return nil, err
+		}
+		s.trimCaches(b)
+		if len(b.deferred) == 0 {
+			break
+		}
+		next := newBatch(s, b.checkpoint)
+		next.malformed = b.malformed
+		next.fold(ctx, b.deferred)
+		if next.err != nil {
+			return nil, next.err
+		}
+		b = next
 	}
-	if err := b.writeCheckpoint(ctx, to); err != nil {
-		return err
+	b.checkpoint.position = upTo
+	if err := b.writeCheckpoint(ctx, b.checkpoint); err != nil {
+		return nil, err
 	}
-	return s.w.run(ctx, "COMMIT")
+	return b, s.w.run(ctx, "COMMIT")
 }
 
 // rollback rolls back a failed transaction. Some failures have already ended the transaction, so it

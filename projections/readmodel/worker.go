@@ -22,6 +22,7 @@ const (
 	flagCaught
 	flagQuarantined
 	flagNameHidden
+	flagTruncated // see Worker.Truncated
 )
 
 // A worker is the in-memory form of a row of the workers table.
@@ -104,6 +105,9 @@ func (b *batch) foldWorker(id string, fact events.Fact) {
 	if w == nil {
 		return
 	}
+	if f, ok := fact.(*eventv1.WorkerSnapshotTaken); ok && !w.stored && !w.touched {
+		b.restoreWorker(w, f)
+	}
 	wasConnected := w.flags&flagConnected != 0
 	if !w.evolve(fact) {
 		return
@@ -114,9 +118,7 @@ func (b *batch) foldWorker(id string, fact events.Fact) {
 		if wasConnected {
 			b.endSessions(w, "")
 		}
-		b.sessions = append(b.sessions, sessionChange{
-			worker: w, seq: b.ordinal, at: b.at, began: true, id: f.GetSession(), group: f.GetGroup(), node: f.GetNode(),
-		})
+		b.beginSession(w, f)
 	case *eventv1.WorkerDisconnected:
 		if wasConnected {
 			b.endSessions(w, f.GetWhy())
@@ -127,6 +129,12 @@ func (b *batch) foldWorker(id string, fact events.Fact) {
 		w.touched = true
 		b.workers = append(b.workers, w)
 	}
+}
+
+func (b *batch) beginSession(w *worker, f *eventv1.WorkerConnected) {
+	b.sessions = append(b.sessions, sessionChange{
+		worker: w, seq: b.ordinal, at: b.at, began: true, id: f.GetSession(), group: f.GetGroup(), node: f.GetNode(),
+	})
 }
 
 // endSessions ends the worker's open session. A worker has at most one.

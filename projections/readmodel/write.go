@@ -47,7 +47,7 @@ const keptRefusals = 10_000
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
 		b.indexVerdicts, b.writeJobs, b.writeAttempts, b.deleteDiscardedStages, b.writePipelines, b.writeChunkJobs,
-		b.writeWorkers, b.writeSessions, b.writeModules, b.prune, b.unindexVerdicts, b.writeMarks,
+		b.writeWorkers, b.writeSessions, b.writeModules, b.deleteDropped, b.prune, b.unindexVerdicts, b.writeMarks,
 	} {
 		if err := part(ctx); err != nil {
 			return err
