@@ -122,7 +122,9 @@ func (s *Settler) StartRanges(c *Census, read func([32]byte) ([]byte, error), wr
 	}
 	r := &ledgerv1.Ranges{Open: new(ledgerv1.PendingRange), Numbering: c.numbering.Numbering}
 	for key := range slices.Chunk(s.state.DroppedResults, len(resultKey{})) {
-		r.Dropped = append(r.Dropped, c.numbers[resultKey(key)])
+		if number := c.numbers[resultKey(key)]; number != 0 { // Otherwise the result is in a gap.
+			r.Dropped = append(r.Dropped, number)
+		}
 	}
 	r.Open.Void = complement(runsOf(append(unpaid, r.Dropped...)), c.numbering.count())
 	s.state.Ranges = r

@@ -21,7 +21,7 @@ var Types = []string{
 	"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled",
 	"AssignmentDispatched", "ResultReturned",
 	"PipelineSubmitted", "PipelineResumed", "WorkersDistrusted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled",
-	"DeploymentRestored",
+	"DeploymentRestored", "HorizonMoved",
 }
 
 // noVerdict is the reason of a refund for a job that is not a dead letter.
@@ -34,8 +34,12 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	if !ok {
 		return
 	}
-	if f, ok := fact.(*eventv1.DeploymentRestored); ok {
+	switch f := fact.(type) {
+	case *eventv1.DeploymentRestored:
 		s.onRestored(f)
+		return
+	case *eventv1.HorizonMoved:
+		s.onHorizonMoved(f)
 		return
 	}
 	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
@@ -85,13 +89,20 @@ func (s *Settler) advance(at events.Position, stream string, fact events.Fact) (
 		return 0, false
 	}
 	s.state.Position = uint64(at)
-	if f, ok := fact.(*eventv1.TaskVerified); ok && (s.state.VerdictUs < f.AtUs || s.state.VerdictUs-f.AtUs > maxSkewUs) {
-		s.state.VerdictUs = f.AtUs
+	if f, ok := fact.(*eventv1.TaskVerified); ok {
+		s.noteVerdictTime(f.AtUs)
 	}
 	if s.PaysRanges() {
 		number = s.numbering().hear(s.config.Resolved, stream, fact)
 	}
 	return number, true
+}
+
+// noteVerdictTime updates SettlerState.verdict_us for the next verdict.
+func (s *Settler) noteVerdictTime(atUs int64) {
+	if s.state.VerdictUs < atUs || s.state.VerdictUs-atUs > maxSkewUs {
+		s.state.VerdictUs = atUs
+	}
 }
 
 // Skip advances the Settler's log position to the given one without applying any fact, for example
@@ -131,10 +142,15 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 		j.Round, j.FirstSlot, j.Slots = f.Round, f.FirstSlot, nil
 		j.Dead = false
 	case *eventv1.JobDiscarded, *eventv1.JobCancelled:
-		s.dropResults(j)
-		delete(s.jobs, id)
-		s.requestRefund(j, noVerdict)
+		s.discard(j)
 	}
+}
+
+// discard ends a job that will have no verdict.
+func (s *Settler) discard(j *ledgerv1.PendingJob) {
+	s.dropResults(j)
+	delete(s.jobs, j.Id)
+	s.requestRefund(j, noVerdict)
 }
 
 // onSubmitted starts tracking a job if it is payable. Stress jobs and ringers are not. Nor are the jobs

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"slices"
 	"sort"
+	"strings"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -17,7 +19,8 @@ import (
 // so a result that follows a restore never has the name of one that the restore has lost.
 
 // NumberedTypes lists the event types from which the names of results are derived. They are part of the
-// ledger's format, so every reader of a log MUST see the same records of these types.
+// ledger's format, so every reader of a log MUST see the same records of these types, or the gaps that
+// replace them.
 var NumberedTypes = []string{"ResultReturned", "DeploymentRestored", "AssignmentDispatched", "TaskVerified"}
 
 // maxSentEnds limits Numbering.sent. If the ledger executes an end that was removed, the log is read again.
@@ -30,6 +33,9 @@ func keyOf(stream string, attestation []byte) resultKey {
 	sum := sha256.Sum256(append([]byte("shardy/result/v1\x00"+stream+"\x00"), attestation...))
 	return resultKey(sum[:])
 }
+
+// short returns the part of a key that a BranchEnd has.
+func (k resultKey) short() uint64 { return binary.BigEndian.Uint64(k[:]) }
 
 // numbering gives the results of a log their numbers, and translates those to the ledger's names.
 type numbering struct{ *ledgerv1.Numbering }
@@ -65,22 +71,25 @@ func (n numbering) hear(resolved func() *ledger.Resolved, stream string, fact ev
 	case *eventv1.AssignmentDispatched:
 		n.DeadlineUs = max(n.DeadlineUs, f.AckDeadlineUs)
 	case *eventv1.ResultReturned:
-		n.addResult(resolved(), keyOf(stream, f.Attestation))
+		n.addResult(resolved(), stream, keyOf(stream, f.Attestation))
 		return n.count()
 	}
 	return 0
 }
 
 // addResult appends a result to the last branch, or begins a branch with it.
-func (n numbering) addResult(set *ledger.Resolved, key resultKey) {
+func (n numbering) addResult(set *ledger.Resolved, stream string, key resultKey) {
 	b := lastOf(n.Branches)
 	end := &ledgerv1.BranchEnd{
-		Results: b.GetEnd().GetResults() + 1, Last: binary.BigEndian.Uint64(key[:]), VerdictUs: n.VerdictUs, DeadlineUs: n.DeadlineUs,
+		Results: b.GetEnd().GetResults() + 1, Last: key.short(), VerdictUs: n.VerdictUs, DeadlineUs: n.DeadlineUs,
 	}
 	continues := b != nil && n.RestoredUs == 0
 	if !continues || diverges(end, set.End(b.Id)) {
 		b = n.beginBranch(set, key, continues)
 		end.Results = 1
+		if b.Unrecorded {
+			b.Job = jobOfSlot(stream)
+		}
 	}
 	b.End = end
 	if set.End(b.Id).GetResults() == end.Results {
@@ -88,15 +97,29 @@ func (n numbering) addResult(set *ledger.Resolved, key resultKey) {
 	}
 }
 
-// beginBranch adds a branch whose first result has the given key. It is unrecorded if neither the start of the
-// log nor a restore precedes that result.
-func (n numbering) beginBranch(set *ledger.Resolved, key resultKey, unrecorded bool) *ledgerv1.Branch {
+// jobOfSlot returns the job to which the stream of a slot belongs. It returns the name of any other stream.
+func jobOfSlot(stream string) string {
+	job, _, err := actors.ParseSlotID(strings.TrimPrefix(stream, actors.AssignmentType+"-"))
+	if err != nil {
+		return stream
+	}
+	return job
+}
+
+// branchID returns the ID of the next branch. The arguments are as for beginBranch.
+func (n numbering) branchID(key resultKey, unrecorded bool) uint64 {
 	text := binary.BigEndian.AppendUint64(key[:], uint64(n.RestoredUs))
 	if unrecorded {
 		text = binary.BigEndian.AppendUint64(text, lastOf(n.Branches).Id)
 	}
 	id := sha256.Sum256(text)
-	b := &ledgerv1.Branch{Id: binary.BigEndian.Uint64(id[:]), First: n.count() + 1, Unrecorded: unrecorded}
+	return binary.BigEndian.Uint64(id[:])
+}
+
+// beginBranch adds a branch whose first result has the given key. It is unrecorded if neither the start of the
+// log nor a restore precedes that result.
+func (n numbering) beginBranch(set *ledger.Resolved, key resultKey, unrecorded bool) *ledgerv1.Branch {
+	b := &ledgerv1.Branch{Id: n.branchID(key, unrecorded), First: n.count() + 1, Unrecorded: unrecorded}
 	if len(n.Branches) == 0 && n.RestoredUs == 0 {
 		n.Origin = b.Id
 		// The ledger has paid for a log that began with another result. Either that is an earlier deployment's,

@@ -18,6 +18,7 @@
 //   - Call Release before Seal, and Spill regularly.
 //   - Call StartRanges when the ledger's rules allow it. From then on, call Observe and StoreVerdicts
 //     before Seal.
+//   - Pass every gap of the log to HearGap, and drop no job for which Needs returns true.
 //   - Pass every block to Committed in order.
 //   - After a restart, call Decode, resume the log after Position, and resubmit the transactions
 //     that Sent returns.

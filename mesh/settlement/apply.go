@@ -25,7 +25,7 @@ var (
 // Name returns "settlement".
 func (s *Settlement) Name() string { return "settlement" }
 
-// Filter selects the event types in settle.Types.
+// Filter selects the event types in settle.Types, and gaps.
 func (s *Settlement) Filter() events.Filter { return filter() }
 
 // Batch asks the projection runner for a few small batches per second. Apply sleeps after each
@@ -64,7 +64,9 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 	if err := s.spill(); err != nil {
 		return err
 	}
-	s.applyRecords(batch, facts, upTo)
+	if err := s.applyRecords(batch, facts, upTo); err != nil {
+		return err
+	}
 	if err := s.noteCaughtUp(ctx, batch); err != nil {
 		return err
 	}
@@ -72,12 +74,22 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 	return nil
 }
 
-func (s *Settlement) applyRecords(batch []events.Record, facts []events.Fact, upTo events.Position) {
+// applyRecords applies a batch, or the records before a gap that it cannot apply.
+func (s *Settlement) applyRecords(batch []events.Record, facts []events.Fact, upTo events.Position) error {
 	defer s.pace.startWork()()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.gapErr = nil
 	for i := range batch {
-		s.applyRecord(&batch[i], facts[i])
+		if !batch[i].IsGap() {
+			s.applyRecord(&batch[i], facts[i])
+			continue
+		}
+		s.gapErr = s.applyGap(&batch[i])
+		if s.gapErr != nil {
+			upTo = s.settler.Position()
+			break
+		}
 	}
 	if len(batch) > 0 {
 		s.lag = s.now().Sub(batch[len(batch)-1].Time)
@@ -89,6 +101,7 @@ func (s *Settlement) applyRecords(batch []events.Record, facts []events.Fact, up
 	if len(s.settler.Doubts(1)) > 0 {
 		signal(s.wakeReferee)
 	}
+	return s.gapErr
 }
 
 // applyRecord applies one record, or skips it if it is too old to be paid. s.mu must be held.
@@ -99,12 +112,13 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	case s.inHistory && !r.Time.Before(s.header.created):
 		s.inHistory = false // All further records are newer than the state file.
 	}
-	s.header.logMark = logMark{before: s.header.logMark.last, last: r.Pos, id: r.ID}
+	s.header.logMark = s.header.logMark.next(r)
 	forgotten := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
 	old := forgotten && !s.settler.Remembers(fact)
-	// A pipeline's facts and a restore are never too old, because they determine who is paid for later jobs.
+	// A pipeline's facts, a restore and a drop are never too old, because they determine who is paid for later jobs.
 	_, restored := fact.(*eventv1.DeploymentRestored)
-	if old && !restored && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
+	_, moved := fact.(*eventv1.HorizonMoved)
+	if old && !restored && !moved && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
 		s.header.skipped++
 		s.settler.Pass(r.Pos, r.Stream, fact)
 		return
@@ -114,8 +128,18 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	}
 }
 
-// Reset always returns ErrRebuild.
-func (s *Settlement) Reset(context.Context) error { return ErrRebuild }
+// Reset returns ErrRebuild, unless the state has not read the log up to the history that was dropped. It is then like
+// Recover.
+func (s *Settlement) Reset(ctx context.Context) error {
+	base, err := s.historyBase(ctx)
+	if err != nil {
+		return err
+	}
+	if events.Position(base.GetPosition()) <= s.Position() {
+		return ErrRebuild
+	}
+	return s.Recover(ctx)
+}
 
 // full reports whether too much is waiting to be sent. s.mu must be held.
 func (s *Settlement) full() bool {

@@ -58,4 +58,11 @@
 // Reset, which any dashboard operator can request for a projection, returns ErrRebuild, because a
 // rebuild would cost fees and find nothing to pay. To start over deliberately, remove the file
 // while the process is stopped.
+//
+// # Dropped history
+//
+// Whoever drops history from the log MUST respect Debts. The log then keeps every job that a new state would have to
+// pay, and the record by which the state file recognises the log. A gap says how many results it replaces, so the
+// others keep their numbers. A state that has not read up to the log's horizon, such as an old copy, is replaced by
+// Open or Reset. If a gap contradicts the ledger, Apply fails with settle.ErrGap, and no later job is paid.
 package settlement

@@ -45,7 +45,7 @@ type fileHeader struct {
 }
 
 // logMark identifies the last record processed, so that a restart can verify that the log is the
-// same one.
+// same one. It is never a gap, and may be a record that was skipped for its type.
 type logMark struct {
 	before, last events.Position
 	id           events.ID

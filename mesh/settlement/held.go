@@ -56,7 +56,7 @@ func (s *Settlement) recoverIfDamaged(err error) bool {
 		return false
 	}
 	if s.requestRecovery() {
-		s.config.Logger.Warn("held payments are damaged, so the log is read again", "error", err)
+		s.config.Logger.Warn("held payments or the settlement state are unusable, so the log is read again", "error", err)
 	}
 	return true
 }

@@ -52,6 +52,7 @@ func (o onChain) Follow(from uint64) Blocks { return o.chain.Follow(from) }
 func (o onChain) Genesis() ledger.Hash      { return o.chain.Status().Genesis }
 
 // Log is the part of the event log that Open needs to check that the state file belongs to the log.
+// If history may be dropped from the log, it MUST also be a logread.StreamReader.
 type Log interface {
 	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
 }

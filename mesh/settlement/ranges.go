@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -87,21 +88,55 @@ func (s *Settlement) startRanges(ctx context.Context) error {
 
 // takeCensus passes the log up to a position to a Census.
 func (s *Settlement) takeCensus(ctx context.Context, census *settle.Census, upTo events.Position) error {
-	for r, err := range s.config.Log.ReadAll(ctx, 0, events.Filter{Types: settle.NumberedTypes}) {
-		if err != nil || r.Pos > upTo {
-			return err
+	base, err := s.historyBase(ctx)
+	if err != nil {
+		return err
+	}
+	drops := logread.Drops(base.GetNumber())
+	for r, err := range s.config.Log.ReadAll(ctx, 0, events.Filter{Types: settle.NumberedTypes}.WithGaps()) {
+		switch {
+		case err != nil:
+		case drops.Check(&r) != nil:
+			err = errCensusOvertaken
+		case r.Pos > upTo && r.IsGap():
+			// The gap may have replaced records that the Settler has read.
+			err = fmt.Errorf("%w: it ends at a gap", settle.ErrCheckpoint)
+		case r.Pos > upTo:
+			return nil
+		default:
+			err = s.addToCensus(census, &r)
 		}
-		if s.config.Owns != nil && !s.config.Owns(r.Stream) {
-			continue
-		}
-		facts, err := projections.Facts([]events.Record{r})
 		if err != nil {
 			return err
 		}
-		census.Hear(r.Stream, facts[0])
 	}
 	return nil
 }
+
+// errCensusOvertaken is not events.ErrDropped, because only the census must start again.
+var errCensusOvertaken = errors.New("history was dropped meanwhile")
+
+// addToCensus passes a record or a gap to a Census.
+func (s *Settlement) addToCensus(census *settle.Census, r *events.Record) error {
+	if r.IsGap() {
+		gap, err := settle.ParseDropped(r.Data)
+		if err != nil {
+			return err
+		}
+		return census.HearGap(gap)
+	}
+	if !s.owns(r.Stream) {
+		return nil
+	}
+	facts, err := projections.Facts([]events.Record{*r})
+	if err != nil {
+		return err
+	}
+	census.Hear(r.Stream, facts[0])
+	return nil
+}
+
+func (s *Settlement) owns(stream string) bool { return s.config.Owns == nil || s.config.Owns(stream) }
 
 // finishCensus calls Settler.StartRanges. s.mu must be held.
 func (s *Settlement) finishCensus(census *settle.Census) error {

@@ -42,6 +42,8 @@ type history struct {
 	due     map[result]bool     // the results of the log's verdicts
 	paid    map[result]int
 	locks   map[string]result // by the name of the escrow that marks a transfer for the result
+	// abandoned has the results of the jobs that were dropped without a verdict. They may earn nothing after a restore.
+	abandoned map[result]bool
 }
 
 // entry is a fact in the log.
@@ -52,6 +54,7 @@ type entry struct {
 
 func newHistory(t fatal, dir string, ahead bool) *history {
 	h := &history{open: map[string][]string{}, due: map[result]bool{}, paid: map[result]int{}, locks: map[string]result{}}
+	h.abandoned = map[result]bool{}
 	h.scene = newScene(t, 100_000_000, func(c *Config) {
 		c.File = filepath.Join(dir, "settlement")
 		c.Ahead = ahead
@@ -102,6 +105,10 @@ func (h *history) count(a *ledgerv1.Action) {
 func (h *history) add(stream string, facts ...events.Fact) {
 	for _, f := range facts {
 		h.entries = append(h.entries, entry{stream, f})
+		if moved, ok := f.(*eventv1.HorizonMoved); ok {
+			h.repeatDrop(moved)
+			continue
+		}
 		h.write(stream, f)
 		job, isJob := cutJob(stream)
 		switch f := f.(type) {
@@ -277,7 +284,7 @@ func (h *history) settleAll() {
 func (h *history) expectPaidOnce() {
 	h.t.Helper()
 	for r := range h.due {
-		if h.paid[r] == 0 {
+		if h.paid[r] == 0 && !h.abandoned[r] {
 			h.t.Fatalf("job %s: worker %.4x was not paid", r.job, r.worker)
 		}
 	}
@@ -401,7 +408,7 @@ func (h *history) lockBalance() {
 }
 
 // TestEveryResultIsPaidOnce mixes work with crashes, failures, the switch of the rules, lost and old state
-// files, late transactions, a wrong clock, a lack of funds, and restores of any backup.
+// files, late transactions, a wrong clock, a lack of funds, dropped history, and restores of any backup.
 func TestEveryResultIsPaidOnce(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
@@ -414,6 +421,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 		var late []ledger.Checked
 		backups := [][]entry{nil}
 		switched, worker := false, 2
+		drops := rapid.IntRange(0, 3).Draw(t, "drops") < 3
 		switchAt := rapid.SampledFrom([]int{0, 0, 8, 20, 40}).Draw(t, "switch")
 		for step := range rapid.IntRange(30, 100).Draw(t, "steps") {
 			if step == switchAt {
@@ -474,6 +482,10 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 				h.step()
 			}
 			h.recoverIfLost()
+			if drops && rapid.Bool().Draw(t, "drop") {
+				h.dropRandomJobs(t)
+				h.recoverIfLost()
+			}
 		}
 		for _, job := range slices.Sorted(maps.Keys(h.open)) {
 			h.finishJob(job, worker)
@@ -486,6 +498,7 @@ func TestEveryResultIsPaidOnce(t *testing.T) {
 		h.settleAll()
 		h.expectPaidOnce()
 		h.expectAccounted()
+		h.expectWholeNumbers()
 		for range 5 {
 			h.chain.block()
 		}

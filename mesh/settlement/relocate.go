@@ -16,7 +16,7 @@ func (m logMark) locate(ctx context.Context, log Log) (logMark, error) {
 	}
 	var found []logMark
 	var before events.Position
-	for r, err := range log.ReadAll(ctx, 0, filter()) {
+	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
 		if err != nil {
 			return m, fmt.Errorf("settlement: reading the log: %w", err)
 		}

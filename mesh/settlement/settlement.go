@@ -59,7 +59,9 @@ type Settlement struct {
 	pageErr      error         // why the last attempt to release held payments failed
 	usedPages    [][32]byte    // pages that are removed once the state file no longer refers to them
 	verdictErr   error         // why the last attempt to store verdicts or held payments failed
+	gapErr       error         // why the last batch was not applied beyond one of its gaps
 	timer        rangeTimer
+	droppable    events.Position // the largest Debts.Position so far
 	acknowledged acknowledgements
 	decisions    blockDecisions // the block that settlementOf has read last
 	transfers    transferIndex
@@ -171,6 +173,7 @@ func (s *Settlement) resetState() error {
 	s.inFlight = nil
 	s.usedPages = nil
 	s.pageErr = nil
+	s.gapErr = nil
 	s.uncertain = 0
 	s.lost = make(chan struct{})
 	// An anchor also gives an idle chain the block that updateHorizon waits for, and saves a ping.
@@ -191,11 +194,7 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	if s.settler, err = settle.Decode(s.settlerConfig, state); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if s.config.LogCopied {
-		t.logMark, err = t.logMark.locate(ctx, s.config.Log)
-	} else {
-		err = t.logMark.check(ctx, s.config.Log)
-	}
+	overtaken, err := s.findMark(ctx, &t.logMark)
 	if err != nil {
 		return err
 	}
@@ -204,6 +203,10 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	s.settler.Relocate(t.logMark.last)
 	if err := s.checkNotForgotten(s.config.Ledger.State().Height()); err != nil {
 		return err
+	}
+	if overtaken {
+		s.config.Logger.Warn("the settlement state ends before history that was dropped, so the log is read again")
+		return s.createState()
 	}
 	s.header, s.inHistory = t, true
 	for _, body := range s.settler.Sent() {
@@ -216,6 +219,22 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	}
 	s.stored = storeStats{at: s.now(), bytes: len(b)}
 	return nil
+}
+
+// findMark verifies the mark of a state file, and moves it if the log was copied. It reports whether the log's horizon has
+// passed the mark. Debts prevents that for the current state, so the file is then an old copy or an unfinished rebuild.
+func (s *Settlement) findMark(ctx context.Context, m *logMark) (overtaken bool, err error) {
+	base, err := s.historyBase(ctx)
+	if err != nil {
+		return false, err
+	}
+	switch {
+	case s.config.LogCopied:
+		*m, err = m.locate(ctx, s.config.Log)
+	case m.follows(base):
+		err = m.check(ctx, s.config.Log)
+	}
+	return !m.follows(base), err
 }
 
 // checkNotForgotten returns ErrForgotten if, at height, the ledger may have deleted the records of
@@ -237,7 +256,7 @@ func (m logMark) check(ctx context.Context, log Log) error {
 	if m.last == 0 {
 		return nil
 	}
-	for r, err := range log.ReadAll(ctx, m.before, filter()) {
+	for r, err := range log.ReadAll(ctx, m.before, events.Filter{}) {
 		if errors.Is(err, events.ErrInvalid) { // In this log, the position lies inside a record.
 			break
 		}
@@ -247,14 +266,14 @@ func (m logMark) check(ctx context.Context, log Log) error {
 		if r.Pos == m.last && r.ID == m.id {
 			return nil
 		}
-		if r.Pos >= m.last { // Earlier records are those of other applications, which were skipped.
+		if r.Pos >= m.last { // Earlier records are those of other types and applications, which were skipped.
 			break
 		}
 	}
 	return fmt.Errorf("%w: the log does not contain the last record that it processed", ErrForeign)
 }
 
-func filter() events.Filter { return events.Filter{Types: settle.Types} }
+func filter() events.Filter { return events.Filter{Types: settle.Types}.WithGaps() }
 
 // Run sends transactions, follows the chain and consults the referee. It returns nil when ctx is
 // done. It returns ErrForgotten or the error of the block stream if settlement cannot continue, and
@@ -298,6 +317,12 @@ func (s *Settlement) Close() error {
 // store writes the state file. Once it returns nil, the transactions that Settler.Seal built before
 // the call are durable and may be signed.
 func (s *Settlement) store() error {
+	_, err := s.storeFile()
+	return err
+}
+
+// storeFile is like store, and also returns the contents of the file.
+func (s *Settlement) storeFile() ([]byte, error) {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
 	begin, end := s.now(), s.pace.startWork()
@@ -321,14 +346,14 @@ func (s *Settlement) store() error {
 	if err != nil {
 		s.dirty, s.lastErr = true, err
 		s.retry.failed(s.now())
-		return err
+		return nil, err
 	}
 	for _, t := range inFile {
 		t.stored = true
 	}
 	s.removeUsedPages(usedPages)
 	s.stored = storeStats{at: s.now(), took: s.now().Sub(begin), bytes: len(file)}
-	return nil
+	return file, nil
 }
 
 // backoff is an exponential backoff. at is the earliest time of the next attempt.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/settle"
+	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -455,7 +457,7 @@ func TestConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Name() != "settlement" || len(s.Filter().Types) != len(settle.Types) {
+	if s.Name() != "settlement" || !slices.Equal(s.Filter().Types, append(slices.Clone(settle.Types), events.GapType)) {
 		t.Error("unexpected projection name or filter")
 	}
 }

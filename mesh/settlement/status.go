@@ -55,7 +55,7 @@ type Status struct {
 	Stored    time.Time     // when the state file was last written
 	Bytes     int           // size of the state file
 	Worked    time.Duration // CPU time used since Open
-	Err       error         // last error of a submit, a write or a read of held payments; cleared by a success
+	Err       error         // last error of a submit, a write, a read of held payments or a gap; cleared by a success
 	Failed    error         // the error that ended Run, or nil
 	Resubmits uint64        // resubmissions since Open
 }
@@ -69,7 +69,7 @@ func (s *Settlement) Status() Status {
 		Position: s.settler.Position(), Height: s.settler.Height(), Lag: s.lag, Passed: s.header.skipped, Stale: s.stale,
 		Doubts: len(s.settler.Doubts(settle.MaxDoubts)), LastRefusal: s.refusal, Poor: s.shortfall,
 		Anchored: state.Anchor(s.settlerConfig.Sender).GetSize(), Unanchored: s.anchor.err,
-		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: cmp.Or(s.lastErr, s.pageErr, s.verdictErr), Failed: s.failed, Resubmits: s.resubmits,
+		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: cmp.Or(s.gapErr, s.lastErr, s.pageErr, s.verdictErr), Failed: s.failed, Resubmits: s.resubmits,
 	}
 	out.Paid, out.Refused, out.Unpaid = s.settler.Counts()
 	out.Uncertain = s.settler.Uncertain()

@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -254,6 +255,7 @@ type scene struct {
 	conf    Config
 	jobs    []string // jobs that must be paid
 	cmds    uint64
+	drops   logread.Drops // as in the projection runner
 }
 
 func newScene(t fatal, balance uint64, change func(*Config), params func(*ledgerv1.Params)) *scene {
@@ -277,6 +279,7 @@ func (sc *scene) now() time.Time { return sc.clock }
 func (sc *scene) start() {
 	sc.t.Helper()
 	var err error
+	sc.drops = 0
 	sc.s, err = open(context.Background(), sc.conf, sc.storage, sc.now, nil)
 	must(sc.t, err)
 }
@@ -361,12 +364,20 @@ func (sc *scene) applyLog(n int) {
 func (sc *scene) apply(n int) error {
 	var batch []events.Record
 	upTo := sc.s.Position()
+	if upTo == 0 {
+		var err error
+		sc.drops, err = logread.DropsBefore(context.Background(), sc.log, 0)
+		must(sc.t, err)
+	}
 	for r, err := range sc.log.ReadAll(context.Background(), upTo, sc.s.Filter()) {
 		must(sc.t, err)
 		if len(batch) == n {
 			break
 		}
-		if sc.conf.Owns == nil || sc.conf.Owns(r.Stream) {
+		if sc.drops.Check(&r) != nil {
+			return sc.s.Reset(context.Background())
+		}
+		if r.IsGap() || sc.conf.Owns == nil || sc.conf.Owns(r.Stream) {
 			batch = append(batch, r)
 		}
 		upTo = r.Pos

@@ -321,6 +321,7 @@ type DroppedResults struct {
 	// The same among all facts of the gap.
 	EndVerdictUs  int64 `protobuf:"varint,6,opt,name=end_verdict_us,json=endVerdictUs,proto3" json:"end_verdict_us,omitempty"`
 	EndDeadlineUs int64 `protobuf:"varint,7,opt,name=end_deadline_us,json=endDeadlineUs,proto3" json:"end_deadline_us,omitempty"`
+	LastVerdictUs int64 `protobuf:"varint,8,opt,name=last_verdict_us,json=lastVerdictUs,proto3" json:"last_verdict_us,omitempty"` // The time of the last verdict, which is not the latest if the clock was set back.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,6 +401,13 @@ func (x *DroppedResults) GetEndVerdictUs() int64 {
 func (x *DroppedResults) GetEndDeadlineUs() int64 {
 	if x != nil {
 		return x.EndDeadlineUs
+	}
+	return 0
+}
+
+func (x *DroppedResults) GetLastVerdictUs() int64 {
+	if x != nil {
+		return x.LastVerdictUs
 	}
 	return 0
 }
@@ -612,7 +620,7 @@ const file_shardy_event_v1_horizon_proto_rawDesc = "" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x18\n" +
 	"\aheights\x18\x02 \x01(\fR\aheights\x12\x16\n" +
 	"\x06hashes\x18\x03 \x01(\fR\x06hashes\x129\n" +
-	"\aresults\x18\x04 \x01(\v2\x1f.shardy.event.v1.DroppedResultsR\aresults\"\xec\x01\n" +
+	"\aresults\x18\x04 \x01(\v2\x1f.shardy.event.v1.DroppedResultsR\aresults\"\x94\x02\n" +
 	"\x0eDroppedResults\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x1b\n" +
 	"\tfirst_key\x18\x02 \x01(\fR\bfirstKey\x12\x19\n" +
@@ -622,7 +630,8 @@ const file_shardy_event_v1_horizon_proto_rawDesc = "" +
 	"\vdeadline_us\x18\x05 \x01(\x03R\n" +
 	"deadlineUs\x12$\n" +
 	"\x0eend_verdict_us\x18\x06 \x01(\x03R\fendVerdictUs\x12&\n" +
-	"\x0fend_deadline_us\x18\a \x01(\x03R\rendDeadlineUs\"\x9e\x02\n" +
+	"\x0fend_deadline_us\x18\a \x01(\x03R\rendDeadlineUs\x12&\n" +
+	"\x0flast_verdict_us\x18\b \x01(\x03R\rlastVerdictUs\"\x9e\x02\n" +
 	"\vHistoryBase\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +

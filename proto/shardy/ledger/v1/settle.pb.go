@@ -526,6 +526,7 @@ type Branch struct {
 	First         uint64                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"` // The number of its first result.
 	End           *BranchEnd             `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
 	Unrecorded    bool                   `protobuf:"varint,4,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"` // The branch follows a loss of results that the log does not record.
+	Job           string                 `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`                // For an unrecorded branch, the job of its first result. Earlier releases do not set it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +587,13 @@ func (x *Branch) GetUnrecorded() bool {
 		return x.Unrecorded
 	}
 	return false
+}
+
+func (x *Branch) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
 }
 
 // PendingRange is a range that is not completely paid.
@@ -1509,14 +1517,15 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\achecked\x18\x05 \x01(\x04R\achecked\x12/\n" +
 	"\x04sent\x18\x06 \x03(\v2\x1b.shardy.ledger.v1.BranchEndR\x04sent\x12\x16\n" +
 	"\x06origin\x18\a \x01(\x06R\x06origin\x12\"\n" +
-	"\rpaid_until_us\x18\b \x01(\x03R\vpaidUntilUs\"}\n" +
+	"\rpaid_until_us\x18\b \x01(\x03R\vpaidUntilUs\"\x8f\x01\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12-\n" +
 	"\x03end\x18\x03 \x01(\v2\x1b.shardy.ledger.v1.BranchEndR\x03end\x12\x1e\n" +
 	"\n" +
 	"unrecorded\x18\x04 \x01(\bR\n" +
-	"unrecorded\"\x8d\x03\n" +
+	"unrecorded\x12\x10\n" +
+	"\x03job\x18\x05 \x01(\tR\x03job\"\x8d\x03\n" +
 	"\fPendingRange\x12\x14\n" +
 	"\x05pages\x18\x01 \x03(\fR\x05pages\x125\n" +
 	"\bverdicts\x18\x02 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\x126\n" +
