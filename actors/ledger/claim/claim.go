@@ -8,13 +8,15 @@
 // passes against an orchestrator that pays every worker whose attested result agrees with the
 // verdict. Verification needs only the claim and the genesis.
 //
-// There are four limits. A claim proves nothing if the receipt and the settlement are signed by
+// There are five limits. A claim proves nothing if the receipt and the settlement are signed by
 // different keys, as happens when an operator runs several processes with a key each. Results from
 // before a requeue do not count, and the orchestrator itself states where the requeue happened
 // (Decision.first_slot), and whether workers have forfeited their pay; a false statement can be
 // detected in its log, but not here. A quorum of validators, including former validators, can
 // certify a fabricated block. A receipt proves nothing against a settlement from the other side of a
-// restore, and the orchestrator itself states the time of its last restore in both.
+// restore, and the orchestrator itself states the time of its last restore in both. A job is known
+// only by its ID, so a claim can combine two runs if a request was repeated after its job was dropped
+// from the log.
 package claim
 
 import (

@@ -35,8 +35,6 @@ func (c HistoryConfig) validate(cfg *Config) error {
 			"which keeps them for audits, or --discard-history", ErrConfig)
 	case cfg.lean():
 		return fmt.Errorf("%w: --keep-history requires the Merkle tree, which a lean member lacks; give it to a full member", ErrConfig)
-	case cfg.Mesh != nil:
-		return fmt.Errorf("%w: --keep-history cannot be combined with --mesh", ErrConfig)
 	}
 	return nil
 }
@@ -84,6 +82,9 @@ func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error
 	}
 	for _, s := range v.runner.Status() {
 		p.Position = min(p.Position, s.Position)
+	}
+	if err := o.keepUnpaid(ctx, &p); err != nil {
+		return p, err
 	}
 	if o.cfg.History.Discard {
 		return p, nil
