@@ -50,7 +50,7 @@ func (s *Survey) Read(ctx context.Context, log AllReader, after events.Position,
 		// The empty prefix also matches system events.
 		for r, err := range log.ReadAll(ctx, after, events.Filter{Types: []string{""}}) {
 			switch {
-			case err != nil:
+			case err != nil, r.IsGap():
 			case strings.HasPrefix(r.Type, "$"):
 				s.observeSystem(&r)
 				continue

@@ -43,6 +43,7 @@ var auditServiceDecl = service{
 		{err: ErrTreeBehind, code: connect.CodeUnavailable, reason: "NOT_SIGNED_YET"},
 		{err: transparency.ErrBeyond, code: connect.CodeUnavailable, reason: "NOT_SIGNED_YET"},
 		{err: transparency.ErrNone, code: connect.CodeUnavailable, reason: "NOT_SIGNED_YET"},
+		{err: transparency.ErrGone, code: connect.CodeNotFound, reason: "NOT_FOUND"},
 		{err: transparency.ErrHistory, code: connect.CodeDataLoss, reason: "CORRUPT"},
 		{err: transparency.ErrProof, code: connect.CodeDataLoss, reason: "CORRUPT"},
 	},

@@ -165,6 +165,8 @@ func FuzzDecodeEdge(f *testing.F) {
 	}
 	f.Add(encodeEdge(&e, 300))
 	f.Add(encodeEdge(new(edge), 0))
+	e.put(piece{Subtree: Subtree{Height: 2}, index: e.size, dropped: true}, nil)
+	f.Add(encodeEdge(&e, 304))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, at, err := decodeEdge(b)
 		if err != nil {
@@ -182,11 +184,11 @@ func FuzzDecodeEdge(f *testing.F) {
 
 func TestDecodePositions(t *testing.T) {
 	good := []byte{0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 9}
-	if ps, err := decodePositions(good, 2); err != nil || !reflect.DeepEqual(ps, []events.Position{256, 512}) {
+	if ps, err := decodePositions(good, 2, 0); err != nil || !reflect.DeepEqual(ps, []events.Position{256, 512}) {
 		t.Errorf("%v, %v", ps, err)
 	}
 	for name, bad := range map[string][]byte{"short": good[:15], "level": append(good[:8:8], good[:8]...)} {
-		if _, err := decodePositions(bad, 2); !errors.Is(err, ErrDamaged) {
+		if _, err := decodePositions(bad, 2, 0); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -120,8 +120,18 @@ func (c *comparer) finish(broken error) {
 			phrase.Count(int(c.tiles.edge.size-c.shift-size), "record"), last))
 	}
 	var good, outside int64 // sizes of the last matching stored checkpoint and the last matching external one
+	var matched int64       // size of the largest checkpoint that matches
+	for _, m := range c.checks {
+		if m.matches {
+			matched = m.checkpoint.Size
+		}
+	}
 	for _, m := range c.checks {
 		switch {
+		case m.skipped && m.outside < 0 && m.checkpoint.Size < matched:
+		case m.skipped:
+			c.found.add(newFinding(Dropped, m.checkpoint.Size-1, 1, nil, "the checkpoint of %d leaves ends within dropped history, and cannot be "+
+				"compared; restore the backup with its whole history, and verify the checkpoint against that", m.checkpoint.Size))
 		case m.matches && m.outside >= 0:
 			outside = m.checkpoint.Size
 		case m.matches:

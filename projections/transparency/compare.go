@@ -1,9 +1,11 @@
 package transparency
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
 
@@ -17,6 +19,7 @@ type checkpointCheck struct {
 	outside    int // index in VerifyOptions.Outside, or -1 for a stored checkpoint
 	reached    bool
 	matches    bool
+	skipped    bool // it ends within a dropped subtree
 }
 
 // comparer compares the log, leaf by leaf, with the stored tiles and the checkpoints. It is not
@@ -32,16 +35,17 @@ type comparer struct {
 	shift        int64         // stored leaf index minus current index: records removed minus records inserted
 	last         events.Record // the latest record read
 	found        findings
-	leafFindings int64 // number of findings about leaves
-	searches     int   // number of changed records found so far; see maxSearches
-	ended        bool  // the end of the log was reached
+	leafFindings int64    // number of findings about leaves
+	searches     int      // number of changed records found so far; see maxSearches
+	ended        bool     // the end of the log, or a gap, was reached
+	horizon      *Horizon // set by compareLog
+	firstTile    int64    // the level 0 tiles before this one are not stored
 
-	tileIndex   int64 // index of the loaded tile, or -1
-	tile        []tlog.Hash
-	tileDamaged bool           // the loaded tile is damaged
-	want        tlog.Hash      // expected hash of the damaged tile; zero if unknown
-	reported    map[int64]bool // damaged tiles already reported
-	window      *window        // records since an unclassified difference, or nil
+	tileIndex int64 // index of the loaded tile, or -1
+	tile      tile
+	want      tlog.Hash      // expected hash of the loaded tile if it is unavailable; zero if unknown
+	reported  map[int64]bool // damaged tiles already reported
+	window    *window        // records since an unclassified difference, or nil
 }
 
 // window buffers the records that follow a difference, so that the difference can be classified.
@@ -56,7 +60,7 @@ type window struct {
 const windowLeaves = 1024
 
 func newComparer(tiles *storedTree, kept []Kept, outside []Checkpoint, maxFound int) *comparer {
-	c := &comparer{tiles: tiles, found: findings{max: maxFound}, tileIndex: -1, reported: map[int64]bool{}}
+	c := &comparer{tiles: tiles, found: findings{max: maxFound}, firstTile: tiles.edge.firstTile, tileIndex: -1, reported: map[int64]bool{}}
 	for _, k := range kept {
 		c.checks = append(c.checks, checkpointCheck{checkpoint: k.Checkpoint, outside: -1})
 	}
@@ -64,55 +68,95 @@ func newComparer(tiles *storedTree, kept []Kept, outside []Checkpoint, maxFound 
 		c.checks = append(c.checks, checkpointCheck{checkpoint: o, outside: i})
 	}
 	sortChecks(c.checks)
-	c.all = &tileReader{edge: tiles.edge, read: c.readTile, cache: newTileCache()}
+	c.all = &tileReader{edge: tiles.edge, read: tiles.fullTile, cache: newTileCache()}
 	for i := len(kept) - 1; i >= 0 && c.signed == nil; i-- {
 		if e, err := tiles.edgeAt(kept[i].Checkpoint.Size); err == nil && e.root() == kept[i].Checkpoint.Root {
-			c.signed = &tileReader{edge: e, read: c.readTile, cache: newTileCache()}
+			c.signed = &tileReader{edge: e, read: tiles.fullTile, cache: newTileCache()}
 		}
 	}
 	return c
 }
 
-func (c *comparer) readTile(level int, n int64) ([]tlog.Hash, error) {
-	return c.tiles.tile(level, n, tileWidth)
+// compareLog compares the whole log. A corrupt log is a finding, and any other failure to read it is an error.
+func (c *comparer) compareLog(ctx context.Context, log Log, workers int) error {
+	base, err := readBase(ctx, log)
+	if err != nil {
+		return err
+	}
+	gaps := horizonCheck{found: &c.found, now: time.Now(), base: base}
+	// A long comparison might never end if every drop made it start again.
+	leaves := counter{mayOverlap: func(gap *events.Record) bool { return gap.Rev > base.GetNumber() }}
+	c.checkRoots() // A checkpoint of size 0 must be compared before the first leaf is added.
+	broken := leaves.scan(ctx, log, workers, func(p piece) error {
+		gaps.add(p)
+		c.add(p)
+		return nil
+	})
+	if broken != nil && !errors.Is(broken, events.ErrCorrupt) {
+		return broken
+	}
+	c.horizon = horizonOf(base)
+	if broken == nil {
+		latest, err := readBase(ctx, log)
+		if err != nil {
+			return err
+		}
+		c.horizon = gaps.finish(latest)
+	}
+	c.finish(broken)
+	return nil
 }
 
-// addLeaves compares the next records of the log.
-func (c *comparer) addLeaves(records []events.Record, hashes []tlog.Hash) error {
-	c.checkRoots() // a checkpoint of size 0 must be compared before the first leaf is added
-	for i := range records {
-		index := c.live.size
-		c.live.add(hashes[i], c.checkFullTile)
-		c.compare(index, &records[i], hashes[i])
-		c.checkRoots()
+// add compares the next piece of the log.
+func (c *comparer) add(p piece) {
+	if p.dropped {
+		c.compareDropped(p)
 	}
-	if n := len(records); n > 0 {
-		c.last = records[n-1]
+	c.live.put(p, c.checkFullTile)
+	if !p.dropped {
+		c.compare(p.index, p.record, p.Hash)
 	}
-	return nil
+	c.checkRoots()
+	c.last = *p.record
+}
+
+// compareDropped compares a dropped subtree with the stored tile, if that still exists.
+func (c *comparer) compareDropped(p piece) {
+	c.ended = true // A window has only consecutive records.
+	c.resolveWindow()
+	c.ended = false
+	if c.shift != 0 || p.end() > c.tiles.edge.size || !c.load(p.index>>tileHeight) {
+		return
+	}
+	if want, known := c.tile.node(p.Height, int(p.index%tileWidth)); known && want != p.Hash {
+		c.leafFindings++
+		c.found.add(newFinding(Changed, p.index, 1<<p.Height, p.record, "the gap's hash differs from that of the records that it replaces"))
+	}
 }
 
 // checkRoots compares the current root with every checkpoint of the current size.
 func (c *comparer) checkRoots() {
-	for ; c.next < len(c.checks) && c.checks[c.next].checkpoint.Size == c.live.size; c.next++ {
+	for ; c.next < len(c.checks) && c.checks[c.next].checkpoint.Size <= c.live.size; c.next++ {
 		m := &c.checks[c.next]
-		m.reached, m.matches = true, c.live.root() == m.checkpoint.Root
+		m.reached = true
+		m.skipped = m.checkpoint.Size < c.live.size
+		m.matches = !m.skipped && c.live.root() == m.checkpoint.Root
 	}
 }
 
 // checkFullTile is called for each tile that the log's records complete. It compares a tile above
 // level 0 with the stored one. The leaves of a level 0 tile have been compared one by one, unless
-// the stored tile is damaged.
-func (c *comparer) checkFullTile(level int, n int64, hashes []tlog.Hash) {
+// the stored tile is damaged or was removed.
+func (c *comparer) checkFullTile(level int, n int64, full tile) {
 	if level == 0 {
-		c.checkDamagedTile(n, hashes)
+		c.checkUnavailableTile(n, full)
 		return
 	}
 	if c.leafFindings > 0 || n >= c.tiles.edge.size>>(tileHeight*(level+1)) {
 		return
 	}
-	there, err := c.readTile(level, n)
-	if err == nil && rootOf(there) != rootOf(hashes) {
+	there, err := c.tiles.fullTile(level, n)
+	if err == nil && there.root() != full.root() {
 		err = fmt.Errorf("%w: %s", ErrDamaged, tileName(level, n))
 	}
 	if err != nil {
@@ -121,18 +165,21 @@ func (c *comparer) checkFullTile(level int, n int64, hashes []tlog.Hash) {
 	}
 }
 
-// checkDamagedTile uses the parent tile to check whether the records of a damaged level 0 tile have
-// changed.
-func (c *comparer) checkDamagedTile(n int64, hashes []tlog.Hash) {
-	if c.tileIndex != n || !c.tileDamaged || c.shift != 0 {
+// checkUnavailableTile uses the parent tile to check whether the records of a damaged or removed
+// level 0 tile have changed.
+func (c *comparer) checkUnavailableTile(n int64, full tile) {
+	if c.shift != 0 || c.window != nil || n >= c.tiles.edge.size>>tileHeight || c.load(n) {
 		return
 	}
-	first := n << tileHeight
-	if c.want == (tlog.Hash{}) || rootOf(hashes) == c.want {
+	if c.want == (tlog.Hash{}) || full.root() == c.want {
 		return
+	}
+	reason := "is damaged"
+	if n < c.firstTile {
+		reason = "was removed at the horizon"
 	}
 	c.leafFindings++
-	c.found.add(newFinding(History, first, tileWidth, nil, "one or more of these records changed; the tile needed to identify them is damaged"))
+	c.found.add(newFinding(History, n<<tileHeight, tileWidth, nil, "one or more of these records changed; the tile needed to identify them %s", reason))
 }
 
 // compare compares one leaf with the stored hash.
@@ -157,18 +204,24 @@ func (c *comparer) recorded(index int64) (tlog.Hash, bool) {
 	if index >= c.tiles.edge.size || index < 0 {
 		return tlog.Hash{}, false
 	}
-	if n := index >> tileHeight; n != c.tileIndex {
+	i := int(index % tileWidth)
+	if !c.load(index>>tileHeight) || c.tile.heightAt(i) > 0 {
+		return tlog.Hash{}, false
+	}
+	return c.tile.hashes[i], true
+}
+
+// load makes a level 0 tile of the stored tree the loaded one, and reports whether it is available.
+func (c *comparer) load(n int64) bool {
+	if n != c.tileIndex {
 		c.tileIndex = n
 		c.loadTile(n)
 	}
-	if i := index & (tileWidth - 1); i < int64(len(c.tile)) {
-		return c.tile[i], true
-	}
-	return tlog.Hash{}, false
+	return c.tile.hashes != nil
 }
 
 func (c *comparer) loadTile(n int64) {
-	c.tileDamaged, c.want = false, tlog.Hash{}
+	c.want = tlog.Hash{}
 	f := c.all
 	if c.signed != nil && (n+1)<<tileHeight <= c.signed.edge.size {
 		f = c.signed
@@ -177,14 +230,25 @@ func (c *comparer) loadTile(n int64) {
 	if c.tile, err = f.tile(0, n); err == nil {
 		return
 	}
-	c.tileDamaged, c.tile = true, nil
-	if above, err := f.tile(1, n/tileWidth); err == nil && n%tileWidth < int64(len(above)) {
-		c.want = above[n%tileWidth]
+	if above, err := f.tile(1, n/tileWidth); err == nil && n%tileWidth < int64(len(above.hashes)) {
+		c.want = above.hashes[n%tileWidth]
 	}
-	if !c.reported[n] {
+	if !c.reported[n] && !c.wasPruned(n, err) {
 		c.reported[n] = true
 		c.found.add(newFinding(Tile, n<<tileHeight, tileWidth, nil, "%v", describeTileError(err)))
 	}
+}
+
+// wasPruned reports whether the horizon explains why a level 0 tile could not be read.
+func (c *comparer) wasPruned(n int64, err error) bool {
+	if n >= c.firstTile && errors.Is(err, fs.ErrNotExist) {
+		// An orchestrator may have removed it since the comparison began.
+		b, _ := c.tiles.dir.read(edgeFile)
+		if e, _, err := decodeEdge(b); err == nil {
+			c.firstTile = max(c.firstTile, e.firstTile)
+		}
+	}
+	return n < c.firstTile
 }
 
 func describeTileError(err error) string {

@@ -109,6 +109,13 @@ func (f *faultyStorage) extend(name string, at int64, data []byte) error {
 	return errDisk
 }
 
+func (f *faultyStorage) remove(name string) error {
+	if f.fails() {
+		return errDisk
+	}
+	return f.memoryStorage.remove(name)
+}
+
 // signatures records every signed root that a test has observed, by tree size.
 type signatures map[int64]tlog.Hash
 

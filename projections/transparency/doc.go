@@ -45,6 +45,19 @@
 // c2sp.org/tlog-tiles, with a height of 8; there are no entry bundles. A proof file is a
 // c2sp.org/tlog-proof whose extra data is the leaf.
 //
+// # Dropped history
+//
+// A record that is dropped at the horizon stays a leaf. Its place in the log is taken by a [Gap], which has the roots of
+// the dropped subtrees, so the tree can be rebuilt from the remaining log and has the same roots. When the tree applies
+// the fact HorizonMoved, it removes the level 0 tiles before the horizon, and from then on derives them from the log.
+// What remains of 256 dropped leaves is their hash at level 1 and one position. A request that needs a dropped leaf
+// fails with [ErrGone].
+//
+// A checkpoint can be compared with the log only if no dropped subtree extends across its end, so gaps are cut at
+// [Tree.SignedSizes]. Those lack the checkpoints of other members. The tree does not sign after a checkpoint that it
+// could not compare, unless a later one matches, because a forged gap could otherwise hide a changed history. Verify
+// reports an external checkpoint of that kind, and gaps that differ from what HorizonMoved has announced.
+//
 // # The second origin
 //
 // Releases before rules version 4 made leaves of foreign records too. Where such a release may have

@@ -116,7 +116,7 @@ func (w *leafWalk) step(r *events.Record, h tlog.Hash) {
 // a copy does. A hash does not tell whose record is gone, so scavenged is an explanation and never
 // a proof.
 func checkWithForeign(ctx context.Context, log Log, s *storedTree, heads []Checkpoint, survey *projections.Survey) ([]outcome, error) {
-	tiles := &tileReader{edge: s.edge, cache: newTileCache(), read: func(level int, n int64) ([]tlog.Hash, error) { return s.tile(level, n, tileWidth) }}
+	tiles := &tileReader{edge: s.edge, cache: newTileCache(), read: s.fullTile}
 	w := leafWalk{tiles: tiles, end: s.at, missing: math.MaxInt64, altered: math.MaxInt64}
 	origin, err := readOrigin(ctx, log)
 	if err != nil {
@@ -156,7 +156,9 @@ func verifyOwn(ctx context.Context, log Log, dir storage, opts VerifyOptions) (R
 	}
 	var survey projections.Survey
 	r, err := verify(ctx, ownLog{surveyedLog{log, &survey}}, current, opts)
-	if err == nil && !r.Clean() && isShared(&survey) && !slices.ContainsFunc(r.Found, func(f Finding) bool { return f.Kind == Unreadable }) {
+	// That comparison needs every record.
+	incomplete := r.Horizon != nil || slices.ContainsFunc(r.Found, func(f Finding) bool { return f.Kind == Unreadable || f.Kind == Unannounced })
+	if err == nil && !r.Clean() && isShared(&survey) && !incomplete {
 		old := dir
 		if current == dir && scope != "" {
 			old = newMemoryStorage()

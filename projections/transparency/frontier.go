@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"golang.org/x/mod/sumdb/tlog"
+
+	"github.com/shardy-network/orchestrator/events"
 )
 
 // A Frontier is the smallest state from which a Merkle tree can be extended and its root computed. It has
@@ -27,12 +29,30 @@ func (f Frontier) Validate() error {
 func (f Frontier) Clone() Frontier { return Frontier{f.Size, slices.Clone(f.Hashes)} }
 
 // Add appends a leaf, given its hash.
-func (f *Frontier) Add(leaf tlog.Hash) {
-	for n := f.Size; n&1 == 1; n >>= 1 {
+func (f *Frontier) Add(leaf tlog.Hash) { f.addSubtree(Subtree{Hash: leaf}) }
+
+// AddRecord appends the leaf of a record, or the subtrees of a gap. After each of them it calls grown, unless that is
+// nil. Its error matches events.ErrCorrupt.
+func (f *Frontier) AddRecord(r *events.Record, grown func()) error {
+	c := counter{next: f.Size}
+	return c.count(r, LeafHash(*r), func(p piece) error {
+		f.addSubtree(p.Subtree)
+		if grown != nil {
+			grown()
+		}
+		return nil
+	})
+}
+
+func (f *Frontier) addSubtree(s Subtree) {
+	root := s.Hash
+	for n := f.Size >> s.Height; n&1 == 1; n >>= 1 {
 		last := len(f.Hashes) - 1
-		leaf, f.Hashes = tlog.NodeHash(f.Hashes[last], leaf), f.Hashes[:last]
+		root = tlog.NodeHash(f.Hashes[last], root)
+		f.Hashes = f.Hashes[:last]
 	}
-	f.Size, f.Hashes = f.Size+1, append(f.Hashes, leaf)
+	f.Size += 1 << s.Height
+	f.Hashes = append(f.Hashes, root)
 }
 
 // Root returns the tree's root hash.

@@ -20,23 +20,46 @@ var ErrAhead = errors.New("log is shorter than one of its signed checkpoints")
 // ledger. If the roots differ, the tree stops with ErrHistory, as it does for its own checkpoints.
 // If the tree is shorter, Hold returns ErrAhead, and the tree signs nothing until it has reached
 // that size. This keeps the server from signing a second root for the same size, which would be
-// evidence of misbehaviour by the key's owner.
+// evidence of misbehaviour by the key's owner. The same holds, with ErrGone, for a checkpoint that
+// ends within a dropped subtree, until a later one matches.
 func (t *Tree) Hold(ctx context.Context, size int64, root tlog.Hash) error {
 	s, err := t.flushIfReached(size, root)
 	if err != nil {
 		return err
 	}
-	e, err := t.tilesOf(ctx, s, false).edgeAt(size)
+	differs, err := t.compareStored(ctx, s, Checkpoint{Size: size, Root: root})
 	if err != nil {
 		return err
 	}
-	if e.root() == root {
-		return nil
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.stop(externalMismatch(size))
-	return t.stopped
+	if differs {
+		t.stop(externalMismatch(size))
+		return t.stopped
+	}
+	if size > t.matched {
+		return errSkipped(size)
+	}
+	return nil
+}
+
+// compareStored is like contradicts for a checkpoint that the snapshot s covers. The caller must not hold t.mu.
+func (t *Tree) compareStored(ctx context.Context, s *storedTree, c Checkpoint) (differs bool, _ error) {
+	e, err := t.tilesOf(ctx, s, false).edgeAt(c.Size)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case errors.Is(err, ErrGone):
+		t.skipped = max(t.skipped, c.Size)
+		t.reportShort()
+	case err != nil:
+		return false, err
+	case e.root() != c.Root:
+		return true, nil
+	default:
+		t.matched = max(t.matched, c.Size)
+	}
+	return false, nil
 }
 
 // flushIfReached writes the in-memory tree to storage and returns a snapshot of it, if it has at

@@ -32,6 +32,7 @@ const (
 // Proofs are JSON, with hashes in base64. Without a size, an inclusion proof refers to the latest
 // checkpoint, which the response includes. A hash reveals nothing about a record unless the client
 // can guess the whole record. A request by stream and revision reveals whether that record exists.
+// A request for dropped history gets status 410.
 func (t *Tree) Handler() http.Handler { return t.HandlerHiding(nil) }
 
 // HandlerHiding is like Handler, but answers a request by stream and revision as if the record did
@@ -207,7 +208,7 @@ func (s *server) find(ctx context.Context, stream string, rev uint64) (events.Re
 	}
 	hidden, err := s.hide(ctx, stream, rev)
 	if err != nil {
-		return events.Record{}, err
+		return events.Record{}, s.t.explainMissing(ctx, err)
 	}
 	if hidden {
 		return events.Record{}, errNoRecord(stream, rev)
@@ -268,6 +269,8 @@ func (s *server) writeError(w http.ResponseWriter, err error) {
 	switch {
 	case errors.As(err, &bad), errors.Is(err, events.ErrInvalid):
 		status = http.StatusBadRequest
+	case errors.Is(err, ErrGone):
+		status = http.StatusGone
 	case errors.Is(err, errPath), errors.Is(err, ErrBeyond), errors.Is(err, ErrNotLeaf), errors.Is(err, ErrNone),
 		errors.Is(err, events.ErrNotFound), errors.Is(err, events.ErrDeleted):
 		status = http.StatusNotFound

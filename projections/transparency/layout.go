@@ -16,7 +16,8 @@ import (
 
 // A tree's directory contains these files:
 //
-//	tile/<L>/<N>   full tiles, named as in c2sp.org/tlog-tiles; immutable once the edge file covers them
+//	tile/<L>/<N>   full tiles, named as in c2sp.org/tlog-tiles; immutable once the edge file covers them;
+//	               those of level 0 are removed when they precede the horizon
 //	positions      log position of the last record of each full level 0 tile; 8 bytes each, big-endian
 //	edge           the tree's size and its partial tiles
 //	checkpoints    the signed checkpoints
@@ -44,20 +45,38 @@ var ErrDamaged = errors.New("tree file is damaged")
 // bytes. Numbers are big-endian.
 const edgeTag = "shardy tree 1\n"
 
+// prunedEdgeTag replaces edgeTag once a level 0 tile is not stored. The position is then followed by edge.firstTile
+// (8 bytes), and the hashes by edge.dropped.
+const prunedEdgeTag = "shardy tree 2\n"
+
 func encodeEdge(e *edge, at events.Position) []byte {
-	b := append(make([]byte, 0, 4096), edgeTag...)
+	tag := edgeTag
+	if e.firstTile > 0 {
+		tag = prunedEdgeTag
+	}
+	b := append(make([]byte, 0, 4096), tag...)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.size))
 	b = binary.BigEndian.AppendUint64(b, uint64(at))
+	if e.firstTile > 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(e.firstTile))
+	}
 	for _, l := range e.levels {
 		b = append(b, encodeHashes(l)...)
 	}
+	b = append(b, e.dropped...)
 	sum := sha256.Sum256(b)
 	return append(b, sum[:]...)
 }
 
 func decodeEdge(b []byte) (*edge, events.Position, error) {
 	body, ok := bytes.CutPrefix(b, []byte(edgeTag))
-	if !ok || len(body) < 16+sha256.Size {
+	header := 16
+	pruned := !ok
+	if pruned {
+		body, ok = bytes.CutPrefix(b, []byte(prunedEdgeTag))
+		header += 8
+	}
+	if !ok || len(body) < header+sha256.Size {
 		return nil, 0, fmt.Errorf("%w: %s: invalid header", ErrDamaged, edgeFile)
 	}
 	sum := sha256.Sum256(b[:len(b)-sha256.Size])
@@ -65,11 +84,17 @@ func decodeEdge(b []byte) (*edge, events.Position, error) {
 		return nil, 0, fmt.Errorf("%w: %s: checksum mismatch", ErrDamaged, edgeFile)
 	}
 	size, at := binary.BigEndian.Uint64(body), events.Position(binary.BigEndian.Uint64(body[8:]))
-	rest := body[16 : len(body)-sha256.Size]
+	rest := body[header : len(body)-sha256.Size]
 	if size > MaxSize {
 		return nil, 0, fmt.Errorf("%w: %s: size %d is too large", ErrDamaged, edgeFile, size)
 	}
 	e := &edge{size: int64(size), levels: make([][]tlog.Hash, levelsOf(int64(size)))}
+	if pruned {
+		e.firstTile = int64(binary.BigEndian.Uint64(body[16:]))
+		if e.firstTile < 1 || e.firstTile > MaxSize>>tileHeight {
+			return nil, 0, fmt.Errorf("%w: %s: invalid first tile", ErrDamaged, edgeFile)
+		}
+	}
 	for l := range e.levels {
 		n := width(e.size, l) * tlog.HashSize
 		if n > len(rest) {
@@ -77,6 +102,10 @@ func decodeEdge(b []byte) (*edge, events.Position, error) {
 		}
 		e.levels[l] = append(make([]tlog.Hash, 0, tileWidth), decodeHashes(rest[:n])...)
 		rest = rest[n:]
+	}
+	if pruned && len(rest) > 0 && len(rest) == width(e.size, 0) && (tile{dropped: rest}).wellFormed() {
+		e.dropped = bytes.Clone(rest)
+		rest = nil
 	}
 	if len(rest) > 0 {
 		return nil, 0, fmt.Errorf("%w: %s: trailing data", ErrDamaged, edgeFile)
@@ -91,15 +120,16 @@ func encodePositions(positions []events.Position) (b []byte) {
 	return b
 }
 
-// decodePositions decodes the given number of entries from the start of the positions file.
-func decodePositions(b []byte, tiles int64) ([]events.Position, error) {
+// decodePositions decodes the given number of entries from the start of the positions file. The tiles before
+// firstTile may end within the same gap, and then have the same entry.
+func decodePositions(b []byte, tiles, firstTile int64) ([]events.Position, error) {
 	if tiles > int64(len(b)/8) {
 		return nil, fmt.Errorf("%w: %s: %d entries, want %d", ErrDamaged, positionsFile, len(b)/8, tiles)
 	}
 	ps := make([]events.Position, tiles)
 	for i := range ps {
 		ps[i] = events.Position(binary.BigEndian.Uint64(b[8*i:]))
-		if i > 0 && ps[i] <= ps[i-1] {
+		if i > 0 && (ps[i] < ps[i-1] || ps[i] == ps[i-1] && int64(i) >= firstTile) {
 			return nil, fmt.Errorf("%w: %s: entry %d is out of order", ErrDamaged, positionsFile, i)
 		}
 	}
@@ -143,7 +173,7 @@ func readStored(dir storage) (*storedTree, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return s, err
 		}
-		if s.positions, err = decodePositions(b, tiles); err != nil {
+		if s.positions, err = decodePositions(b, tiles, e.firstTile); err != nil {
 			return s, err
 		}
 	}
@@ -156,22 +186,25 @@ func readStored(dir storage) (*storedTree, error) {
 
 // tile returns the first want hashes of a tile without verifying them. It returns fs.ErrNotExist
 // for a missing tile and ErrDamaged for one of the wrong size.
-func (s *storedTree) tile(level int, n int64, want int) ([]tlog.Hash, error) {
+func (s *storedTree) tile(level int, n int64, want int) (tile, error) {
 	if level < len(s.edge.levels) && n == s.edge.size>>(tileHeight*(level+1)) {
-		if l := s.edge.levels[level]; want <= len(l) {
-			return l[:want], nil
+		if t := s.edge.partial(level); want <= len(t.hashes) {
+			return t.prefix(want), nil
 		}
 	}
 	name := tileName(level, n)
 	b, err := s.dir.read(name)
 	if err != nil {
-		return nil, err
+		return tile{}, err
 	}
 	if len(b) != tileBytes {
-		return nil, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, len(b))
+		return tile{}, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, len(b))
 	}
-	return decodeHashes(b)[:want], nil
+	return tile{hashes: decodeHashes(b)[:want]}, nil
 }
+
+// fullTile is like tile for all hashes.
+func (s *storedTree) fullTile(level int, n int64) (tile, error) { return s.tile(level, n, tileWidth) }
 
 // edgeAt returns the edge that the tree had at an earlier size, without verifying the tiles.
 func (s *storedTree) edgeAt(size int64) (*edge, error) { return s.edge.atSize(size, s.tile) }
@@ -179,7 +212,7 @@ func (s *storedTree) edgeAt(size int64) (*edge, error) { return s.edge.atSize(si
 // positionBefore returns the log position from which to read in order to reach the leaf with index
 // first. That is the position of the last record of the preceding tile, or 0 for a leaf in the
 // first tile, so at most 255 records must be skipped. The positions slice holds the position of the
-// last record of each full level 0 tile.
+// last record of each full level 0 tile, or piece.resume if that record was dropped before the tree read it.
 func positionBefore(positions []events.Position, first int64) events.Position {
 	if tile := first >> tileHeight; tile > 0 {
 		return positions[tile-1]

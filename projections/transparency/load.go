@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 
-	"golang.org/x/mod/sumdb/tlog"
-
 	"github.com/shardy-network/orchestrator/events"
 )
 
@@ -94,7 +92,8 @@ var errMismatch = errors.New("stored tree does not match")
 // asMismatch wraps an error about the tree's own files in errMismatch. It returns errors from
 // reading the log unchanged.
 func asMismatch(err error) error {
-	if errors.Is(err, ErrHistory) || errors.Is(err, ErrBeyond) || errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, ErrHistory) || errors.Is(err, ErrBeyond) || errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) ||
+		errors.Is(err, ErrGone) || errors.Is(err, errMisplacedGap) {
 		return fmt.Errorf("%w: %w", errMismatch, err)
 	}
 	return err
@@ -115,6 +114,7 @@ func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 			return fmt.Errorf("%w: its root differs from the checkpoint of %d leaves", errMismatch, last.Checkpoint.Size)
 		}
 		t.checked = n
+		t.matched = last.Checkpoint.Size
 		t.publish(last, e)
 	}
 	r, err := t.lastLeaf(ctx, t.log, s)
@@ -123,11 +123,12 @@ func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 	}
 	// The tree resumes after its last leaf, because s.at may be a position in another copy of the log.
 	t.at, t.writtenAt, t.watch.earlier = r.Pos, r.Pos, t.watch.isEarlier(&r)
+	t.firstTile.Store(s.edge.firstTile)
 	return nil
 }
 
 // lastLeaf compares the leaves of the last tile of s with the log, and returns the record of the
-// last one. It starts one tile earlier, so that it also checks a stored position.
+// last one, which may be a gap. It starts one tile earlier, so that it also checks a stored position.
 func (t *Tree) lastLeaf(ctx context.Context, log Log, s *storedTree) (events.Record, error) {
 	size := s.edge.size
 	if size == 0 {
@@ -140,20 +141,34 @@ func (t *Tree) lastLeaf(ctx context.Context, log Log, s *storedTree) (events.Rec
 	}
 	i := max(0, first-tileWidth)
 	after := positionBefore(s.positions, i)
-	for r, err := range log.ReadAll(ctx, after, events.Filter{}) {
+	located := size < tileWidth // whether a record has confirmed the stored positions
+	for p, err := range piecesFrom(ctx, log, s.positions, i) {
 		switch {
 		case err != nil && after > 0 && !errors.Is(err, events.ErrUnavailable) && ctx.Err() == nil:
 			// A server may refuse a position of another copy of the log.
-			return r, fmt.Errorf("%w: read after position %d: %w", errMismatch, after, err)
+			return events.Record{}, fmt.Errorf("%w: read after position %d: %w", errMismatch, after, err)
 		case err != nil:
-			return r, fmt.Errorf("read the log: %w", err)
-		case i >= first && LeafHash(r) != want[i-first]:
-			return r, fmt.Errorf("%w: leaf %d differs from %s", errMismatch, i, recordName(&r))
-		case (i+1)%tileWidth == 0 && r.Pos != s.positions[i>>tileHeight]:
-			return r, fmt.Errorf("%w: leaf %d has moved to position %d", errMismatch, i, r.Pos)
+			return events.Record{}, asMismatch(fmt.Errorf("read the log: %w", err))
+		case p.end() > size || p.end() == size && p.resume != p.record.Pos:
+			return events.Record{}, fmt.Errorf("%w: it ends within the gap at position %d", errMismatch, p.record.Pos)
 		}
-		if i++; i == size {
-			return r, nil
+		if p.index >= first {
+			if h, known := want.node(p.Height, int(p.index-first)); !known || h != p.Hash {
+				return events.Record{}, fmt.Errorf("%w: leaf %d differs from %s", errMismatch, p.index, recordName(p.record))
+			}
+		}
+		i = p.end()
+		if i%tileWidth == 0 && !p.dropped {
+			if p.record.Pos != s.positions[p.index>>tileHeight] {
+				return events.Record{}, fmt.Errorf("%w: leaf %d has moved to position %d", errMismatch, p.index, p.record.Pos)
+			}
+			located = true
+		}
+		if i == size && !located && p.record.Pos != s.at {
+			return events.Record{}, fmt.Errorf("%w: no record confirms its positions", errMismatch)
+		}
+		if i == size {
+			return *p.record, nil
 		}
 	}
 	return events.Record{}, fmt.Errorf("%w: the log has %d records, but the tree has %d leaves", errMismatch, i, size)
@@ -166,15 +181,14 @@ func (t *Tree) relocate(ctx context.Context, s *storedTree) (bool, error) {
 	var e edge
 	var positions []events.Position
 	var at events.Position
-	err := scan(ctx, t.log, 0, 0, func(records []events.Record, hashes []tlog.Hash) error {
-		for i, h := range hashes {
-			if e.size == s.edge.size {
-				return errStopScan
-			}
-			e.add(h, nil)
-			if at = records[i].Pos; e.size%tileWidth == 0 {
-				positions = append(positions, at)
-			}
+	err := new(counter).scan(ctx, t.log, 0, func(p piece) error {
+		if p.end() > s.edge.size {
+			return errStopScan
+		}
+		e.put(p, nil)
+		at = p.resume
+		if e.size%tileWidth == 0 {
+			positions = append(positions, at)
 		}
 		return nil
 	})
@@ -185,6 +199,7 @@ func (t *Tree) relocate(ctx context.Context, s *storedTree) (bool, error) {
 		return false, nil
 	}
 	s.positions, s.at = positions, at
+	s.edge.firstTile = max(s.edge.firstTile, e.firstTile)
 	if t.key == nil {
 		return true, nil
 	}
@@ -198,24 +213,23 @@ func (t *Tree) relocate(ctx context.Context, s *storedTree) (bool, error) {
 
 // findContradiction reads the whole log and compares it with the checkpoints, without writing
 // anything. The first result is an ErrHistory for the first checkpoint that does not match, or nil.
-// The second reports a failure to read the log.
+// It skips a checkpoint that ends within a dropped subtree, as checkLive does.
+// The second result reports a failure to read the log.
 func findContradiction(ctx context.Context, log Log, s *storedTree, kept []Kept) (error, error) {
 	if len(kept) == 0 {
 		return nil, nil
 	}
 	c := newComparer(s, kept, nil, defaultMaxFound)
-	broken := scan(ctx, log, 0, 0, c.addLeaves)
-	if broken != nil && !errors.Is(broken, events.ErrCorrupt) {
-		return nil, fmt.Errorf("read the log: %w", broken)
+	if err := c.compareLog(ctx, log, 0); err != nil {
+		return nil, fmt.Errorf("read the log: %w", err)
 	}
-	c.finish(broken)
 	for _, m := range c.checks {
-		if m.matches {
+		if m.matches || m.skipped {
 			continue
 		}
 		err := fmt.Errorf("%w: the checkpoint of %d leaves", ErrHistory, m.checkpoint.Size)
 		for _, f := range c.found.kept {
-			if f.Kind != Tile {
+			if f.Kind != Tile && f.Kind != Unannounced {
 				return fmt.Errorf("%w: %s", err, f), nil
 			}
 		}

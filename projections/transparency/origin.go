@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
@@ -38,9 +37,9 @@ type originWatch struct {
 	earlier   bool            // the latest own record was written while an earlier release was running
 }
 
-// observe takes the next record, and reports whether it is Shardy's own.
+// observe takes the next record, and reports whether it is Shardy's own or a gap.
 func (w *originWatch) observe(r *events.Record) (own bool) {
-	own = rooms.Owns(r.Stream)
+	own = isOwn(r)
 	if own {
 		w.earlier = w.isEarlier(r)
 	} else if w.foreignAt == 0 {
@@ -82,7 +81,8 @@ func (t *Tree) checkScavenged(ctx context.Context) error {
 
 // isEarlier reports whether an earlier release may have been reading this log when r was written.
 func (w *originWatch) isEarlier(r *events.Record) bool {
-	return r.Pos > w.copiedAt && byEarlierRelease(r)
+	// The tree that read the records of a gap has recorded any change of the origin that they caused.
+	return r.Pos > w.copiedAt && !r.IsGap() && byEarlierRelease(r)
 }
 
 var rulesField = (&eventv1.Envelope{}).ProtoReflect().Descriptor().Fields().ByName("rules").Number()
@@ -186,7 +186,7 @@ func (t *Tree) changeOrigin(ctx context.Context) error {
 	return nil
 }
 
-// selectLeaves returns the records of batch that are leaves, and the state of the watch after the
+// selectLeaves returns the records of batch that are leaves or gaps, and the state of the watch after the
 // batch. It changes the origin if the batch requires that.
 func (t *Tree) selectLeaves(ctx context.Context, batch []events.Record) ([]*events.Record, originWatch, error) {
 	t.mu.Lock()

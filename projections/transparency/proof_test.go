@@ -77,7 +77,8 @@ func TestEdgeMatchesReferenceTree(t *testing.T) {
 				t.Fatalf("size %d: %d levels, want %d", i, len(e.levels), levelsOf(int64(i)))
 			}
 		}
-		e.add(leafOf(i), func(level int, n int64, hashes []tlog.Hash) {
+		e.add(leafOf(i), func(level int, n int64, full tile) {
+			hashes := full.hashes
 			tiles[tlog.Tile{H: tileHeight, L: level, N: n, W: tileWidth}] = encodeHashes(hashes)
 		})
 		f.add(t, leafOf(i))

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-
-	"golang.org/x/mod/sumdb/tlog"
 )
 
 // afterRestore is the remedy for a log that contradicts a published checkpoint.
@@ -19,7 +17,8 @@ const afterRestore = "Use the current log. If you restored it from a backup on p
 //
 // A shorter tree signs nothing. That is an error only once it has applied the whole log: [Tree.Err]
 // then returns ErrAhead. A tree with another root stops with ErrHistory. HoldPublished returns an
-// error, and stops the tree, only if it cannot make the comparison.
+// error, and stops the tree, only if it cannot make the comparison. A checkpoint that ends within a
+// dropped subtree suspends signing, with ErrGone, unless a later stored or published one matches.
 func (t *Tree) HoldPublished(ctx context.Context, signed []byte) error {
 	if t.key == nil {
 		return ErrReadOnly
@@ -59,18 +58,21 @@ func (t *Tree) holdPublished(ctx context.Context, c Checkpoint) error {
 	if !compare {
 		return nil
 	}
-	e, err := t.tilesOf(ctx, s, false).edgeAt(c.Size)
-	if err != nil {
-		return err
+	differs, err := t.compareStored(ctx, s, c)
+	if differs {
+		return publishedMismatch(c.Size)
 	}
-	return comparePublished(c, e.root())
+	return err
 }
 
-func comparePublished(c Checkpoint, root tlog.Hash) error {
-	if root == c.Root {
-		return nil
-	}
-	return fmt.Errorf("%w: the published checkpoint of %d leaves has a different root. %s", ErrHistory, c.Size, afterRestore)
+func publishedMismatch(size int64) error {
+	return fmt.Errorf("%w: the published checkpoint of %d leaves has a different root. %s", ErrHistory, size, afterRestore)
+}
+
+// errSkipped is the error for a checkpoint that ends within a dropped subtree, and that no later one vouches for.
+func errSkipped(size int64) error {
+	return fmt.Errorf("the checkpoint of %d leaves cannot be compared, and no later one is known: %w. Start this orchestrator again when "+
+		"another one has published a checkpoint. If there is no other, verify the checkpoint against the backup and run `shardy log adopt`", size, ErrGone)
 }
 
 // heldSize returns the size of the largest published checkpoint. The caller must hold t.mu.
@@ -82,8 +84,12 @@ func (t *Tree) heldSize() (size int64) {
 }
 
 // shortError returns an ErrAhead if the tree has applied the whole log and is still shorter than a
-// published checkpoint. The caller must hold t.mu.
+// published checkpoint. It returns an ErrGone if the tree could not be compared with the largest
+// checkpoint that it knows. The caller must hold t.mu.
 func (t *Tree) shortError() error {
+	if t.skipped > t.matched && t.live.size >= max(t.signedSize(), t.heldSize()) {
+		return errSkipped(t.skipped)
+	}
 	if t.at < t.heldUntil || t.live.size >= t.heldSize() {
 		return nil
 	}

@@ -12,18 +12,20 @@ type Kind string
 
 // These are the kinds of finding.
 const (
-	Changed    Kind = "changed"    // the record differs from the stored leaf
-	Removed    Kind = "removed"    // stored leaves are missing from the log
-	Inserted   Kind = "inserted"   // the log has extra records between stored leaves
-	Reordered  Kind = "reordered"  // a record has moved to a different index
-	Truncated  Kind = "truncated"  // the log is shorter than the tree
-	Unreadable Kind = "unreadable" // reading the log failed with a corruption error
-	History    Kind = "history"    // signed records changed, but the tiles cannot identify them
-	Tile       Kind = "tile"       // a tree file is damaged, which does not imply a changed log
-	Signature  Kind = "signature"  // a stored checkpoint is malformed or signed by another key
-	Outside    Kind = "outside"    // an external checkpoint contradicts the log
-	Scavenged  Kind = "scavenged"  // a checkpoint of an earlier release covers foreign records that appear to be gone
-	Lost       Kind = "lost"       // an external checkpoint covers records that a recorded restore has lost
+	Changed     Kind = "changed"     // the record differs from the stored leaf
+	Removed     Kind = "removed"     // stored leaves are missing from the log
+	Inserted    Kind = "inserted"    // the log has extra records between stored leaves
+	Reordered   Kind = "reordered"   // a record has moved to a different index
+	Truncated   Kind = "truncated"   // the log is shorter than the tree
+	Unreadable  Kind = "unreadable"  // reading the log failed with a corruption error
+	History     Kind = "history"     // signed records changed, but the tiles cannot identify them
+	Tile        Kind = "tile"        // a tree file is damaged, which does not imply a changed log
+	Signature   Kind = "signature"   // a stored checkpoint is malformed or signed by another key
+	Outside     Kind = "outside"     // an external checkpoint contradicts the log
+	Scavenged   Kind = "scavenged"   // a checkpoint of an earlier release covers foreign records that appear to be gone
+	Lost        Kind = "lost"        // an external checkpoint covers records that a recorded restore has lost
+	Dropped     Kind = "dropped"     // a checkpoint ends within dropped history, and cannot be compared
+	Unannounced Kind = "unannounced" // the dropped history is not what the log's HorizonMoved facts announce
 )
 
 // A Finding is one inconsistency between the log, the tiles and the checkpoints. Stream, Revision,
@@ -56,6 +58,8 @@ type Compared struct {
 	Root    string `json:"root"` // base64
 	Matches bool   `json:"matches"`
 	Lost    bool   `json:"lost"` // it does not match, because it covers records that a restore has lost
+	// Dropped is set if it cannot be compared, because it ends within dropped history.
+	Dropped bool `json:"dropped,omitempty"`
 }
 
 // Report is the result of [Verify]. Its JSON form is a documented contract.
@@ -72,9 +76,10 @@ type Report struct {
 	Seconds     float64    `json:"seconds"`
 	EventsPerS  float64    `json:"events_per_s"`
 
-	Foreign   projections.Foreign   `json:"foreign"`   // records that were skipped
-	Retention projections.Retention `json:"retention"` // warnings, which are not findings
-	Restores  []Restore             `json:"restores"`  // oldest first
+	Foreign   projections.Foreign   `json:"foreign"`           // records that were skipped
+	Retention projections.Retention `json:"retention"`         // warnings, which are not findings
+	Restores  []Restore             `json:"restores"`          // oldest first
+	Horizon   *Horizon              `json:"horizon,omitempty"` // nil if nothing was dropped
 }
 
 // Clean reports whether the log, the tiles and the checkpoints all agree.

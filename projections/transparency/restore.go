@@ -115,6 +115,7 @@ func (t *Tree) followRestore(ctx context.Context) ([]byte, error) {
 	last := all[len(all)-1]
 	t.dir = subdirectory{storage: t.dir, prefix: last.name + "/"}
 	t.opts.Origin = last.Origin
+	t.restoredSize = last.Kept
 	// No earlier release has signed under this origin, so the tree never needs a second one.
 	t.log = ownLog{t.whole}
 	t.scope = scopeOwn

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 )
@@ -24,8 +25,17 @@ const (
 type ownLog struct{ Log }
 
 func (l ownLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
-	return projections.OwnRecords(l.Log.ReadAll(ctx, after, f))
+	return func(yield func(events.Record, error) bool) {
+		for r, err := range l.Log.ReadAll(ctx, after, f) {
+			if (err != nil || isOwn(&r)) && !yield(r, err) {
+				return
+			}
+		}
+	}
 }
+
+// isOwn reports whether r is in one of Shardy's streams, or stands for such records.
+func isOwn(r *events.Record) bool { return rooms.Owns(r.Stream) || r.IsGap() }
 
 // surveyedLog is a log whose ReadAll adds all records to a survey.
 type surveyedLog struct {
@@ -129,6 +139,11 @@ func (t *Tree) takeOver(ctx context.Context, s *storedTree, kept []Kept) error {
 	t.watch.foreignAt = w.foreignAt
 	if !isShared(&survey) {
 		return nil
+	}
+	// The leaves of a gap are numbered without foreign records, so a tree that has some cannot be compared with such a
+	// log. It then fails the comparison that every tree gets.
+	if horizon, err := ReadHorizon(ctx, t.whole); err != nil || horizon != nil {
+		return err
 	}
 	heads := headsOf(s, kept)
 	own, err := rootsAt(ctx, t.log, heads, nil)

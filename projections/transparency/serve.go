@@ -1,11 +1,13 @@
 package transparency
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sort"
+	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
 
@@ -47,6 +49,7 @@ func (t *Tree) Sign(context.Context) (Kept, error) {
 	if err := t.flushAndSign(); err != nil {
 		return Kept{}, fmt.Errorf("tree: %w", err)
 	}
+	t.signal() // There may be tiles to prune.
 	h, err := t.published()
 	if err != nil {
 		return Kept{}, err
@@ -62,32 +65,33 @@ func (t *Tree) published() (*head, error) {
 }
 
 // IndexOf returns the leaf index of the record at pos. It returns ErrNotLeaf if there is no such
-// record, and ErrBeyond if no checkpoint covers it yet. It reads up to 256 records.
+// record, ErrGone if it was dropped, and ErrBeyond if no checkpoint covers it yet. It reads up to 256 records.
 func (t *Tree) IndexOf(ctx context.Context, pos events.Position) (int64, error) {
 	h, err := t.published()
 	if err != nil {
 		return 0, err
 	}
-	tile := sort.Search(len(h.positions), func(i int) bool { return h.positions[i] >= pos })
-	index := int64(tile) << tileHeight
-	for r, err := range t.log.ReadAll(ctx, positionBefore(h.positions, index), events.Filter{}) {
+	n := sort.Search(len(h.positions), func(i int) bool { return h.positions[i] >= pos })
+	for p, err := range piecesFrom(ctx, t.log, h.positions, int64(n)<<tileHeight) {
 		switch {
 		case err != nil:
 			return 0, err
-		case index >= h.edge.size:
+		case p.index >= h.edge.size:
 			return 0, fmt.Errorf("%w: position %d", ErrBeyond, pos)
-		case r.Pos == pos:
-			return index, nil
-		case r.Pos > pos:
+		case p.record.Pos < pos:
+		case p.dropped:
+			return 0, fmt.Errorf("position %d: %w", pos, ErrGone)
+		case p.record.Pos == pos:
+			return p.index, nil
+		default:
 			return 0, fmt.Errorf("%w: position %d", ErrNotLeaf, pos)
 		}
-		index++
 	}
 	return 0, fmt.Errorf("%w: position %d", ErrNotLeaf, pos)
 }
 
 // Record returns the record of a leaf. It returns ErrHistory if the record differs from the signed
-// one.
+// one, and ErrGone if it was dropped.
 func (t *Tree) Record(ctx context.Context, index int64) (events.Record, error) {
 	h, err := t.published()
 	if err != nil {
@@ -100,30 +104,30 @@ func (t *Tree) Record(ctx context.Context, index int64) (events.Record, error) {
 	if err != nil {
 		return events.Record{}, err
 	}
-	i := index &^ (tileWidth - 1)
-	for r, err := range t.log.ReadAll(ctx, positionBefore(h.positions, i), events.Filter{}) {
-		if err != nil {
+	for p, err := range piecesFrom(ctx, t.log, h.positions, index&^(tileWidth-1)) {
+		switch {
+		case err != nil:
 			return events.Record{}, err
+		case p.end() <= index:
+		case p.dropped:
+			return events.Record{}, errLeafGone(index)
+		case p.Hash != want:
+			return events.Record{}, fmt.Errorf("%w: leaf %d differs from %s", ErrHistory, index, recordName(p.record))
+		default:
+			return *p.record, nil
 		}
-		if i == index {
-			if LeafHash(r) != want {
-				return events.Record{}, fmt.Errorf("%w: leaf %d differs from %s", ErrHistory, index, recordName(&r))
-			}
-			return r, nil
-		}
-		i++
 	}
 	return events.Record{}, fmt.Errorf("%w: the log ends before leaf %d", ErrHistory, index)
 }
 
 // Prove returns an inclusion proof for a leaf, and the latest published checkpoint, to which the
-// proof refers.
+// proof refers. It returns ErrGone if the tree no longer has the leaf.
 func (t *Tree) Prove(ctx context.Context, index int64) (Proof, []byte, error) {
 	h, err := t.published()
 	if err != nil {
 		return Proof{}, nil, err
 	}
-	p, err := InclusionProof(h.edge.size, index, t.publishedTiles(ctx, h))
+	p, err := t.prove(ctx, h, index, h.edge.size)
 	return p, slices.Clone(h.kept.Signed), err
 }
 
@@ -136,7 +140,17 @@ func (t *Tree) ProveAt(ctx context.Context, index, size int64) (Proof, error) {
 	if size > h.edge.size {
 		return Proof{}, fmt.Errorf("%w: %d of %d leaves", ErrBeyond, size, h.edge.size)
 	}
-	return InclusionProof(size, index, t.publishedTiles(ctx, h))
+	return t.prove(ctx, h, index, size)
+}
+
+func (t *Tree) prove(ctx context.Context, h *head, index, size int64) (Proof, error) {
+	tiles := t.publishedTiles(ctx, h)
+	if index >= 0 && index < size {
+		if _, err := tiles.leaf(index); err != nil {
+			return Proof{}, err
+		}
+	}
+	return InclusionProof(size, index, tiles)
 }
 
 // Consistency returns a proof that the tree of size from is a prefix of the tree of size to.
@@ -193,13 +207,39 @@ func (t *Tree) find(ctx context.Context, stream string, rev uint64) (events.Reco
 	r, found, err := logread.Required(t.log, stream).At(ctx, rev)
 	switch {
 	case err != nil:
-		return events.Record{}, err
+		return events.Record{}, t.explainMissing(ctx, err)
 	case !found:
-		return events.Record{}, errNoRecord(stream, rev)
+		return events.Record{}, t.explainRevision(ctx, stream, rev)
 	case r.Pos == 0:
 		return t.findInAll(ctx, stream, rev)
 	}
 	return r, nil
+}
+
+// explainMissing adds the horizon to the error for a stream that does not exist. Nothing remains of a dropped stream,
+// so the log cannot tell it from one that never existed.
+func (t *Tree) explainMissing(ctx context.Context, err error) error {
+	if !errors.Is(err, events.ErrNotFound) {
+		return err
+	}
+	horizon, _ := ReadHorizon(ctx, t.log) // The error is right without the addition.
+	if horizon == nil {
+		return err
+	}
+	return fmt.Errorf("%w; if the stream ended by %s, %w", err, horizon.Before.Format(time.RFC3339), ErrGone)
+}
+
+// explainRevision returns the error for a revision that an existing stream lacks.
+func (t *Tree) explainRevision(ctx context.Context, stream string, rev uint64) error {
+	horizon, err := ReadHorizon(ctx, t.log)
+	if err != nil || horizon == nil {
+		return cmp.Or(err, errNoRecord(stream, rev))
+	}
+	first, _, err := logread.Optional(t.log, stream).First(ctx)
+	if err != nil || first.Rev <= rev {
+		return cmp.Or(err, errNoRecord(stream, rev))
+	}
+	return fmt.Errorf("%s revision %d: %w", stream, rev, ErrGone)
 }
 
 func errNoRecord(stream string, rev uint64) error {
@@ -221,20 +261,23 @@ func (t *Tree) findInAll(ctx context.Context, stream string, rev uint64) (events
 }
 
 // Tile returns the first w hashes of a tile, encoded as in c2sp.org/tlog-tiles. A full tile has w =
-// 256.
+// 256. It returns ErrGone if one of those hashes was dropped.
 func (t *Tree) Tile(ctx context.Context, level int, n int64, w int) ([]byte, error) {
 	h, err := t.published()
 	if err != nil {
 		return nil, err
 	}
-	hashes, err := t.publishedTiles(ctx, h).tile(level, n)
+	found, err := t.publishedTiles(ctx, h).tile(level, n)
 	if err != nil {
 		return nil, err
 	}
-	if w < 1 || w > len(hashes) {
+	if w < 1 || w > len(found.hashes) {
 		return nil, fmt.Errorf("%w: %d hashes of %s", ErrBeyond, w, tileName(level, n))
 	}
-	return encodeHashes(hashes[:w]), nil
+	if found.prefix(w).dropped != nil {
+		return nil, fmt.Errorf("%s: %w", tileName(level, n), ErrGone)
+	}
+	return encodeHashes(found.hashes[:w]), nil
 }
 
 // publishedTiles returns a reader for the tiles of the published tree, which repairs damaged tiles.
@@ -248,57 +291,59 @@ func (t *Tree) publishedTiles(ctx context.Context, h *head) *tileReader {
 func (t *Tree) tilesOf(ctx context.Context, s *storedTree, published bool) *tileReader {
 	return &tileReader{
 		edge: s.edge, cache: t.cache,
-		read: func(level int, n int64) ([]tlog.Hash, error) { return s.tile(level, n, tileWidth) },
-		repair: func(level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
-			hashes, err := t.repairTile(ctx, s, level, n, want)
+		read: s.fullTile,
+		repair: func(level int, n int64, want tlog.Hash) (tile, error) {
+			rebuilt, err := t.repairTile(ctx, s, level, n, want)
 			if published && errors.Is(err, ErrHistory) {
 				t.mu.Lock()
 				defer t.mu.Unlock()
 				t.stop(err)
 			}
-			return hashes, err
+			return rebuilt, err
 		},
 	}
 }
 
-// repairTile rebuilds a tile from its child tiles or, failing that, from the log.
-func (t *Tree) repairTile(ctx context.Context, s *storedTree, level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
-	hashes, err := tileFromTiles(s, level, n)
-	if err != nil || rootOf(hashes) != want {
-		if hashes, err = tileFromLog(ctx, t.log, s, level, n); err != nil && !errors.Is(err, ErrHistory) {
-			return nil, err
-		}
+// repairTile rebuilds a tile from its child tiles or, failing that, from the log. It stores the result, unless the
+// tile was removed on purpose or has dropped leaves.
+func (t *Tree) repairTile(ctx context.Context, s *storedTree, level int, n int64, want tlog.Hash) (tile, error) {
+	rebuilt, err := tileFromTiles(s, level, n)
+	if err != nil || rebuilt.root() != want {
+		rebuilt, err = tileFromLog(ctx, t.log, s, level, n)
 	}
-	if err == nil && rootOf(hashes) != want {
+	if err == nil && rebuilt.root() != want {
 		err = fmt.Errorf("%w: the records covered by %s have changed", ErrHistory, tileName(level, n))
 	}
 	if err != nil {
-		return nil, err
+		return tile{}, err
+	}
+	if rebuilt.dropped != nil || level == 0 && n < max(s.edge.firstTile, t.firstTile.Load()) {
+		return rebuilt, nil
 	}
 	t.opts.Logger.Warn("rebuilt a damaged tile", "tile", tileName(level, n))
 	t.repairMu.Lock()
 	defer t.repairMu.Unlock()
 	if t.key == nil || t.dirClosed {
-		return hashes, nil
+		return rebuilt, nil
 	}
-	if err := s.dir.replace(tileName(level, n), encodeHashes(hashes)); err != nil {
+	if err := s.dir.replace(tileName(level, n), encodeHashes(rebuilt.hashes)); err != nil {
 		t.opts.Logger.Warn("cannot write the rebuilt tile to disk", "tile", tileName(level, n), "error", err)
 	}
-	return hashes, nil
+	return rebuilt, nil
 }
 
 // tileFromTiles recomputes a tile from its child tiles.
-func tileFromTiles(s *storedTree, level int, n int64) ([]tlog.Hash, error) {
+func tileFromTiles(s *storedTree, level int, n int64) (tile, error) {
 	if level == 0 {
-		return nil, errNotAtEdge
+		return tile{}, errNotAtEdge
 	}
 	hashes := make([]tlog.Hash, tileWidth)
 	for i := range hashes {
-		below, err := s.tile(level-1, n*tileWidth+int64(i), tileWidth)
+		below, err := s.fullTile(level-1, n*tileWidth+int64(i))
 		if err != nil {
-			return nil, err
+			return tile{}, err
 		}
-		hashes[i] = rootOf(below)
+		hashes[i] = below.root()
 	}
-	return hashes, nil
+	return tile{hashes: hashes}, nil
 }

@@ -27,11 +27,35 @@ const idleInterval = time.Hour
 // retryAfter is how long signLoop waits before it retries a failed write.
 const retryAfter = time.Second
 
-// step writes and signs the tree if that is due, and returns the delay until the next step.
+const (
+	// pruningPause lets others take Tree.mu between two steps that remove tiles.
+	pruningPause = time.Millisecond
+	// retryPruningAfter is how long signLoop waits before it retries a failed removal.
+	retryPruningAfter = time.Minute
+)
+
+// step writes, signs and prunes the tree if that is due, and returns the delay until the next step.
 func (t *Tree) step() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.stopped != nil || t.dueSince.IsZero() {
+	if t.stopped != nil {
+		return idleInterval
+	}
+	wait := t.signIfDue()
+	more, err := t.pruneTiles()
+	switch {
+	case err != nil:
+		t.opts.Logger.Warn("cannot prune the Merkle tree; retrying", "error", err, "again_in", retryPruningAfter)
+		return min(wait, retryPruningAfter)
+	case more:
+		return min(wait, pruningPause)
+	}
+	return wait
+}
+
+// signIfDue writes and signs the tree if that is due, and returns the delay until it may be. The caller must hold t.mu.
+func (t *Tree) signIfDue() time.Duration {
+	if t.dueSince.IsZero() {
 		return idleInterval
 	}
 	fresh := t.live.size - max(t.signedSize(), t.written)
@@ -69,6 +93,7 @@ func (t *Tree) flushAndSign() error {
 //     after a crash.
 //  2. It appends their positions after those that the edge file covers.
 //  3. It replaces the edge file atomically. From then on, a restart resumes after these leaves.
+//  4. Only then may pruneTiles remove the tiles that the new edge file does not need.
 func (t *Tree) write() error {
 	if err := t.moveToSuccessor(); err != nil {
 		return err
@@ -87,6 +112,7 @@ func (t *Tree) write() error {
 	if err := t.dir.replace(edgeFile, encodeEdge(t.live, t.at)); err != nil {
 		return fmt.Errorf("write the edge file: %w", err)
 	}
+	t.firstTile.Store(t.live.firstTile)
 	clear(t.tiles)
 	t.tiles, t.written, t.writtenAt = t.tiles[:0], t.live.size, t.at
 	return nil
@@ -98,6 +124,9 @@ func (t *Tree) write() error {
 // different root can never be signed for the same size.
 func (t *Tree) sign() error {
 	if t.ahead != nil || t.checked < len(t.kept) || t.written <= t.signedSize() || t.written < t.heldSize() || t.written != t.live.size {
+		return nil
+	}
+	if t.skipped > t.matched {
 		return nil
 	}
 	c := Checkpoint{Origin: t.origin(), Size: t.live.size, Root: t.live.root()}
@@ -113,6 +142,7 @@ func (t *Tree) sign() error {
 	t.kept = append(t.kept, k)
 	t.keptBytes += int64(len(entry))
 	t.checked = len(t.kept)
+	t.matched = c.Size
 	t.unpublished = t.live.clone()
 	if err := t.publishStored(); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sort"
 )
 
@@ -115,7 +116,7 @@ func (t *Tree) PublishedSize() uint64 {
 }
 
 // SignedSizes returns, in ascending order, the sizes from first to last at which a checkpoint was published. Up to
-// [Tree.PublishedSize], the result is final.
+// [Tree.PublishedSize], the result is final. It includes those from before a restore, if the directory has their trees.
 func (t *Tree) SignedSizes(_ context.Context, first, last uint64) ([]uint64, error) {
 	if t.key == nil {
 		return nil, ErrReadOnly
@@ -127,5 +128,25 @@ func (t *Tree) SignedSizes(_ context.Context, first, last uint64) ([]uint64, err
 	if err != nil {
 		return nil, fmt.Errorf("tree: %w", err)
 	}
-	return sizes.between(first, last)
+	all, err := sizes.between(first, last)
+	if err != nil || first > uint64(t.restoredSize) {
+		return all, err
+	}
+	trees, err := treesIn(t.root)
+	if err != nil {
+		return nil, err
+	}
+	for _, dir := range trees {
+		sizes, err := openSizes(dir)
+		if err != nil {
+			return nil, err
+		}
+		earlier, err := sizes.between(first, min(last, uint64(t.restoredSize)))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, earlier...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all), nil
 }

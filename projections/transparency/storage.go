@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/shardy-network/orchestrator/events/durable"
 )
@@ -26,8 +30,15 @@ type storage interface {
 	replace(name string, data []byte) error
 	// extend truncates a file at the given offset and appends data.
 	extend(name string, at int64, data []byte) error
+	// list returns the names within a directory, or none if it does not exist. The top directory is ".".
+	list(dir string) ([]string, error)
+	// remove removes a file or an empty directory. Unlike a write, that need not be durable.
+	remove(name string) error
 	close() error
 }
+
+// tempSuffix ends the name of a file that is about to replace another.
+const tempSuffix = ".new"
 
 type file struct {
 	name string
@@ -155,7 +166,7 @@ func (d *diskStorage) replace(name string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	temp := path + ".new"
+	temp := path + tempSuffix
 	if err := writeFile(temp, os.O_CREATE|os.O_TRUNC, 0, data, true); err != nil {
 		return err
 	}
@@ -179,6 +190,19 @@ func (d *diskStorage) extend(name string, at int64, data []byte) error {
 	}
 	return durable.SyncDir(filepath.Dir(path))
 }
+
+func (d *diskStorage) list(dir string) (names []string, _ error) {
+	entries, err := os.ReadDir(d.path(dir))
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, err
+}
+
+func (d *diskStorage) remove(name string) error { return os.Remove(d.path(name)) }
 
 func (d *diskStorage) close() error {
 	if d.lock == nil {
@@ -260,6 +284,27 @@ func (m *memoryStorage) extend(name string, at int64, data []byte) error {
 		there = append(there, make([]byte, at-int64(len(there)))...)
 	}
 	m.files[name] = append(there[:at:at], data...)
+	return nil
+}
+
+func (m *memoryStorage) list(dir string) ([]string, error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	prefix := strings.TrimPrefix(dir+"/", "./")
+	names := map[string]bool{}
+	for name := range m.files {
+		if rest, ok := strings.CutPrefix(name, prefix); ok {
+			first, _, _ := strings.Cut(rest, "/")
+			names[first] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(names)), nil
+}
+
+func (m *memoryStorage) remove(name string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.files, name)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 )
 
 // successor is the storage of a tree with the second origin. It is a subdirectory, so that the old
@@ -15,6 +16,9 @@ const successorDir = "2/"
 func (s successor) read(name string) ([]byte, error)       { return s.files().read(name) }
 func (s successor) create(files []file) error              { return s.files().create(files) }
 func (s successor) replace(name string, data []byte) error { return s.files().replace(name, data) }
+
+func (s successor) list(dir string) ([]string, error) { return s.files().list(dir) }
+func (s successor) remove(name string) error          { return s.files().remove(name) }
 
 func (s successor) readAt(name string, at, n int64) ([]byte, int64, error) {
 	return s.files().readAt(name, at, n)
@@ -33,6 +37,12 @@ type subdirectory struct {
 }
 
 func (s subdirectory) read(name string) ([]byte, error) { return s.storage.read(s.prefix + name) }
+
+func (s subdirectory) list(dir string) ([]string, error) {
+	return s.storage.list(path.Join(s.prefix, dir))
+}
+
+func (s subdirectory) remove(name string) error { return s.storage.remove(s.prefix + name) }
 
 func (s subdirectory) readAt(name string, at, n int64) ([]byte, int64, error) {
 	return s.storage.readAt(s.prefix+name, at, n)

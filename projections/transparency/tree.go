@@ -79,11 +79,14 @@ type head struct {
 // and signs checkpoints.
 type Tree struct {
 	whole Log
+	root  storage            // the whole directory, with the trees of all origins
 	log   Log                // the records of whole that are leaves
 	key   ed25519.PrivateKey // nil if read-only
 	opts  Options
 	cache *tileCache
 	head  atomic.Pointer[head] // nil until a checkpoint is published
+	// firstTile is the field of that name in the edge file. It is changed under mu.
+	firstTile atomic.Int64
 
 	mu            sync.Mutex        // guards the fields below; held while writing to dir
 	dir           storage           // becomes its successor when the origin changes
@@ -102,6 +105,10 @@ type Tree struct {
 	held          []Checkpoint    // published checkpoints; see HoldPublished
 	heldUntil     events.Position // the head of the log after they were published
 	reportedShort bool
+	matched       int64 // size of the largest checkpoint of any source whose root live has reproduced
+	skipped       int64 // size of the largest one that ends within a dropped subtree; blocks signing while it exceeds matched
+	pruned        int64 // the level 0 tiles before this one were removed since Open
+	restoredSize  int64 // number of leaves that the log's last restore has kept, or 0
 	watch         originWatch
 	scope         string    // content of the scope file
 	dueSince      time.Time // when the oldest unwritten or unsigned change was applied; zero if none
@@ -151,6 +158,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 		}
 		t.dir = d
 	}
+	t.root = t.dir
 	if err := t.load(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("tree: %w", err), t.dir.close())
 	}
@@ -185,7 +193,7 @@ func (t *Tree) Position() events.Position {
 }
 
 // Err returns the reason why the tree is not signing, or nil. After ErrHistory, ErrSignature or
-// ErrCheckpoint, the tree neither applies nor signs. During ErrAhead it still applies records.
+// ErrCheckpoint, the tree neither applies nor signs. During ErrAhead and ErrGone it still applies records.
 func (t *Tree) Err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -225,9 +233,13 @@ func (t *Tree) Apply(ctx context.Context, batch []events.Record, upTo events.Pos
 			return fmt.Errorf("tree: %w", err)
 		}
 	}
+	c := counter{next: t.live.size, at: t.at}
+	add := t.add
 	for i, r := range leaves {
-		t.add(hashes[i], r.Pos)
-		if err := t.checkLive(); err != nil {
+		if err := c.count(r, hashes[i], add); err != nil {
+			if !errors.Is(err, ErrHistory) {
+				err = fmt.Errorf("%w: %w", ErrHistory, err)
+			}
 			t.stop(err)
 			return err
 		}
@@ -251,44 +263,60 @@ func (t *Tree) signal() {
 	}
 }
 
-// add appends a leaf to the in-memory tree. The caller must hold t.mu.
-func (t *Tree) add(leaf tlog.Hash, pos events.Position) {
-	t.live.add(leaf, func(level int, n int64, hashes []tlog.Hash) {
+// add appends a piece to the in-memory tree, and returns the result of checkLive. The caller must hold t.mu.
+func (t *Tree) add(p piece) error {
+	if moved := horizonMoved(p.record); moved != nil {
+		t.live.firstTile = max(t.live.firstTile, int64(min(moved.Size, uint64(p.index)))>>tileHeight)
+	}
+	t.live.put(p, func(level int, n int64, full tile) {
 		if level == 0 {
-			t.positions = append(t.positions, pos)
+			t.positions = append(t.positions, p.resume)
 		}
-		t.tiles = append(t.tiles, file{tileName(level, n), encodeHashes(hashes)})
+		if level > 0 || n >= t.live.firstTile {
+			t.tiles = append(t.tiles, file{tileName(level, n), encodeHashes(full.hashes)})
+		}
 	})
+	return t.checkLive(p.index)
 }
 
-// checkLive compares the in-memory tree with the next stored or external checkpoint, if the tree
-// has just reached that checkpoint's size. The caller must hold t.mu.
-func (t *Tree) checkLive() error {
-	if a := t.ahead; a != nil && a.Size == t.live.size {
-		if t.live.root() != a.Root {
+// checkLive compares the in-memory tree with the stored and external checkpoints that it has reached since it had the
+// size from. The caller must hold t.mu.
+func (t *Tree) checkLive(from int64) error {
+	if a := t.ahead; a != nil && a.Size <= t.live.size {
+		if t.contradicts(*a) {
 			return externalMismatch(a.Size)
 		}
 		t.ahead = nil
 	}
 	for _, c := range t.held {
-		if c.Size != t.live.size {
-			continue
-		}
-		if err := comparePublished(c, t.live.root()); err != nil {
-			return err
+		if c.Size > from && c.Size <= t.live.size && t.contradicts(c) {
+			return publishedMismatch(c.Size)
 		}
 	}
-	if t.checked == len(t.kept) || t.kept[t.checked].Checkpoint.Size != t.live.size {
-		return nil
-	}
-	c := t.kept[t.checked].Checkpoint
-	if t.live.root() != c.Root {
-		return fmt.Errorf("%w: the checkpoint of %d leaves", ErrHistory, c.Size)
-	}
-	if t.checked++; t.checked == len(t.kept) {
-		t.unpublished = t.live.clone()
+	for ; t.checked < len(t.kept) && t.kept[t.checked].Checkpoint.Size <= t.live.size; t.checked++ {
+		c := t.kept[t.checked].Checkpoint
+		if t.contradicts(c) {
+			return fmt.Errorf("%w: the checkpoint of %d leaves", ErrHistory, c.Size)
+		}
+		if t.checked == len(t.kept)-1 && c.Size == t.live.size {
+			t.unpublished = t.live.clone()
+		}
 	}
 	return nil
+}
+
+// contradicts compares the in-memory tree with a checkpoint that its last piece has reached, and notes the result. The
+// caller must hold t.mu.
+func (t *Tree) contradicts(c Checkpoint) bool {
+	if c.Size < t.live.size {
+		t.skipped = max(t.skipped, c.Size)
+		return false
+	}
+	if t.live.root() != c.Root {
+		return true
+	}
+	t.matched = max(t.matched, c.Size)
+	return false
 }
 
 // signedSize returns the size of the latest signed checkpoint, or 0. The caller must hold t.mu.
@@ -331,7 +359,10 @@ func (t *Tree) Reset(ctx context.Context) error {
 
 // resetLive empties the in-memory tree, so that the log is applied again from its start.
 func (t *Tree) resetLive() {
-	t.live, t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = new(edge), 0, nil, nil, 0, 0, 0
+	t.live = &edge{firstTile: t.firstTile.Load()}
+	t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = 0, nil, nil, 0, 0, 0
+	t.matched = 0
+	t.skipped = 0
 	t.dueSince, t.unpublished = time.Time{}, nil
 	t.watch.foreignAt, t.watch.earlier = 0, false
 	t.cache.Purge()
@@ -374,19 +405,19 @@ func (t *Tree) Close() error {
 func (t *Tree) catchUp() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+	c := counter{next: t.live.size}
 	err := scan(ctx, t.whole, t.at, 0, func(records []events.Record, hashes []tlog.Hash) error {
 		for i := range records {
 			watch := t.watch
 			leaf := !t.opts.OwnStreams || watch.observe(&records[i])
-			if watch.changed != t.watch.changed {
-				return errStopScan // The next start changes the origin.
+			if watch.changed != t.watch.changed || records[i].IsGap() {
+				return errStopScan // The next start changes the origin, or rebuilds the tree.
 			}
 			if t.watch = watch; !leaf {
 				t.at = records[i].Pos
 				continue
 			}
-			t.add(hashes[i], records[i].Pos)
-			if err := t.checkLive(); err != nil {
+			if err := c.count(&records[i], hashes[i], t.add); err != nil {
 				t.stop(err)
 				return err
 			}

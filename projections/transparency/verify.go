@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events"
 )
 
 // VerifyOptions configures [Verify]. The zero value compares the log, the tiles and the stored
@@ -75,11 +73,9 @@ func verify(ctx context.Context, log Log, dir storage, opts VerifyOptions) (Repo
 	if terr != nil {
 		c.found.add(newFinding(Tile, 0, 0, nil, "%v", terr))
 	}
-	broken := scan(ctx, log, 0, opts.Workers, c.addLeaves)
-	if broken != nil && !errors.Is(broken, events.ErrCorrupt) {
-		return Report{}, broken
+	if err := c.compareLog(ctx, log, opts.Workers); err != nil {
+		return Report{}, err
 	}
-	c.finish(broken)
 	return c.report(kept, outside, begun), nil
 }
 
@@ -97,7 +93,7 @@ func (c *comparer) report(kept []Kept, outside []Checkpoint, begun time.Time) Re
 	r := Report{
 		Events: c.live.size, Root: root.String(), TreeSize: c.tiles.edge.size,
 		Checkpoints: int64(len(kept)), Outside: []Compared{}, Found: []Finding{}, Restores: []Restore{},
-		Findings: c.found.count, Seconds: time.Since(begun).Seconds(),
+		Horizon: c.horizon, Findings: c.found.count, Seconds: time.Since(begun).Seconds(),
 	}
 	r.Found = append(r.Found, c.found.kept...)
 	for _, o := range outside {
@@ -107,6 +103,7 @@ func (c *comparer) report(kept []Kept, outside []Checkpoint, begun time.Time) Re
 		switch {
 		case m.outside >= 0:
 			r.Outside[m.outside].Matches = m.matches
+			r.Outside[m.outside].Dropped = m.skipped
 		case m.matches:
 			r.Matched++
 			r.Signed = m.checkpoint.Size

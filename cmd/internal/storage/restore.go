@@ -31,6 +31,7 @@ type Kept struct {
 	key        ed25519.PrivateKey
 	restores   []transparency.Restore
 	unmatched  []published // by ascending size
+	matched    int64       // the size of the largest checkpoint that matches
 	shared     bool        // the log has events of other applications
 	restored   bool        // its last event records a restore
 	lostOrigin string      // of the checkpoint that the last restore has recorded as lost
@@ -38,11 +39,13 @@ type Kept struct {
 
 type published struct {
 	checkpoint.Head
-	signed []byte
+	signed   []byte
+	compared bool // the tree has had its size
 }
 
 // Measure reads the whole log, and compares it with signed checkpoints. It ignores those of other keys, and
-// those from before a restore that the log records.
+// those from before a restore that the log records. One that ends within dropped history counts as matched only if a
+// later one matches.
 func Measure(ctx context.Context, log events.Log, key ed25519.PrivateKey, checkpoints [][]byte) (_ *Kept, err error) {
 	public := key.Public().(ed25519.PublicKey)
 	k := &Kept{key: key}
@@ -51,19 +54,22 @@ func Measure(ctx context.Context, log events.Log, key ed25519.PrivateKey, checkp
 	}
 	for _, signed := range checkpoints {
 		if head, err := checkpoint.Open(signed, public); err == nil && !k.superseded(head.Origin) {
-			k.unmatched = append(k.unmatched, published{head, signed})
+			k.unmatched = append(k.unmatched, published{Head: head, signed: signed})
 		}
 	}
 	slices.SortFunc(k.unmatched, func(a, b published) int { return cmp.Compare(a.Size, b.Size) })
+	compare := k.compare
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
-		if err != nil {
-			return nil, fmt.Errorf("read the log: %w", err)
-		}
-		if !rooms.Owns(r.Stream) {
+		if err == nil && !inTree(&r) {
 			k.shared = true
 			continue
 		}
-		k.Tree.Add(transparency.LeafHash(r))
+		if err == nil {
+			err = k.Tree.AddRecord(&r, compare)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the log: %w", err)
+		}
 		k.restored = r.Stream == actors.RestoresAddress.Stream() && len(k.restores) > 0
 		if k.restored {
 			fact, _ := events.Decode(r) // A malformed record names no checkpoint.
@@ -71,9 +77,27 @@ func Measure(ctx context.Context, log events.Log, key ed25519.PrivateKey, checkp
 			lost, _ := checkpoint.Read(f.GetPublished()) // There may be none.
 			k.lostOrigin = lost.Origin
 		}
-		k.unmatched = slices.DeleteFunc(k.unmatched, func(p published) bool { return p.Size == k.Tree.Size && p.Root == k.Tree.Root() })
 	}
+	k.unmatched = slices.DeleteFunc(k.unmatched, func(p published) bool { return !p.compared && p.Size < k.matched })
 	return k, nil
+}
+
+// inTree reports whether a record is a leaf of the Merkle tree, or a gap.
+func inTree(r *events.Record) bool { return rooms.Owns(r.Stream) || r.IsGap() }
+
+// compare compares the tree with the checkpoints of its size.
+func (k *Kept) compare() {
+	for i := len(k.unmatched) - 1; i >= 0; i-- {
+		p := &k.unmatched[i]
+		if p.Size != k.Tree.Size {
+			continue
+		}
+		p.compared = true
+		if p.Root == k.Tree.Root() {
+			k.matched = p.Size
+			k.unmatched = slices.Delete(k.unmatched, i, i+1)
+		}
+	}
 }
 
 // superseded reports whether one of the log's restores has replaced an origin.
@@ -132,11 +156,11 @@ func (s Stores) RecordLoss(ctx context.Context, key ed25519.PrivateKey, by strin
 	}
 	// A damaged copy is no reason to refuse, because Adopt is the remedy for it.
 	known, _ := s.Published(ctx)
-	inTree, err := s.lastInTree(ctx, key)
+	stored, err := s.lastInTree(ctx, key)
 	if err != nil {
 		return nil, err
 	}
-	k, err := Measure(ctx, s.Log, key, append(known, inTree))
+	k, err := Measure(ctx, s.Log, key, append(known, stored))
 	if err != nil {
 		return nil, err
 	}
@@ -181,21 +205,24 @@ func (s Stores) checkKey(ctx context.Context, key ed25519.PrivateKey, lost bool)
 		ErrMismatch, s.Dir, safetext.QuoteShell(s.Dir), CheckpointFile)
 }
 
-// lacks reports whether the log does not begin with the events of a checkpoint.
+// lacks reports whether the log cannot be shown to begin with the events of a checkpoint.
 func lacks(ctx context.Context, log events.Log, head checkpoint.Head) (bool, error) {
 	var tree transparency.Frontier
+	matches := false
+	compare := func() { matches = matches || tree.Size == head.Size && tree.Root() == head.Root }
+	compare()
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
+		if err == nil && tree.Size >= head.Size {
+			break
+		}
+		if err == nil && inTree(&r) {
+			err = tree.AddRecord(&r, compare)
+		}
 		if err != nil {
 			return false, fmt.Errorf("read the log: %w", err)
 		}
-		if tree.Size == head.Size {
-			break
-		}
-		if rooms.Owns(r.Stream) {
-			tree.Add(transparency.LeafHash(r))
-		}
 	}
-	return tree.Size != head.Size || tree.Root() != head.Root, nil
+	return !matches, nil
 }
 
 // lastInTree returns the last checkpoint of the tree that an orchestrator would continue with this log. It returns

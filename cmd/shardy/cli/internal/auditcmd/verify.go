@@ -105,7 +105,7 @@ func auditVerify(a *core.App) *cobra.Command {
 		Use: "verify", Short: "Rehash the whole log and compare it with the signed checkpoints", Args: cobra.NoArgs,
 		Long: "Hash every record of a log and compare the resulting Merkle tree with the tiles and signed checkpoints that the\n" +
 			"orchestrator stored, and with any checkpoints that you saved elsewhere. Records that were changed, moved, inserted or\n" +
-			"removed are reported.",
+			"removed are reported. If history was dropped, say where it begins, and check that only what was announced is missing.",
 		Example: "  shardy audit verify --data-dir /var/lib/shardy\n" +
 			"  shardy audit verify --log esdb://127.0.0.1:2113?tls=false --tiles tree --key server.pub --checkpoint may.checkpoint",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
@@ -188,7 +188,9 @@ func treeError(err error) error {
 			return core.Exitf(core.ExitRefused, "%w", err)
 		}
 	}
-	for _, missing := range []error{transparency.ErrNotLeaf, transparency.ErrBeyond, transparency.ErrNone, events.ErrNotFound, events.ErrDeleted} {
+	for _, missing := range []error{
+		transparency.ErrNotLeaf, transparency.ErrBeyond, transparency.ErrNone, transparency.ErrGone, events.ErrNotFound, events.ErrDeleted,
+	} {
 		if errors.Is(err, missing) {
 			return core.Exitf(core.ExitNotFound, "%w", err)
 		}
@@ -205,14 +207,20 @@ func onlyScavenged(r transparency.Report) bool {
 	return r.Findings == 1 && f.Kind == transparency.Scavenged
 }
 
-// onlyLost reports whether recorded restores explain all findings.
-func onlyLost(r transparency.Report) bool {
-	return r.Findings == int64(len(r.Found)) && !slices.ContainsFunc(r.Found, func(f transparency.Finding) bool { return f.Kind != transparency.Lost })
+// only reports whether all findings are of one kind.
+func only(r transparency.Report, kind transparency.Kind) bool {
+	return r.Findings == int64(len(r.Found)) && !slices.ContainsFunc(r.Found, func(f transparency.Finding) bool { return f.Kind != kind })
 }
 
 func mismatchText(r transparency.Report) string {
-	if onlyLost(r) {
+	if only(r, transparency.Lost) {
 		return "a restore has lost events that were signed"
+	}
+	if only(r, transparency.Dropped) {
+		return "a checkpoint can only be verified against the backup"
+	}
+	if only(r, transparency.Unannounced) {
+		return "the dropped history is not what was announced"
 	}
 	if onlyScavenged(r) {
 		return "checkpoints of an earlier release can no longer be verified"
@@ -230,6 +238,9 @@ func showVerified(a *core.App, r transparency.Report) error {
 		"skipped", foreignText(r.Foreign),
 		"tree", fmt.Sprintf("%d leaves, signed up to %d; %d of %s match", r.TreeSize, r.Signed, r.Matched, phrase.Count(r.Checkpoints, "checkpoint")),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds))
+	if err == nil && r.Horizon != nil {
+		err = a.PrintFields("history", r.Horizon.String())
+	}
 	for _, restore := range r.Restores {
 		if err == nil {
 			err = a.PrintFields("restored", restore.String())
@@ -239,6 +250,8 @@ func showVerified(a *core.App, r transparency.Report) error {
 		result := "matches"
 		if o.Lost {
 			result = "LOST IN A RESTORE"
+		} else if o.Dropped {
+			result = "CANNOT BE COMPARED: it ends within dropped history"
 		} else if !o.Matches && onlyScavenged(r) {
 			result = "cannot be verified"
 		} else if !o.Matches {
@@ -352,7 +365,13 @@ func proveRecord(ctx context.Context, from treeFlags, dir, stream string, rev ui
 		return e, err
 	}
 	defer func() { err = errors.Join(err, tree.Close()) }()
-	return tree.Evidence(ctx, stream, rev)
+	e, err = tree.Evidence(ctx, stream, rev)
+	if errors.Is(err, transparency.ErrGone) {
+		if horizon, _ := transparency.ReadHorizon(ctx, log); horizon != nil { // The error is right without the addition.
+			err = fmt.Errorf("%w: %s", err, horizon.Whereabouts())
+		}
+	}
+	return e, err
 }
 
 func auditVerifyProof(a *core.App) *cobra.Command {
