@@ -20,27 +20,51 @@ type Reader interface {
 	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
 }
 
-// Erasures holds, for each blob that is deleted, when and by whom.
+// Erasures holds, for each blob that is deleted, when and by whom. That fact is empty if the deletion was dropped from
+// the log.
 type Erasures map[[32]byte]*eventv1.ContentDeleted
 
 // ReadErasures returns the blobs that are deleted according to the log. A blob counts as deleted
 // from the decision to erase it, which precedes the removal of its bytes, until a fact uses it again.
 // A reader that finds a blob missing while a server runs should therefore call ReadErasures again.
 //
-// It costs one read in a log without deletions, and otherwise a scan from the first deletion on.
+// If deletions were dropped from the log, it also returns the blobs that the store lacks, that the remaining events
+// refer to, and that no work has needed since the horizon.
+//
+// It costs two reads in a log without deletions, and otherwise a scan from the first deletion on. Dropped deletions add
+// three scans.
 func ReadErasures(ctx context.Context, log Reader, blobs BlobReader) (Erasures, error) {
-	first, found, err := logread.Optional(log, deletion.Address(1).Stream()).First(ctx)
-	var erased Erasures
-	if found {
-		erased = Erasures{}
-		err = erased.scan(ctx, log, blobs, first)
-	}
+	erased, err := readErasures(ctx, log, blobs)
 	if err != nil {
 		return nil, fmt.Errorf("find deleted content: %w", err)
 	}
 	return erased, nil
 }
 
+func readErasures(ctx context.Context, log Reader, blobs BlobReader) (Erasures, error) {
+	first, found, err := logread.Optional(log, deletion.Address(1).Stream()).First(ctx)
+	if err != nil {
+		return nil, err
+	}
+	base, err := logread.Horizon(ctx, log)
+	if err != nil || !found && base.GetDroppedDeletions() == 0 {
+		return nil, err
+	}
+	if base.GetDroppedDeletions() > 0 {
+		first = events.Record{}
+	}
+	erased := Erasures{}
+	if err := erased.scan(ctx, log, blobs, first); err != nil {
+		return nil, err
+	}
+	base, err = logread.Horizon(ctx, log) // The scan has missed the deletions that were dropped meanwhile.
+	if err == nil && base.GetDroppedDeletions() > 0 {
+		err = erased.addDropped(ctx, log, blobs, events.Position(base.Position))
+	}
+	return erased, err
+}
+
+// scan reads the log from a record on, or from its beginning for the zero record.
 func (e Erasures) scan(ctx context.Context, log Reader, blobs BlobReader, first events.Record) error {
 	open := Deletions{}
 	apply := func(r events.Record) error {
@@ -67,8 +91,10 @@ func (e Erasures) scan(ctx context.Context, log Reader, blobs BlobReader, first 
 		}
 		return err
 	}
-	if err := apply(first); err != nil {
-		return err
+	if first.Stream != "" {
+		if err := apply(first); err != nil {
+			return err
+		}
 	}
 	for r, err := range OwnRecords(log.ReadAll(ctx, first.Pos, events.Filter{
 		Types: append(deletion.UsingTypes(), "Deletion", "Erasure"),

@@ -2,7 +2,8 @@
 // Package actors/host/deleter carries deletions out, and describes the protocol.
 //
 // Deletions are numbered from 1 without gaps, and a deletion's ID is derived from its number. A
-// process can therefore find all of them without scanning the log.
+// process can therefore find all of them without scanning the log. The first ones may have been
+// dropped; see eventv1.HistoryBase.
 package deletion
 
 import (

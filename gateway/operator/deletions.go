@@ -88,7 +88,19 @@ func (svc *deletionService) DeleteContent(
 		}
 	}
 	res, err := svc.GetDeletion(ctx, &operatorv1.GetDeletionRequest{Id: id})
+	if earlier != nil && errors.Is(err, errNotFound) {
+		return &operatorv1.DeleteContentResponse{Deletion: droppedDeletion(r, earlier)}, nil
+	}
 	return &operatorv1.DeleteContentResponse{Deletion: res.GetDeletion()}, err
+}
+
+// droppedDeletion describes the earlier deletion of the work of r, whose events were dropped.
+func droppedDeletion(r *eventv1.DeletionRequested, mark *eventv1.ContentDeleted) *operatorv1.Deletion {
+	return &operatorv1.Deletion{
+		Id:      mark.Deletion,
+		State:   operatorv1.DeletionState_DELETION_STATE_FINISHED,
+		Request: &eventv1.DeletionRequested{Scope: r.Scope, Tenant: r.Tenant, Work: r.Work, By: mark.By, AtUs: mark.AtUs},
+	}
 }
 
 // resolveTarget fills in the scope, the tenant and the work of r. It returns the work's earlier deletion, if it has
@@ -240,6 +252,9 @@ func (svc *deletionService) ListDeletions(
 		s, err := d.Get(ctx, deletion.Address(number).ID)
 		if err != nil {
 			return nil, err
+		}
+		if s.Phase == deletion.Absent { // It was dropped, and so were all earlier ones.
+			return res, nil
 		}
 		if s.Request.GetRetries() != 0 { // The postponed deletion shows its outcome.
 			continue

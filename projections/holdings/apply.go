@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -84,7 +85,7 @@ func (s state) applyJob(id string, fact events.Fact, used []use, atUs int64) {
 	for _, u := range used {
 		switch {
 		case slices.Contains(j.blobs, u.sum) || slices.Contains(j.unverified, u.sum):
-		case j.role == chainRole && isState(fact, u.sum):
+		case j.role == chainRole && projections.HoldsAsState(fact, []byte(u.sum)):
 			s.holdState(id, &j, u)
 		case !j.isPart() && (submitted || j.tenant == ""):
 			s.holdForJob(id, &j, u)
@@ -328,7 +329,7 @@ func (s state) changeProgress(change func(*progress)) {
 func (s state) applyDeletion(stream string, fact events.Fact) error {
 	switch f := fact.(type) {
 	case *eventv1.DeletionRequested:
-		s.changeProgress(func(p *progress) { p.epoch++ })
+		s.changeProgress(func(p *progress) { p.epoch = max(p.epoch, f.Number) })
 		if deletion.IsCleanup(f) {
 			s.beginCleanup(stream, f.BeforeUs)
 		}
@@ -336,6 +337,9 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 			s.Set(retryRows+stream, deletion.Address(f.Retries).Stream())
 		}
 	case *eventv1.DeletionStarted:
+		if s.progress().inDropped {
+			s.changeProgress(func(p *progress) { *p = progress{epoch: p.epoch, latestDrop: p.latestDrop} })
+		}
 		s.unpark(stream)
 	case *eventv1.ErasureAnnounced:
 		if _, err := deletion.Evolve(deletion.State{}, f); err != nil {
@@ -353,7 +357,7 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 		}
 		s.deleteAll(releasedRows)
 		s.deleteAll(lingeringRows)
-		s.changeProgress(func(p *progress) { *p = progress{epoch: p.epoch} })
+		s.changeProgress(func(p *progress) { *p = progress{epoch: p.epoch, latestDrop: p.latestDrop} })
 	}
 	return nil
 }

@@ -132,6 +132,12 @@ func (x *Index) apply(ctx context.Context, tx *saved.Tx, r *events.Record) error
 		return nil
 	}
 	s := state{Rows: &tx.Rows}
+	if err == nil && tx.Position == 0 {
+		err = x.beginRebuild(ctx, s)
+	}
+	if err == nil {
+		err = x.endRebuild(ctx, s, r, fact)
+	}
 	var used []use
 	if err == nil {
 		used, err = x.uses(ctx, s, r, fact)

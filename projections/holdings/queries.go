@@ -38,7 +38,7 @@ func (x *Index) Holds(ctx context.Context, tenant string, sums [][32]byte) (held
 	return held, err
 }
 
-// Knows reports whether a tenant has ever had work or uploads.
+// Knows reports whether a tenant has ever had work or uploads. A rebuilt index does not know the dropped ones.
 func (x *Index) Knows(ctx context.Context, tenant string) (known bool, err error) {
 	err = x.read(ctx, func(s state) { _, known = s.Get(tenantRows + tenant) })
 	return known, err
@@ -140,14 +140,35 @@ func (s state) earliest(prefix, tenant string) int64 {
 	return never
 }
 
-// AwaitErasure reports for each blob whether nothing holds it although it has not been erased. The events that name
-// such a blob must stay in the log, because a rebuilt index would not know it otherwise.
+// AwaitErasure reports for each blob whether a deletion has yet to erase it, or to remove the claims and copies that
+// deleted work has left on it. The events that name such a blob must stay in the log, because a rebuilt index would not
+// know that otherwise.
 func (x *Index) AwaitErasure(ctx context.Context, sums [][32]byte) (awaiting []bool, err error) {
 	err = x.view(ctx, func(s state) {
 		awaiting = make([]bool, len(sums))
-		for i, sum := range sums {
-			awaiting[i] = s.blob(string(sum[:])).unheld
+		released := []string{releasedRows}
+		for stream := range s.Scan(postponedRows) {
+			released = append(released, parkedRows+stream+releasedRows)
+		}
+		for i := range sums {
+			sum := string(sums[i][:])
+			b := s.blob(sum)
+			awaiting[i] = b.unheld || b.refs > 0 && sum != emptySum && slices.ContainsFunc(released, func(rows string) bool {
+				return s.awaitsRelease(rows, sum, b)
+			})
 		}
 	})
 	return awaiting, err
+}
+
+// awaitsRelease reports whether one of the given releasedRows leads a deletion from a blob to claims or copies. It does
+// not while other work of the tenant holds the blob, because the deletion of that work will lead there again.
+func (s state) awaitsRelease(rows, sum string, b blob) bool {
+	for tenant := range s.Scan(rows + sum) {
+		claimed := func(sum string) bool { return len(s.holding(tenant, sum).claims) > 0 }
+		if s.holding(tenant, sum).work == 0 && (b.copies > 0 || claimed(sum) || slices.ContainsFunc(b.sources, claimed)) {
+			return true
+		}
+	}
+	return false
 }

@@ -56,7 +56,18 @@ func (s state) hold(tenant string, u use) {
 }
 
 // release removes a reference that hold has added, as a part of the running deletion.
-func (s state) release(tenant, sum string) { s.noteReleased(tenant, sum, s.unhold(tenant, sum)) }
+func (s state) release(tenant, sum string) { s.noteDeleted(tenant, sum, s.unhold(tenant, sum)) }
+
+// noteDeleted is noteReleased for a release by a deletion. The end of a dropped one is not in the log, so its rows are
+// removed at once.
+func (s state) noteDeleted(tenant, sum string, b blob) {
+	if !s.progress().inDropped {
+		s.noteReleased(tenant, sum, b)
+		return
+	}
+	s.Delete(releasedRows + sum + tenant)
+	s.Delete(b.lingeringKey(tenant, sum))
+}
 
 // unhold removes a reference that hold has added, and returns the blob.
 func (s state) unhold(tenant, sum string) blob {
@@ -116,7 +127,7 @@ func (s state) addClaim(u use, c claim) {
 func (s state) removeClaim(sum string, c claim) {
 	b := s.changeBlob(use{sum: sum}, (*blob).unref)
 	for _, tenant := range tenantsOf(c.owner) {
-		s.noteReleased(tenant, sum, b)
+		s.noteDeleted(tenant, sum, b)
 		h := s.holding(tenant, sum)
 		others := slices.DeleteFunc(slices.Clone(h.claims), func(other claim) bool { return other == c })
 		s.replaceHolding(tenant, sum, b, h, holding{work: h.work, claims: others})

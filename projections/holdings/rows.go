@@ -217,14 +217,22 @@ func (p *pipeline) fields(c *codec) {
 
 // progress describes the deletions.
 type progress struct {
-	epoch           uint64 // the number of deletions that have been requested
+	epoch           uint64 // the number of the latest deletion that has been requested
 	jobs, pipelines uint64 // the numbers that the running deletion has deleted
+
+	// These fields are set only in an index that was rebuilt without the first deletions; see rebuild.go.
+	latestDrop uint64 // the number of the drop at which the rebuild ends, or 0 after that
+	inDropped  bool   // No remaining deletion has started, so every release belongs to one that has finished.
 }
 
 func (p *progress) fields(c *codec) {
 	c.number(&p.epoch)
 	c.number(&p.jobs)
 	c.number(&p.pipelines)
+	if c.trailing(p.latestDrop != 0 || p.inDropped) {
+		c.number(&p.latestDrop)
+		c.flag(&p.inDropped)
+	}
 }
 
 type amount struct{ bytes uint64 }

@@ -2,7 +2,6 @@ package holdings
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
@@ -205,15 +204,6 @@ func (s state) storeChain(id string, j job, atUs int64) {
 		s.store(jobRows+disputed, &part)
 		s.Delete(disputedRows + id + disputed)
 	}
-}
-
-// isState reports whether a blob that a fact of a chain job uses is a state.
-func isState(fact events.Fact, sum string) bool {
-	if f, ok := fact.(*eventv1.SegmentsRecorded); ok {
-		return !slices.ContainsFunc(f.Segments, func(s *eventv1.Segment) bool { return string(s.GetResult().GetSha256()) == sum })
-	}
-	_, confirmed := fact.(*eventv1.SegmentsConfirmed)
-	return confirmed
 }
 
 func (s state) holdState(id string, j *job, u use) {

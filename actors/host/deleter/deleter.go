@@ -116,10 +116,26 @@ func (d *Deleter) Request(ctx context.Context, r *eventv1.DeletionRequested) (id
 		_, err = d.cfg.Host.Do(ctx, at, &eventv1.Command{
 			Kind: &eventv1.Command_RequestDeletion{RequestDeletion: &eventv1.RequestDeletion{Request: numbered}},
 		})
-		if !errors.Is(err, deletion.ErrTaken) {
+		if errors.Is(err, deletion.ErrTaken) {
+			continue
+		}
+		if err != nil {
+			return at.ID, err
+		}
+		if stale, err := d.isStale(ctx, numbered.Number); !stale {
 			return at.ID, err
 		}
 	}
+}
+
+// isStale reports whether a request has got the number of a dropped deletion. That happens if another one has taken
+// the number while this process was paused. Nobody would carry the request out.
+func (d *Deleter) isStale(ctx context.Context, number uint64) (bool, error) {
+	dropped, err := droppedDeletions(ctx, d.gate.log)
+	if err != nil || dropped < number {
+		return false, err
+	}
+	return d.stream(deletion.Address(number)).Exists(ctx)
 }
 
 // Follow keeps the gate up to date and acknowledges each round, until ctx is done. It must run for

@@ -73,6 +73,11 @@
 // again after its append ([Gate.Confirm]), and if that fails, its sender gets actors.ErrErasing and stores the content
 // again. Until it has, the fact's work treats the content as damaged.
 //
+// # Dropped history
+//
+// Package horizon drops the streams of complete deletions in the order of their numbers, and the log's base has the
+// last of these numbers. Whoever finds a stream missing therefore reads the base afterwards, and continues from there.
+//
 // # Costs
 //
 // A deletion holds one page or one round in memory, and appends one fact for each job and upload. Each gate keeps 8
@@ -85,6 +90,7 @@
 //
 // # Assumptions
 //
-//   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same.
+//   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same. If history is
+//     dropped sooner, that period applies, because a gate cannot learn what a dropped deletion has erased.
 //   - On a log that cannot fence, the monotonic clock or the wall clock of a paused process advances.
 package deleter

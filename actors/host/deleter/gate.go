@@ -61,7 +61,7 @@ func OpenGate(ctx context.Context, log holdings.Log, store *blobs.Store, forget 
 	g.leave = g.passed.Done
 	_, fences := log.(events.Atomic)
 	g.leased = !fences
-	old, err := search(0, func(number uint64) (bool, error) {
+	old, err := searchDeletions(ctx, log, 0, func(number uint64) (bool, error) {
 		last, err := logread.Optional(log, deletion.Address(number).Stream()).LastFact(ctx)
 		_, finished := last.Fact.(*eventv1.DeletionFinished)
 		return finished && time.Since(last.Time) > erasedMemory, err
@@ -275,6 +275,17 @@ func (g *Gate) catchUp(ctx context.Context) error {
 		if err := stream.CatchUp(ctx, g.rev, g.apply); err != nil {
 			return err
 		}
+		if number != g.number {
+			continue
+		}
+		// A stream that was dropped looks like one without further facts.
+		dropped, err := droppedDeletions(ctx, g.log)
+		if err != nil {
+			return err
+		}
+		if dropped >= number {
+			g.skipTo(dropped + 1)
+		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -311,6 +322,21 @@ func (g *Gate) apply(e logread.Entry) error {
 	close(g.changed)
 	g.changed = make(chan struct{})
 	return nil
+}
+
+// skipTo leaves out the rest of the deletions that were dropped before the gate had read them. They are complete, so
+// the blobs of the round that it knows count as erased.
+func (g *Gate) skipTo(number uint64) {
+	g.store.Forget(g.current.Sums)
+	g.forget(g.current.Sums)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.announced = map[[32]byte]bool{}
+	g.erased.add(g.current.Sums, time.Now())
+	g.generation++
+	g.moveTo(number)
+	close(g.changed)
+	g.changed = make(chan struct{})
 }
 
 func (g *Gate) moveTo(number uint64) {

@@ -17,14 +17,14 @@ import (
 // Last returns the number of the latest deletion, or 0 if there is none.
 func (d *Deleter) Last(ctx context.Context) (uint64, error) {
 	number, _, _ := d.gate.snapshot()
-	return search(number-1, func(number uint64) (bool, error) {
+	return searchDeletions(ctx, d.gate.log, number-1, func(number uint64) (bool, error) {
 		first, err := d.stream(deletion.Address(number)).FirstFact(ctx)
 		return first.Fact != nil, err
 	})
 }
 
 // Get returns the request, the phase and the outcome of a deletion, and its member while it runs.
-// The phase is Absent if there is no such deletion. If it is Finished, this process has learnt of
+// The phase is Absent if there is no such deletion, or if it was dropped. If it is Finished, this process has learnt of
 // all its effects. The outcome is incomplete until a retry has succeeded.
 func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
 	s := deletion.State{ID: id}
@@ -48,8 +48,8 @@ func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
 		return s, nil
 	}
 	last, err := stream.LastFact(ctx)
-	if err != nil {
-		return s, err
+	if last.Fact == nil {
+		return deletion.State{ID: id}, err
 	}
 	outcome, ok := last.Fact.(*eventv1.DeletionFinished)
 	if !ok {
@@ -69,6 +69,29 @@ func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
 // stream returns the stream of an entity, which need not exist.
 func (d *Deleter) stream(of actors.Address) logread.Stream {
 	return logread.Optional(d.gate.log, of.Stream())
+}
+
+// droppedDeletions returns the number up to which the deletions were dropped from the log.
+func droppedDeletions(ctx context.Context, log logread.StreamReader) (uint64, error) {
+	base, err := logread.Horizon(ctx, log)
+	return base.GetDroppedDeletions(), err
+}
+
+// searchDeletions is like search, but takes holds to be true for the dropped deletions, for which it must be false.
+func searchDeletions(
+	ctx context.Context, log logread.StreamReader, known uint64, holds func(number uint64) (bool, error),
+) (uint64, error) {
+	for {
+		found, err := search(known, holds)
+		if err != nil {
+			return 0, err
+		}
+		// The next deletion may be missing because it was dropped, also during the search.
+		known, err = droppedDeletions(ctx, log)
+		if err != nil || known <= found {
+			return found, err
+		}
+	}
 }
 
 // search returns the greatest number for which holds is true. It must be true up to some number

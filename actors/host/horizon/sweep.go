@@ -297,15 +297,36 @@ func (c *chooser) addPipelines(ctx context.Context) error {
 		if p.jobs > 0 || c.isFull() {
 			continue
 		}
-		u, err := readWhole(ctx, c.horizon.log, actors.PipelineAddress(id), nil)
+		var deleted *eventv1.ContentDeleted
+		u, err := readWhole(ctx, c.horizon.log, actors.PipelineAddress(id), func(fact events.Fact) error {
+			if f, ok := fact.(*eventv1.ContentDeleted); ok {
+				deleted = f
+			}
+			return nil
+		})
 		if err != nil {
 			return err
 		}
-		if c.isOld(u) {
+		complete, err := c.isComplete(ctx, deleted.GetDeletion())
+		if err != nil {
+			return err
+		}
+		if complete && c.isOld(u) {
 			c.add(u)
 		}
 	}
 	return nil
+}
+
+// isComplete reports whether a deletion has nothing left to do. Until then, only the events of a pipeline lead it to the
+// uploads of its chunks. An incomplete deletion is dropped when its retry has succeeded.
+func (c *chooser) isComplete(ctx context.Context, id string) (bool, error) {
+	if events.CheckEntityID(id) != nil {
+		return true, nil
+	}
+	last, err := logread.Optional(c.horizon.log, actors.Address{Room: actors.DeletionType, ID: id}.Stream()).LastFact(ctx)
+	outcome, finished := last.Fact.(*eventv1.DeletionFinished)
+	return last.Fact == nil || finished && !outcome.Incomplete, err
 }
 
 // addDeletions adds the next deletions in the order of their numbers. Readers find the remaining ones by the number of
