@@ -29,11 +29,7 @@ func (u *unit) isTruncation() bool { return !u.cuts[0].Whole }
 // A selection is the units of one drop.
 type selection struct{ units []*unit }
 
-// isEmpty reports whether the selection has nothing but earlier announcements. Dropping only those would never end,
-// because each drop adds one.
-func (s *selection) isEmpty() bool {
-	return !slices.ContainsFunc(s.units, func(u *unit) bool { return u.at != actors.HorizonAddress })
-}
+func (s *selection) isEmpty() bool { return len(s.units) == 0 }
 
 func (s *selection) count(entityType string) (n uint64) {
 	for _, u := range s.units {

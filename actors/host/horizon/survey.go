@@ -43,6 +43,7 @@ type survey struct {
 	beforeUs  int64  // the latest time of an append up to end
 	marks     []mark // in order of position; the first is the beginning of the log
 	sinceMark int
+	lastMove  uint64 // the revision of the last HorizonMoved fact up to end
 	// pipelines has the pipelines that are not dropped, as of end.
 	pipelines   map[string]*pipeline
 	projections []basedProjection // at end, or at start while end precedes it
@@ -149,6 +150,9 @@ func (s *survey) take(r *events.Record) error {
 	if s.sinceMark >= recordsPerMark {
 		s.marks = append(s.marks, s.end)
 		s.sinceMark = 0
+	}
+	if r.Type == typeHorizonMoved {
+		s.lastMove = r.Rev
 	}
 	return s.notePipeline(r)
 }

@@ -36,7 +36,7 @@ const (
 
 // candidates matches the facts after which a stream, or its beginning, may be dropped. Deletions go by their numbers.
 var candidates = events.Filter{Types: []string{
-	typeContentDeleted, "ClaimReleased", "WorkerDisconnected", typeSnapshot, typeHorizonMoved,
+	typeContentDeleted, "ClaimReleased", "WorkerDisconnected", typeSnapshot,
 }}
 
 // A sweep goes through the candidates before the horizon in the order of the log. It does not keep those that must
@@ -91,7 +91,10 @@ func (s *sweep) choose(ctx context.Context, h *Horizon, p *Policy) (*selection, 
 		if err := c.run(ctx); err != nil {
 			return nil, err
 		}
-		if !c.isEmpty() || s.after >= h.survey.end.pos {
+		if !c.isEmpty() {
+			return &c.selection, c.addAnnouncements(ctx)
+		}
+		if s.after >= h.survey.end.pos {
 			return &c.selection, nil
 		}
 	}
@@ -170,7 +173,7 @@ func (c *chooser) examine(ctx context.Context, r *events.Record) error {
 	var err error
 	v := keep
 	switch {
-	case r.Type == typeSnapshot || r.Type == typeHorizonMoved:
+	case r.Type == typeSnapshot:
 		return c.truncate(ctx, at, r)
 	case at.Room == actors.PipelineType:
 		if c.pipelines == nil {
@@ -260,14 +263,12 @@ func isVisitor(s *worker.State) bool {
 	return !s.Connected && !s.Banned && !s.Drained && !s.NameHidden && !counted
 }
 
-// truncate drops the revisions before a record from which its stream can be read.
+// truncate drops the revisions of a worker that precede a snapshot.
 func (c *chooser) truncate(ctx context.Context, at actors.Address, r *events.Record) error {
-	if r.Type == typeSnapshot {
-		fact, err := events.Decode(*r)
-		// A snapshot does not say who has banned the worker, or why.
-		if snapshot, _ := fact.(*eventv1.WorkerSnapshotTaken); err != nil || snapshot.Banned {
-			return err
-		}
+	fact, err := events.Decode(*r)
+	// A snapshot does not say who has banned the worker, or why.
+	if snapshot, _ := fact.(*eventv1.WorkerSnapshotTaken); err != nil || snapshot.Banned {
+		return err
 	}
 	u := c.truncations[at]
 	if u == nil {
@@ -284,6 +285,16 @@ func (c *chooser) truncate(ctx context.Context, at actors.Address, r *events.Rec
 	c.truncations[at] = u
 	c.add(u)
 	return nil
+}
+
+// addAnnouncements adds the earlier facts of the horizon. They go only along with other events, because each drop adds one.
+func (c *chooser) addAnnouncements(ctx context.Context) error {
+	u := newTruncation(actors.HorizonAddress.Stream())
+	err := u.extendTruncation(ctx, c.horizon.log, c.horizon.survey.lastMove)
+	if len(u.positions) > 0 {
+		c.add(u)
+	}
+	return err
 }
 
 // addPipelines adds the deleted pipelines whose jobs are all dropped.
