@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/server/autotls"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -25,11 +26,15 @@ type Config struct {
 	DataDir    string `json:"data-dir"`
 	TokenFile  string `json:"tokens"`
 
+	KeepHistory    string `json:"keep-history"`
+	DiscardHistory bool   `json:"discard-history"`
+	BackupTo       string `json:"backup-to"`
+
 	before, after []byte // the file's content
 }
 
 // Plan returns the configuration with the given settings replaced, and all others kept. It writes nothing.
-func Plan(changes map[string]string) (*Config, error) {
+func Plan(changes map[string]any) (*Config, error) {
 	before, err := written.File(ConfigFile, maxConfigBytes)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -42,7 +47,7 @@ func Plan(changes map[string]string) (*Config, error) {
 	return merge(before, changes)
 }
 
-func merge(before []byte, changes map[string]string) (*Config, error) {
+func merge(before []byte, changes map[string]any) (*Config, error) {
 	fields, err := written.Fields(before)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", ConfigFile, err)
@@ -51,9 +56,7 @@ func merge(before []byte, changes map[string]string) (*Config, error) {
 	for name, field := range fields {
 		settings[name] = json.RawMessage(field.Value)
 	}
-	for name, value := range changes {
-		settings[name] = value
-	}
+	maps.Copy(settings, changes)
 	var after bytes.Buffer
 	encoder := json.NewEncoder(&after)
 	encoder.SetIndent("", "  ")
@@ -70,6 +73,10 @@ func merge(before []byte, changes map[string]string) (*Config, error) {
 		return nil, errors.New("the project needs a domain and a name; give --domain and --name")
 	case c.TokenFile == "" || c.DataDir == "":
 		return nil, fmt.Errorf("%s must set \"tokens\" and \"data-dir\"", ConfigFile)
+	case c.KeepHistory != "" && c.BackupTo == "" && !c.DiscardHistory:
+		return nil, errors.New("--keep-history removes old events for good; give --backup-to, which keeps them for audits, or --discard-history")
+	case c.KeepHistory == "" && c.DiscardHistory:
+		return nil, errors.New("--discard-history requires the period to keep; give --keep-history, or --discard-history=false")
 	}
 	return c, nil
 }

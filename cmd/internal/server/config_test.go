@@ -12,7 +12,7 @@ const edited = `{"tokens": "/t", "data-dir": "/d", "domain": "a.example", "opera
 	"public": false, "price-most": 18446744073709551615}`
 
 func TestMergeKeepsOtherSettings(t *testing.T) {
-	c, err := merge([]byte(edited), map[string]string{"operator-name": `R&D "2"`})
+	c, err := merge([]byte(edited), map[string]any{"operator-name": `R&D "2"`})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,4 +53,21 @@ func FuzzMergeIsRepeatable(f *testing.F) {
 			t.Errorf("a repetition changes or refuses %s (error: %v)", first.after, err)
 		}
 	})
+}
+
+func TestHistoryIsDroppedOnlyWithABackupOrByChoice(t *testing.T) {
+	const file = `{"domain": "a.example", "operator-name": "A", "tokens": "t", "data-dir": "d"}`
+	for _, c := range []struct {
+		changes  map[string]any
+		accepted bool
+	}{
+		{map[string]any{"keep-history": "7d"}, false},
+		{map[string]any{"discard-history": true}, false},
+		{map[string]any{"keep-history": "7d", "discard-history": true}, true},
+		{map[string]any{"keep-history": "7d", "backup-to": "/mnt/backups"}, true},
+	} {
+		if _, err := merge([]byte(file), c.changes); (err == nil) != c.accepted {
+			t.Errorf("%v: %v", c.changes, err)
+		}
+	}
 }

@@ -48,14 +48,19 @@ func SetupCommand(a *core.App) *cobra.Command {
 		Use: "setup", Short: "Make this host a public project with HTTPS", Args: cobra.NoArgs,
 		Long: "Configure and start the orchestrator of the package shardy-server, as root. The first run needs --domain and --name.\n" +
 			"It creates an admin token, sets default quotas, and obtains a certificate from Let's Encrypt, whose terms of service\n" +
-			"you thereby accept. A later run changes only the given settings, and restarts the orchestrator.",
-		Example: "  shardy setup --domain shardy.example --name 'Prime Search'\n  shardy setup --site https://primes.example",
+			"you thereby accept. A later run changes only the given settings, and restarts the orchestrator.\n\n" +
+			"By default all work is kept, and the disk fills over time. With --retention and --keep-history, old work leaves it.\n" +
+			"Audits of that work then need the backup, and are impossible with --discard-history.",
+		Example: "  shardy setup --domain shardy.example --name 'Prime Search'\n  shardy setup --site https://primes.example\n" +
+			"  shardy setup --retention 30d --keep-history 7d --backup-to /mnt/backups/shardy",
 	}
 	for _, f := range setupFlags {
 		c.Flags().String(f.name, "", f.help)
 	}
+	var history historySetup
+	history.register(c.Flags())
 	c.RunE = a.RunE(func(ctx context.Context, _ []string) error {
-		changes := map[string]string{}
+		changes := map[string]any{}
 		for _, f := range setupFlags {
 			given := c.Flags().Lookup(f.name)
 			if !given.Changed {
@@ -66,16 +71,22 @@ func SetupCommand(a *core.App) *cobra.Command {
 			}
 			changes[f.setting] = given.Value.String()
 		}
+		if err := history.addChanges(changes); err != nil {
+			return err
+		}
 		cfg, err := server.Plan(changes)
 		if err != nil {
 			return core.Usage(err)
 		}
-		return setUp(ctx, a, cfg)
+		if err := history.confirm(a, cfg); err != nil {
+			return err
+		}
+		return setUp(ctx, a, cfg, &history)
 	})
 	return c
 }
 
-func setUp(ctx context.Context, a *core.App, cfg *server.Config) error {
+func setUp(ctx context.Context, a *core.App, cfg *server.Config, history *historySetup) error {
 	address, err := cmdline.CleanAddress(cfg.Listen)
 	if err != nil {
 		return fmt.Errorf("%s: listen: %w", server.ConfigFile, err)
@@ -99,6 +110,10 @@ func setUp(ctx context.Context, a *core.App, cfg *server.Config) error {
 	} else if err != nil {
 		return fmt.Errorf("cannot set the default quotas: %w", err)
 	}
+	if err := history.apply(ctx, api); err != nil {
+		return err
+	}
+	a.Logf("%s", describeHistory(cfg))
 	a.Logf("waiting for the certificate of %s", cfg.Domain)
 	if err := cfg.AwaitCertificate(ctx); err != nil {
 		return core.Exitf(core.ExitUnavailable,
