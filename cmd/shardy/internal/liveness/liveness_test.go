@@ -177,6 +177,9 @@ func (s *simulation) disturbAndLoad(random *rand.Rand) {
 		}
 		schedule(at, pick(random, s.faults()))
 	}
+	if s.dropsHistory() {
+		schedule(0, (*simulation).expireJobs)
+	}
 	running.Wait()
 }
 
