@@ -93,18 +93,13 @@ func (s selection) expiryKey() string { return bigEndian(uint64(max(s.request.Be
 // in which they ended.
 func (s selection) roots() source[Release] {
 	r := s.request
-	ended := endedRows + r.Tenant + "\x00"
 	switch r.Scope {
 	case eventv1.DeletionScope_DELETION_SCOPE_JOB:
 		return s.only(jobRows + r.Work)
 	case eventv1.DeletionScope_DELETION_SCOPE_PIPELINE:
 		return s.only(pipelineRows + r.Work)
 	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
-		return rowSource(s.state, ended, s.expiryKey(), func(key, _ string) []Release {
-			_, row := s.cut(key, numberLen)
-			value, _ := s.Get(row)
-			return s.root(row, value)
-		})
+		return s.endedRoots("", s.expiryKey())
 	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
 		pipelines := func(id, value string) []Release { return s.root(pipelineRows+id, value) }
 		openJobs := func(id, value string) []Release {
@@ -113,21 +108,26 @@ func (s selection) roots() source[Release] {
 			}
 			return nil
 		}
-		endedJobs := func(key, _ string) []Release {
-			_, row := s.cut(key, numberLen)
-			if !strings.HasPrefix(row, jobRows) {
-				return nil
-			}
-			value, _ := s.Get(row)
-			return s.root(row, value)
-		}
 		return concat(
 			rowSource(s.state, pipelineRows, "", pipelines),
 			rowSource(s.state, jobRows, "", openJobs),
-			rowSource(s.state, ended, "", endedJobs),
+			s.endedRoots(jobRows, ""),
 		)
 	}
 	return concat[Release]()
+}
+
+// endedRoots returns the roots in the tenant's endedRows whose own rows have the given prefix. If end is not empty, it
+// is the first key that is not read.
+func (s selection) endedRoots(prefix, end string) source[Release] {
+	return rowSource(s.state, endedRows+s.request.Tenant+"\x00", end, func(key, _ string) []Release {
+		_, row := s.cut(key, numberLen)
+		if !strings.HasPrefix(row, prefix) {
+			return nil
+		}
+		value, _ := s.Get(row)
+		return s.root(row, value)
+	})
 }
 
 // only returns the root in the row with the given key.
