@@ -103,7 +103,10 @@ func (s selection) releases(first string) iter.Seq2[string, Release] {
 		return s.staysOpen(root) || yield(root)
 	})
 	work := concat(roots, s.leftovers, s.obsolete())
-	afterWork := concat(flatMap(s.lingering(), s.yieldDependents), flatMap(s.uploads(), s.yieldClaims))
+	uploads := flatMap(s.uploads(), func(sum string, yield func(Release) bool) bool {
+		return s.yieldClaims(sum, s.blob(sum), yield)
+	})
+	afterWork := concat(flatMap(s.lingering(), s.yieldDependents), uploads)
 	return flatMap(concat(work, afterWork), func(r Release, yield func(Release) bool) bool {
 		return s.skipped[r.At] || yield(r)
 	})(first)
@@ -131,15 +134,15 @@ func (s selection) yieldDependents(sum string, yield func(Release) bool) bool {
 		}
 	}
 	for _, source := range b.sources {
-		if !s.yieldClaims(source, yield) {
+		if !s.yieldClaims(source, s.blob(source), yield) {
 			return false
 		}
 	}
-	return b.refs == 0 || s.yieldClaims(sum, yield)
+	return b.refs == 0 || s.yieldClaims(sum, b, yield)
 }
 
-func (s selection) yieldClaims(sum string, yield func(Release) bool) bool {
-	for _, c := range s.releasedClaims(sum, s.blob(sum), func(string) uint64 { return 0 }) {
+func (s selection) yieldClaims(sum string, b blob, yield func(Release) bool) bool {
+	for _, c := range s.releasedClaims(sum, b, func(string) uint64 { return 0 }) {
 		if !yield(Release{At: contentAddress(sum), Owner: c.owner}) {
 			return false
 		}
