@@ -102,7 +102,10 @@ func (s selection) releases(first string) iter.Seq2[string, Release] {
 	roots := flatMap(s.roots(), func(root Release, yield func(Release) bool) bool {
 		return s.staysOpen(root) || yield(root)
 	})
-	work := concat(roots, s.leftovers, s.obsolete())
+	jobs := flatMap(concat(s.leftovers, s.obsolete()), func(j listedJob, yield func(Release) bool) bool {
+		return yield(j.release())
+	})
+	work := concat(roots, jobs)
 	uploads := flatMap(s.uploads(), func(sum string, yield func(Release) bool) bool {
 		return s.yieldClaims(sum, s.blob(sum), yield)
 	})
@@ -129,7 +132,7 @@ func flatMap[T any](items source[T], expand func(item T, yield func(Release) boo
 func (s selection) yieldDependents(sum string, yield func(Release) bool) bool {
 	b := s.blob(sum)
 	for id := range s.copiesOf(sum, b, 0) {
-		if !yield(s.jobRelease(id)) {
+		if !yield(s.listJob(id).release()) {
 			return false
 		}
 	}

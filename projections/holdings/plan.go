@@ -148,7 +148,7 @@ func (p *planner) dropAll(copies []string, add func(effect)) {
 	p.plan.Totals.Pipelines = done.pipelines
 	d := dropper{planner: p, add: add}
 	for _, job := range concat(p.obsolete(), p.leftovers)("") {
-		d.dropJob(job.At.ID)
+		d.dropJob(job)
 	}
 	for _, root := range p.roots()("") {
 		switch {
@@ -156,11 +156,11 @@ func (p *planner) dropAll(copies []string, add func(effect)) {
 		case root.At.Room == actors.PipelineType:
 			d.dropPipeline(root.At.ID)
 		default:
-			d.dropJob(root.At.ID)
+			d.dropJob(p.listJob(root.At.ID))
 		}
 	}
 	for _, id := range copies {
-		d.dropJob(id)
+		d.dropJob(p.listJob(id))
 	}
 	for _, sum := range p.uploads()("") {
 		add(effect{sum: array(sum)})
@@ -192,26 +192,25 @@ func (d dropper) dropPipeline(id string) {
 	}
 	d.previewParts(id)
 	for _, job := range d.jobsOf(id)("") {
-		d.dropJob(job.At.ID)
+		d.dropJob(job)
 	}
 }
 
-func (d dropper) dropJob(id string) {
-	if d.skipped[actors.JobAddress(id)] {
+func (d dropper) dropJob(j listedJob) {
+	if d.skipped[actors.JobAddress(j.id)] {
 		return
 	}
-	j, _ := d.job(id)
 	if d.lists {
-		d.plan.Jobs = append(d.plan.Jobs, Work{ID: id, Open: j.endedUs == 0})
+		d.plan.Jobs = append(d.plan.Jobs, Work{ID: j.id, Open: j.endedUs == 0})
 	}
 	if j.tenant != "" && !j.isPart() {
 		d.plan.Totals.Jobs++
 	}
 	if j.role == chainRole {
-		for sum := range d.Scan(stateRows + id) {
+		for sum := range d.Scan(stateRows + j.id) {
 			d.drop(j.tenant, sum)
 		}
-		d.previewParts(id)
+		d.previewParts(j.id)
 	}
 	for _, sum := range j.blobs {
 		d.drop(j.tenant, sum)
@@ -228,7 +227,7 @@ func (d dropper) previewParts(owner string) {
 		return
 	}
 	for id := range d.Scan(partRows + owner) {
-		d.dropJob(id)
+		d.dropJob(d.listJob(id))
 	}
 	for sum := range d.Scan(unneededRows + owner) {
 		d.drop("", sum)

@@ -163,20 +163,35 @@ func (s selection) root(row, value string) []Release {
 	return []Release{{At: at, Open: w.endedUs == 0}}
 }
 
+// A listedJob is a job with its row, so that the receiver need not read the row again.
+type listedJob struct {
+	id string
+	job
+}
+
+func (s selection) listJob(id string) listedJob {
+	j, _ := s.job(id)
+	return listedJob{id: id, job: j}
+}
+
+func (j listedJob) release() Release {
+	return Release{At: actors.JobAddress(j.id), Open: j.endedUs == 0}
+}
+
 // jobsOf returns the jobs that are deleted after a pipeline, in the order in which they were submitted.
-func (s selection) jobsOf(pipeline string) source[Release] {
-	return rowSource(s.state, pipelineJobRows+pipeline, "", func(key, _ string) []Release {
+func (s selection) jobsOf(pipeline string) source[listedJob] {
+	return rowSource(s.state, pipelineJobRows+pipeline, "", func(key, _ string) []listedJob {
 		_, id := s.cut(key, numberLen)
-		if j, _ := s.job(id); j.tenant != "" && !(j.isPart() && s.has(obsoleteRows+id)) {
-			return []Release{j.release(id)}
+		if j := s.listJob(id); j.tenant != "" && !(j.isPart() && s.has(obsoleteRows+id)) {
+			return []listedJob{j}
 		}
 		return nil
 	})
 }
 
 // leftovers returns the jobs of the deleted pipelines.
-func (s selection) leftovers(first string) iter.Seq2[string, Release] {
-	return func(yield func(string, Release) bool) {
+func (s selection) leftovers(first string) iter.Seq2[string, listedJob] {
+	return func(yield func(string, listedJob) bool) {
 		if !s.resumes() {
 			return
 		}
@@ -195,20 +210,11 @@ func (s selection) leftovers(first string) iter.Seq2[string, Release] {
 }
 
 // obsolete returns the parts that every running deletion removes.
-func (s selection) obsolete() source[Release] {
+func (s selection) obsolete() source[listedJob] {
 	if !s.runs() {
-		return concat[Release]()
+		return concat[listedJob]()
 	}
-	return rowSource(s.state, obsoleteRows, "", func(id, _ string) []Release { return []Release{s.jobRelease(id)} })
-}
-
-func (s selection) jobRelease(id string) Release {
-	j, _ := s.job(id)
-	return j.release(id)
-}
-
-func (j *job) release(id string) Release {
-	return Release{At: actors.JobAddress(id), Open: j.endedUs == 0}
+	return rowSource(s.state, obsoleteRows, "", func(id, _ string) []listedJob { return []listedJob{s.listJob(id)} })
 }
 
 // resumes reports whether the leftoverRows and the releasedRows belong to this deletion.
