@@ -64,17 +64,16 @@ func (x *Index) Totals(ctx context.Context, r *eventv1.DeletionRequested) (total
 
 // Open returns the number of jobs and pipelines that a deletion leaves alone because they are open.
 func (x *Index) Open(ctx context.Context, r *eventv1.DeletionRequested) (open uint64, err error) {
-	err = x.view(ctx, func(s state) { open = selection{state: s, request: r}.countOpen() })
-	return open, err
-}
-
-func (s selection) countOpen() (open uint64) {
-	for _, root := range s.roots()("") {
-		if s.staysOpen(root) && !s.skipped[root.At] {
-			open++
+	err = x.view(ctx, func(s state) {
+		open = 0
+		covered := selection{state: s, request: r}
+		for _, root := range covered.roots()("") {
+			if covered.staysOpen(root) {
+				open++
+			}
 		}
-	}
-	return open
+	})
+	return open, err
 }
 
 // A planner works out the effect of a deletion without changing the state.
@@ -103,7 +102,6 @@ func (p *planner) run() Plan {
 		known = len(p.copies) + len(p.sources)
 		p.attempt()
 	}
-	p.plan.Totals.Open = p.countOpen()
 	slices.Sort(p.erasures)
 	for _, key := range p.erasures {
 		sum := p.unheldSum(key)
@@ -144,6 +142,7 @@ func (p *planner) dropAll(copies []string, add func(effect)) {
 	}
 	p.plan.Pipelines = nil
 	p.plan.Jobs = nil
+	p.plan.Totals.Open = 0
 	p.plan.Totals.Jobs = done.jobs
 	p.plan.Totals.Pipelines = done.pipelines
 	d := dropper{planner: p, add: add}
@@ -152,7 +151,9 @@ func (p *planner) dropAll(copies []string, add func(effect)) {
 	}
 	for _, root := range p.roots()("") {
 		switch {
+		case p.skipped[root.At]:
 		case p.staysOpen(root):
+			p.plan.Totals.Open++
 		case root.At.Room == actors.PipelineType:
 			d.dropPipeline(root.At.ID)
 		default:
@@ -179,9 +180,6 @@ type dropper struct {
 }
 
 func (d dropper) dropPipeline(id string) {
-	if d.skipped[actors.PipelineAddress(id)] {
-		return
-	}
 	w, _ := d.pipeline(id)
 	if d.lists {
 		d.plan.Pipelines = append(d.plan.Pipelines, Work{ID: id, Open: w.endedUs == 0})
