@@ -82,8 +82,13 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 	case len(d.attempt.inherited) > 0:
 		return d.announceInherited(ctx, number, s)
 	case d.attempt.erasing:
-		_, err := d.announceUnheld(ctx, number, s)
-		return err
+		if announced, err := d.announceUnheld(ctx, number, s); announced || err != nil {
+			return err
+		}
+		if len(d.attempt.skipped) == 0 { // After the last round, there is rarely anything left to release.
+			return d.finishIfDone(ctx, number, s)
+		}
+		return nil
 	}
 	if worked, err := d.releaseNext(ctx, number, s); worked || err != nil {
 		return err
@@ -94,12 +99,18 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 	if len(d.attempt.skipped) > 0 {
 		return d.postpone(ctx, s, errSkipped)
 	}
+	return d.finishIfDone(ctx, number, s)
+}
+
+// finishIfDone ends the deletion if one view of the index shows nothing to release or to erase. Otherwise the next
+// step finds the remaining work.
+func (d *Deleter) finishIfDone(ctx context.Context, number uint64, s *deletion.State) error {
 	totals, err := d.cfg.Holdings.Outcome(ctx, s.Request)
-	if totals == nil || err != nil { // The next step finds what has changed since the looks above.
+	if totals == nil || err != nil {
 		return err
 	}
 	return d.command(ctx, number, &eventv1.Command{
-		Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: totals}},
+		Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: d.cfg.Node, Totals: totals}},
 	})
 }
 
