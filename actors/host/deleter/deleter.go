@@ -73,16 +73,18 @@ type attempt struct {
 	number       uint64
 	releaseAt    holdings.Cursor // where the next page of releases begins
 	uploads      uploadTurns
-	sinceErasure int                          // the number of releases since the unheld blobs were last erased
-	erasing      bool                         // whether the latest look has found no releases, but blobs to erase
-	eraseAt      holdings.Cursor              // where the next round begins
-	erased       *eventv1.CompleteErasure     // the outcome of the latest round in which this process has removed bytes
-	hasInherited bool                         // whether the previous attempt's rounds have been read
-	inherited    [][32]byte                   // the blobs that they have left, and that have not been in a round yet
-	commands     int                          // the number of jobs, pipelines and claims that have given up their content
-	failingSince time.Time                    // zero unless the latest erasure has failed
-	failing      map[actors.Address]time.Time // the entities of the latest page that have failed, and since when
-	skipped      map[actors.Address]bool      // the entities that are left to a retry
+	sinceErasure int                      // the number of releases since the unheld blobs were last erased
+	erasing      bool                     // whether the latest look has found no releases, but blobs to erase
+	eraseAt      holdings.Cursor          // where the next round begins
+	erased       *eventv1.CompleteErasure // the outcome of the latest round in which this process has removed bytes
+	hasInherited bool                     // whether the previous attempt's rounds have been read
+	inherited    [][32]byte               // the blobs that they have left, and that have not been in a round yet
+	commands     int                      // the number of jobs, pipelines and claims that have given up their content
+	skipped      map[actors.Address]bool  // the entities that are left to a retry
+
+	// failing has the entities of the latest page that have failed, and since when. The deletion's own address stands
+	// for the erasure of the current round.
+	failing map[actors.Address]time.Time
 }
 
 // New returns a Deleter. Every member must run [Deleter.Follow] and [Deleter.Execute].

@@ -60,7 +60,7 @@ func (d *Deleter) Execute(ctx context.Context) {
 // step does the next part of a deletion.
 func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) error {
 	if d.attempt.number != number {
-		d.attempt = attempt{number: number, skipped: map[actors.Address]bool{}}
+		d.attempt = attempt{number: number, skipped: map[actors.Address]bool{}, failing: map[actors.Address]time.Time{}}
 	}
 	node := d.cfg.Node
 	switch {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
@@ -38,22 +39,27 @@ func stopsAllDeletions(ctx context.Context, err error) bool {
 	return ctx.Err() != nil || errors.Is(err, events.ErrUnavailable) || errors.Is(err, host.ErrBusy)
 }
 
+// noteFailure records a failure at an address, and reports whether its failures have lasted for skipAfter.
+func (a *attempt) noteFailure(at actors.Address) (skip bool) {
+	a.failing[at] = cmp.Or(a.failing[at], time.Now())
+	return time.Since(a.failing[at]) >= skipAfter
+}
+
 // movesOn reports whether an erasure with the given outcome has succeeded, or has failed for long enough.
 func (d *Deleter) movesOn(ctx context.Context, s *deletion.State, failure error) bool {
 	a := &d.attempt
-	switch {
-	case failure == nil:
-	case stopsAllDeletions(ctx, failure):
-		return false
-	case a.failingSince.IsZero():
-		a.failingSince = time.Now()
-		return false
-	case time.Since(a.failingSince) < skipAfter:
-		return false
-	default:
+	at := deletion.Address(a.number)
+	if failure != nil {
+		if stopsAllDeletions(ctx, failure) {
+			return false
+		}
+		skip := a.noteFailure(at)
+		if !skip {
+			return false
+		}
 		d.logSkipped(s, failure)
 	}
-	a.failingSince = time.Time{}
+	delete(a.failing, at)
 	return true
 }
 

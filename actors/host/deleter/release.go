@@ -147,13 +147,13 @@ func (d *Deleter) noteOutcomes(s *deletion.State, all []holdings.Release, failur
 			continue
 		}
 		at := all[i].At
-		since := cmp.Or(a.failing[at], time.Now())
-		if time.Since(since) < skipAfter {
-			failing[at] = since
-			repeat = cmp.Or(repeat, err)
-		} else {
+		skip := a.noteFailure(at)
+		if skip {
 			a.skipped[at] = true
 			skipped = cmp.Or(skipped, err)
+		} else {
+			failing[at] = a.failing[at]
+			repeat = cmp.Or(repeat, err)
 		}
 	}
 	a.failing = failing
