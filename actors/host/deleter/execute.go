@@ -115,8 +115,8 @@ func (d *Deleter) finishIfDone(ctx context.Context, number uint64, s *deletion.S
 }
 
 // announceUnheld begins a round with the next blobs, and reports whether there were any. The deletion must have made
-// all its releases. It looks for further ones only after the last round, because each look scans what it has released.
-// A blob that is used again meanwhile is spared by its round.
+// all its releases. It looks for further ones only after the last round, because each look scans the released blobs
+// that are still held or, for a tenant, the whole index. A blob that is used again meanwhile is spared by its round.
 func (d *Deleter) announceUnheld(ctx context.Context, number uint64, s *deletion.State) (announced bool, err error) {
 	a := &d.attempt
 	sums, next, err := d.cfg.Holdings.Unheld(ctx, holdings.AllUnheld, a.eraseAt, deletion.MaxRound)
