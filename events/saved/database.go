@@ -37,7 +37,7 @@ func openDatabase(fs vfs.FS, dir string, lock *pebble.Lock, readOnly bool) (*dat
 		CacheSize:                   32 << 20,
 		MemTableSize:                256 << 10, // A larger batch is flushed without being copied into a write buffer.
 		MemTableStopWritesThreshold: 1 << 20,   // After a failed flush, a stalled write would never continue.
-		L0CompactionThreshold:       16,        // The keys are random, so each compaction rewrites the whole base level.
+		L0CompactionThreshold:       24,        // The keys are random, so each compaction rewrites the whole base level.
 		L0StopWritesThreshold:       1 << 20,   // After a failed compaction, a stalled write would never continue.
 		LBaseMaxBytes:               128 << 20,
 		MaxManifestFileSize:         64 << 10, // Open reads the whole manifest.
