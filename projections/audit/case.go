@@ -60,6 +60,10 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 			}
 		}
 	}
+	// A slot that was dropped after the job had been read looks like one that never had a worker.
+	if _, _, err := logread.Required(log, actors.JobAddress(job).Stream()).First(ctx); err != nil {
+		return nil, fmt.Errorf("job %s: %w", job, err)
+	}
 	if err := fillPositions(ctx, log, job, all); err != nil {
 		return nil, err
 	}

@@ -69,7 +69,7 @@ func (b unlimited) Get(ctx context.Context, sum [32]byte, _ int64) ([]byte, erro
 // deleted returns the record of the deletion of the job's content, or nil.
 func (c *Case) deleted() *eventv1.ContentDeleted {
 	for _, i := range c.streams[jobPrefix+c.Job] {
-		if r := c.records[i]; r.Type == "ContentDeleted" {
+		if r := c.records[i]; r.Type == typeContentDeleted {
 			fact, _ := events.Decode(r) // The replay reports a malformed record.
 			deleted, _ := fact.(*eventv1.ContentDeleted)
 			return deleted

@@ -22,6 +22,11 @@
 // workers. A job that was deleted or has been a dead letter may have no record of its check, so such checks are
 // counted separately.
 //
+// If history was dropped, Replay covers the remaining events. It checks that the gaps precede the announced horizon and
+// have the announced size, that only workers and the horizon have truncated streams, and that no part of retained work
+// is missing. It takes the first snapshot of a truncated stream on trust. Only with the dropped events can it check that
+// a job outside a pipeline had been deleted. It does not check the totals in the log's base.
+//
 // There are limits. Replay alone cannot detect a log that was rewritten as a whole with consistent
 // commands, facts and digests. Nor can it detect a change to a part of a command that no fact
 // depends on, because the envelope's digest does not cover the command. The Merkle tree of package

@@ -58,6 +58,7 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 		sum.Draws += x.sum.Draws
 		sum.Blobs += x.sum.Blobs
 		sum.Deleted += x.sum.Deleted
+		sum.DroppedJobs += x.sum.DroppedJobs
 		found.merge(x.found)
 	}
 	erased, err := checked.excuseErased(ctx, log, opts.Blobs)
@@ -72,7 +73,8 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 
 // evidenceVerifier verifies the evidence of the jobs in one partition.
 type evidenceVerifier struct {
-	log     Streams
+	log     *currentStreams
+	extent  extent
 	blobs   Blobs
 	checked *checkedBlobs
 	erased  projections.Erasures
@@ -84,6 +86,12 @@ type evidenceVerifier struct {
 	draws             *drawKeys // nil if draws cannot be recomputed
 
 	pools map[string]*poolHistory // by name; nil if the log lacks their streams, as in a bundle
+
+	// lastPipeline is the latest result of isReleased.
+	lastPipeline struct {
+		id       string
+		released bool
+	}
 }
 
 // jobEvidence holds the facts needed to verify one job's evidence.
@@ -105,7 +113,8 @@ type lastAttempt struct {
 
 func newEvidenceVerifier(log Streams, opts Options) *evidenceVerifier {
 	x := &evidenceVerifier{
-		log:    log,
+		log:    &currentStreams{log: log, keepsDropped: opts.extent.keepsDropped},
+		extent: opts.extent,
 		blobs:  opts.Blobs,
 		erased: opts.erased,
 		draws:  opts.draws,
@@ -124,6 +133,7 @@ func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error 
 	if err != nil {
 		return nil // the first pass of the audit has reported the malformed record
 	}
+	x.log.at = r.Pos
 	if err := x.verifyFact(ctx, r, f); err != nil {
 		return err
 	}
@@ -225,6 +235,9 @@ func (x *evidenceVerifier) verifySlotFact(
 		return err
 	}
 	if d, ok := f.(*eventv1.AssignmentDispatched); ok {
+		if e.spec == nil && x.extent.base != nil {
+			x.found.add(r, Dropped, "the slot's job is missing, although a job is dropped only with its slots")
+		}
 		e.slots[slot] = &lastAttempt{attempt: d}
 		x.verifyPlacement(r, job, slot, d)
 		return x.verifyMembership(ctx, r, e.spec.GetPool(), d)

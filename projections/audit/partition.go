@@ -88,7 +88,7 @@ func (d partitioner) run(ctx context.Context, log Log, f events.Filter, order *f
 		if err != nil {
 			return err
 		}
-		if r.Pos <= last {
+		if r.Pos <= last && r.Type != typeEnded {
 			order.add(&r, Order, "position %d follows %d", r.Pos, last)
 		}
 		last = r.Pos
@@ -124,6 +124,8 @@ func (d partitioner) newBatch() []events.Record {
 const (
 	jobPrefix        = actors.JobType + "-"
 	assignmentPrefix = actors.AssignmentType + "-"
+	pipelinePrefix   = actors.PipelineType + "-"
+	workerPrefix     = actors.WorkerType + "-"
 )
 
 // partitionKey returns the job ID for the streams of a job and its assignments, and the stream name

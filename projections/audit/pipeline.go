@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -29,6 +30,8 @@ type PipelineStory struct {
 	Undecidable uint64         `json:"undecidable"`
 	Faults      uint64         `json:"faults"`
 	Found       []Divergence   `json:"found"`
+	// DroppedJobs is the field of that name in [Evidence]. A statement that rests on such jobs is not verified.
+	DroppedJobs uint64 `json:"dropped_jobs,omitzero"`
 }
 
 // A PipelineStatement is the claim that a pipeline makes about its output. See [eventv1.SampleReport] for the numbers.
@@ -83,11 +86,18 @@ func ExplainPipeline(ctx context.Context, log Streams, id string) (*PipelineStor
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
-	opts := Options{Workers: 1}.withDefaults()
+	return betweenDrops(ctx, log, func(e extent) (*PipelineStory, bool, error) {
+		story, err := explainPipeline(ctx, log, id, Options{Workers: 1, extent: e}.withDefaults())
+		return story, err == nil && story.Verified, err
+	})
+}
+
+func explainPipeline(ctx context.Context, log Streams, id string, opts Options) (*PipelineStory, error) {
 	replayer := newReplayer(log, opts)
 	x := newEvidenceVerifier(log, opts)
 	v := newSampleVerifier(x, id)
-	for r, err := range logread.Required(log, actors.PipelineAddress(id).Stream()).Records(ctx, events.Span{}) {
+	x.log.at = math.MaxUint64
+	for r, err := range logread.Required(x.log, actors.PipelineAddress(id).Stream()).Records(ctx, events.Span{}) {
 		if err == nil {
 			err = errors.Join(replayer.process(ctx, &r), x.process(ctx, &r), v.process(ctx, &r))
 		}
@@ -102,7 +112,8 @@ func ExplainPipeline(ctx context.Context, log Streams, id string) (*PipelineStor
 	return &PipelineStory{
 		PipelineStatement: v.account.statement(id),
 		Draws:             append([]SampleDraw{}, v.account.draws...),
-		Verified:          x.found.count == 0 && replayer.undecidable == 0,
+		Verified:          x.found.count == 0 && replayer.undecidable == 0 && x.sum.DroppedJobs == 0,
+		DroppedJobs:       x.sum.DroppedJobs,
 		Evidence:          x.sum.Samples,
 		Undecidable:       replayer.undecidable,
 		Faults:            x.found.count,
@@ -127,6 +138,9 @@ func (s *PipelineStory) Lines() []string {
 	t.list(fmt.Sprintf("WRONG in %s:", phrase.Count(int(s.Faults), "place")), faults)
 	if !s.Verified {
 		t.blankLine()
+		if s.DroppedJobs > 0 {
+			t.line("The pipeline was deleted, and the events of its jobs were dropped from the log.")
+		}
 		t.line("The statement is not verified.")
 		return t.lines
 	}

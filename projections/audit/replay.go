@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/history"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -58,6 +59,7 @@ type Options struct {
 	sampled     *sampledPipelines    // the same
 	erased      projections.Erasures // the content that may be absent
 	everyStream bool                 // the caller has set Rooms, so no stream is foreign
+	extent      extent
 }
 
 const (
@@ -82,13 +84,26 @@ func (o Options) withDefaults() Options {
 }
 
 // Replay audits a log up to its current end. It returns an error only if the log cannot be read or
-// ctx is done. Divergences are in the report.
+// ctx is done. Divergences are in the report. If history is dropped meanwhile, it may begin again, and in the end fails
+// with events.ErrDropped.
+//
+// The log may still have the events that its HorizonMoved facts list, as a backup does. A listed stream can then begin
+// again at revision 0. Read MUST yield all records with that stream's name, in the order of the log and with their
+// positions, if the span is empty.
 func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 	opts.everyStream = opts.Rooms != nil
 	opts = opts.withDefaults()
+	return betweenDrops(ctx, log, func(e extent) (Report, bool, error) {
+		opts.extent = e
+		report, err := auditOnce(ctx, log, opts)
+		return report, report.Clean(), err
+	})
+}
+
+func auditOnce(ctx context.Context, log Log, opts Options) (Report, error) {
 	found := findings{max: opts.MaxFound}
 	opts.draws = newDrawKeys()
-	opts.sampled = new(sampledPipelines)
+	opts.sampled = &sampledPipelines{all: opts.extent.base != nil}
 	report, err := replay(ctx, log, opts, &found)
 	if err != nil {
 		return Report{}, err
@@ -128,7 +143,12 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 			r.Undecidable++
 		}
 	}}
-	all := observedLog{opts.audited(log, &survey), func(r *events.Record) {
+	moves := newMoveChecker(opts)
+	all := observedLog{Log: opts.audited(log, &survey), moves: moves, observe: func(r *events.Record) {
+		if r.Type == typeEnded {
+			past.Forget(r.Stream)
+			return
+		}
 		opts.draws.observe(r)
 		opts.sampled.observe(r)
 		for _, f := range past.Take(r) {
@@ -140,6 +160,10 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	}
 	found.merge(order)
 	found.merge(whole)
+	moves.finish()
+	found.merge(moves.found)
+	r.Horizon = HorizonOf(opts.extent.base)
+	r.VerifiedDrops = moves.moves
 	r.History, r.Foreign, r.Retention = past.Counts(), survey.Foreign, survey.Limits()
 	for _, j := range replayers {
 		r.Streams += j.streams
@@ -163,7 +187,7 @@ func (o Options) audited(log Log, survey *projections.Survey) Log {
 	return ownLog{log, survey}
 }
 
-// ownLog is a Log whose ReadAll omits the records of other applications.
+// ownLog is a Log whose ReadAll omits the records of other applications. It yields gaps only with a survey.
 type ownLog struct {
 	Log
 	survey *projections.Survey // if not nil, it receives every record of the log
@@ -173,25 +197,66 @@ func (l ownLog) ReadAll(ctx context.Context, after events.Position, f events.Fil
 	if l.survey == nil {
 		return projections.OwnRecords(l.Log.ReadAll(ctx, after, f))
 	}
-	return projections.OwnRecords(l.survey.Read(ctx, l.Log, after, f))
-}
-
-// observedLog is a Log that passes each record of ReadAll to a callback.
-type observedLog struct {
-	Log
-	observe func(*events.Record)
-}
-
-// ReadAll calls observe for each record before it yields the record.
-func (l observedLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		for r, err := range l.Log.ReadAll(ctx, after, f) {
-			if err == nil {
-				l.observe(&r)
-			}
-			if !yield(r, err) {
+		for r, err := range l.survey.Read(ctx, l.Log, after, f) {
+			if (err != nil || rooms.Owns(r.Stream) || r.IsGap()) && !yield(r, err) {
 				return
 			}
 		}
 	}
+}
+
+// typeEnded is the type of the records by which an observedLog announces that a stream was dropped. A read of a log
+// yields no types that begin with "$".
+const typeEnded = "$ended"
+
+// observedLog is a Log that passes each record of ReadAll to a callback and to a moveChecker.
+type observedLog struct {
+	Log
+	observe func(*events.Record)
+	moves   *moveChecker
+}
+
+// ReadAll calls observe for each record before it yields the record. It omits gaps, and adds records of typeEnded.
+func (l observedLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		for r, err := range l.Log.ReadAll(ctx, after, f) {
+			if err == nil {
+				err = l.checkDrops(ctx, &r)
+			}
+			if err != nil {
+				yield(r, err)
+				return
+			}
+			if r.IsGap() {
+				l.moves.takeGap(&r)
+				continue
+			}
+			l.observe(&r)
+			ended := l.moves.take(&r)
+			if !yield(r, nil) {
+				return
+			}
+			for _, stream := range ended {
+				notice := events.Record{Draft: events.Draft{Type: typeEnded}, Stream: stream, Pos: r.Pos}
+				l.observe(&notice)
+				if !yield(notice, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// checkDrops returns events.ErrDropped if r is the gap of a drop that was made after the audit began.
+func (l observedLog) checkDrops(ctx context.Context, r *events.Record) error {
+	known := l.moves.base.GetNumber()
+	if logread.Drops(known).Check(r) == nil {
+		return nil
+	}
+	base, err := logread.Horizon(ctx, l.Log)
+	if err == nil && base.GetNumber() != known {
+		return events.ErrDropped
+	}
+	return err // A gap without a drop is a divergence.
 }

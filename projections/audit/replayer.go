@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,7 +19,8 @@ import (
 
 // replayer replays the commands of the streams in one partition.
 type replayer struct {
-	log          Streams
+	log          *currentStreams
+	extent       extent
 	entityTypeOf func(string) (actors.Kind, string, bool)
 	open         *cache[*streamState]
 	// closed remembers the streams that are no longer in open. The key is a hash of the stream
@@ -36,6 +39,8 @@ type streamState struct {
 	entity       actors.Entity
 	next         uint64 // expected revision of the next record
 	stateUnknown bool   // the entity's state could not be rebuilt, so its commands cannot be replayed
+	// snapshot is the first fact of a truncated stream until its decision is replayed, and otherwise nil.
+	snapshot events.Fact
 
 	// The remaining fields describe the decision whose facts are being read.
 	command   events.CommandID
@@ -49,7 +54,8 @@ func (s *streamState) deciding() bool { return s.at < s.count }
 
 func newReplayer(log Streams, opts Options) *replayer {
 	j := &replayer{
-		log: log, entityTypeOf: opts.Rooms, closed: make(map[uint64]uint64), seed: maphash.MakeSeed(),
+		log: &currentStreams{log: log, keepsDropped: opts.extent.keepsDropped}, extent: opts.extent,
+		entityTypeOf: opts.Rooms, closed: make(map[uint64]uint64), seed: maphash.MakeSeed(),
 		found: findings{max: opts.MaxFound},
 	}
 	j.open = newCache(max(1, opts.MaxOpen/opts.Workers), (*streamState).deciding, j.closeStream)
@@ -65,7 +71,12 @@ func (j *replayer) closeStream(name string, s *streamState) {
 }
 
 func (j *replayer) process(ctx context.Context, r *events.Record) error {
+	if r.Type == typeEnded {
+		j.forget(r)
+		return nil
+	}
 	j.events++
+	j.log.at = r.Pos
 	s, err := j.openStream(ctx, r)
 	if err != nil {
 		return err
@@ -93,6 +104,7 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 	if !s.stateUnknown {
 		j.fold(s, r)
 	}
+	s.snapshot = nil
 	s.at++
 	if s.deciding() {
 		return nil
@@ -103,6 +115,31 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 		j.closeStream(r.Stream, s)
 	}
 	return nil
+}
+
+// forget lets a stream that was dropped begin again.
+func (j *replayer) forget(r *events.Record) {
+	if s, ok := j.open.get(r.Stream); ok && s.deciding() {
+		j.found.add(r, Cut, "the stream is dropped after %d of %d facts of command %s", s.at, s.count, s.command)
+	}
+	j.open.remove(r.Stream)
+	delete(j.closed, maphash.String(j.seed, r.Stream))
+}
+
+// acceptTruncation lets a stream begin with r if the horizon may have dropped the earlier revisions.
+func (j *replayer) acceptTruncation(r *events.Record, s *streamState) {
+	switch {
+	case r.Rev == 0 || s.stateUnknown:
+	case r.Stream == horizonStream && r.Rev < j.extent.base.GetNumber():
+		s.next = r.Rev
+	case r.Type == typeSnapshot && strings.HasPrefix(r.Stream, workerPrefix) && j.extent.precedes(r.Pos):
+		// A snapshot has the state from before its own decision, so that decision can be replayed too.
+		snapshot, err := events.Decode(*r)
+		if err == nil && evolve(s.entity, snapshot) == nil {
+			s.next = r.Rev
+			s.snapshot = snapshot
+		}
+	}
 }
 
 // openStream returns the state of r's stream. It takes the state from the cache, rebuilds it from
@@ -131,6 +168,7 @@ func (j *replayer) openStream(ctx context.Context, r *events.Record) (*streamSta
 		}
 	} else {
 		j.streams++
+		j.acceptTruncation(r, s)
 	}
 	j.open.put(r.Stream, s)
 	return s, nil
@@ -143,8 +181,11 @@ func (j *replayer) reload(ctx context.Context, name string, s *streamState) erro
 		if err != nil {
 			return fmt.Errorf("read %s again: %w", name, err)
 		}
-		if e.Fact == nil || evolve(s.entity, e.Fact) != nil {
+		if e.Rev >= s.next || e.Fact == nil || evolve(s.entity, e.Fact) != nil {
 			break
+		}
+		if n == 0 && j.extent.base != nil { // The stream's state is known, so acceptTruncation has seen this record.
+			n = e.Rev
 		}
 		n++
 	}
@@ -201,6 +242,9 @@ func (j *replayer) decide(s *streamState, r *events.Record, env *envelope) []eve
 		return nil
 	}
 	d, err := decide(s.entity, env.rules, cmd)
+	if s.snapshot != nil {
+		d.Facts = slices.Insert(d.Facts, 0, s.snapshot)
+	}
 	switch {
 	case errors.Is(err, actors.ErrUndecidable):
 		j.undecidable++

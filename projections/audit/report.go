@@ -41,6 +41,7 @@ const (
 	Signature   Kind = "signature"   // a checkpoint is not signed by the key
 	Inclusion   Kind = "inclusion"   // a record is not in the signed log
 	Executed    Kind = "executed"    // a rerun of the module contradicts the verdict
+	Dropped     Kind = "dropped"     // history was dropped without an announcement, or although it must stay
 
 	OneEnd   = Kind(history.OneEnd)   // a job ends twice, or was never accepted
 	OneToken = Kind(history.OneToken) // a slot is held by two workers at once
@@ -78,6 +79,8 @@ type Evidence struct {
 
 	Segments uint64         `json:"segments,omitzero"` // recorded segments compared with their jobs
 	Samples  SampleEvidence `json:"samples,omitzero"`
+	// DroppedJobs counts the references to deleted jobs whose events were dropped, and could not be compared.
+	DroppedJobs uint64 `json:"dropped_jobs,omitzero"`
 }
 
 // Report is the result of an audit. Its JSON form is a documented contract.
@@ -97,6 +100,11 @@ type Report struct {
 
 	// Statements are those of the last 20 pipelines that have a sample. They are omitted with SkipEvidence.
 	Statements []PipelineStatement `json:"statements,omitempty"`
+
+	// Horizon is nil if the log has its whole history.
+	Horizon *Horizon `json:"horizon,omitempty"`
+	// VerifiedDrops counts the moves of the horizon that were compared with the events that they list, which a backup has.
+	VerifiedDrops uint64 `json:"verified_drops,omitzero"`
 
 	Foreign   projections.Foreign   `json:"foreign"`   // skipped, and not included in Streams and Events
 	Retention projections.Retention `json:"retention"` // warnings, which are not divergences

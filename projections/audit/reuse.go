@@ -2,6 +2,7 @@ package audit
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,6 +21,13 @@ func (x *evidenceVerifier) verifyReuses(ctx context.Context, r *events.Record, f
 		}
 		if events.CheckEntityID(j.Reused) != nil {
 			x.found.add(r, Reuse, "chunk %d reuses the verdict of an invalid job ID", j.Chunk)
+			continue
+		}
+		dropped, err := x.wasDropped(ctx, r, strings.TrimPrefix(r.Stream, pipelinePrefix), j.Reused)
+		if err != nil {
+			return err
+		}
+		if dropped {
 			continue
 		}
 		// A deleted job does not record the referee's correction; see sampleVerifier.verifyCheck.

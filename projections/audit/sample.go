@@ -46,9 +46,11 @@ func (e SampleEvidence) String() string {
 func verifySamples(ctx context.Context, log Streams, opts Options, report *Report, found *findings) error {
 	begun := time.Now()
 	x := newEvidenceVerifier(log, opts)
-	for i, id := range opts.sampled.ids {
+	for _, p := range opts.sampled.pipelines {
+		id := p.id
 		v := newSampleVerifier(x, id)
-		for r, err := range logread.Deletable(log, actors.PipelineAddress(id).Stream()).Records(ctx, events.Span{}) {
+		x.log.at = p.submitted
+		for r, err := range logread.Deletable(x.log, actors.PipelineAddress(id).Stream()).Records(ctx, events.Span{}) {
 			if err == nil {
 				err = v.process(ctx, &r)
 			}
@@ -56,10 +58,12 @@ func verifySamples(ctx context.Context, log Streams, opts Options, report *Repor
 				return fmt.Errorf("pipeline %s: %w", id, err)
 			}
 		}
-		if len(opts.sampled.ids)-i <= maxStatements {
+		if v.account.report != nil {
 			report.Statements = append(report.Statements, v.account.statement(id))
+			report.Statements = report.Statements[max(len(report.Statements)-maxStatements, 0):]
 		}
 	}
+	report.Evidence.DroppedJobs += x.sum.DroppedJobs
 	report.Evidence.Samples = x.sum.Samples
 	report.Evidence.Seconds += time.Since(begun).Seconds()
 	found.merge(x.found)
@@ -67,7 +71,15 @@ func verifySamples(ctx context.Context, log Streams, opts Options, report *Repor
 }
 
 // sampledPipelines lists the pipelines that have a sample, in the order of the log.
-type sampledPipelines struct{ ids []string }
+type sampledPipelines struct {
+	all       bool // It also lists the others, to verify that their jobs were not dropped.
+	pipelines []submittedPipeline
+}
+
+type submittedPipeline struct {
+	id        string
+	submitted events.Position
+}
 
 func (p *sampledPipelines) observe(r *events.Record) {
 	id, ok := strings.CutPrefix(r.Stream, actors.PipelineType+"-")
@@ -75,8 +87,8 @@ func (p *sampledPipelines) observe(r *events.Record) {
 		return
 	}
 	fact, _ := events.Decode(*r) // The replay reports a malformed record.
-	if f, ok := fact.(*eventv1.PipelineSubmitted); ok && f.GetSpec().GetSample() != nil {
-		p.ids = append(p.ids, strings.Clone(id))
+	if f, ok := fact.(*eventv1.PipelineSubmitted); ok && (p.all || f.GetSpec().GetSample() != nil) {
+		p.pipelines = append(p.pipelines, submittedPipeline{id: strings.Clone(id), submitted: r.Pos})
 	}
 }
 
@@ -108,13 +120,16 @@ func (v *sampleVerifier) process(ctx context.Context, r *events.Record) error {
 	if err != nil {
 		return nil // The replay reports a malformed record.
 	}
+	v.x.log.at = r.Pos
 	v.account.apply(fact)
+	if f, ok := fact.(*eventv1.PipelineSubmitted); ok {
+		v.prefixed = f.Spec.GetPrefixedJobs()
+	}
 	if v.account.report == nil {
-		return nil
+		return v.verifyJobsRemain(ctx, r, fact)
 	}
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
-		v.prefixed = f.Spec.GetPrefixedJobs()
 		v.x.sum.Samples.Pipelines++
 	case *eventv1.StageStarted:
 		v.stages[f.Stage] = map[uint32]chunkClaim{}
@@ -124,12 +139,7 @@ func (v *sampleVerifier) process(ctx context.Context, r *events.Record) error {
 		return v.settle(ctx, r, f.Stage, f.Jobs)
 	case *eventv1.ChunksChecked:
 		for _, n := range f.Chunks {
-			c := v.stages[f.Stage][n]
-			job, err := v.readJob(ctx, c.job, r.Pos)
-			if err != nil {
-				return err
-			}
-			if err := v.verifyCheck(ctx, r, n, c, job); err != nil {
+			if err := v.verifyCheckedChunk(ctx, r, n, v.stages[f.Stage][n]); err != nil {
 				return err
 			}
 		}
@@ -139,6 +149,40 @@ func (v *sampleVerifier) process(ctx context.Context, r *events.Record) error {
 		}
 	}
 	return nil
+}
+
+// verifyJobsRemain checks that the jobs of a pipeline without a sample were not dropped too early.
+func (v *sampleVerifier) verifyJobsRemain(ctx context.Context, r *events.Record, fact events.Fact) error {
+	settled, _ := fact.(*eventv1.JobsSettled)
+	for _, j := range settled.GetJobs() {
+		if !j.GetVerified() || j.Reused != "" { // A chunk can fail without a job, and verifyReuses checks the latter.
+			continue
+		}
+		job := chunkstate.IDs{Pipeline: v.id, Prefixed: v.prefixed}.Of(settled.Stage, j)
+		lacks, err := v.x.lacksJob(ctx, r, job)
+		dropped := false
+		if lacks && err == nil {
+			dropped, err = v.x.wasDropped(ctx, r, v.id, job)
+		}
+		if err != nil {
+			return err
+		}
+		if lacks && !dropped {
+			v.x.found.add(r, Dropped, "job %s of chunk %d is missing, although the pipeline was not deleted before the horizon", job, j.Chunk)
+		}
+	}
+	return nil
+}
+
+func (v *sampleVerifier) verifyCheckedChunk(ctx context.Context, r *events.Record, chunk uint32, c chunkClaim) error {
+	if dropped, err := v.x.wasDropped(ctx, r, v.id, c.job); dropped || err != nil {
+		return err
+	}
+	job, err := v.readJob(ctx, c.job, r.Pos)
+	if err != nil {
+		return err
+	}
+	return v.verifyCheck(ctx, r, chunk, c, job)
 }
 
 func (v *sampleVerifier) settle(ctx context.Context, r *events.Record, stage uint32, jobs []*eventv1.SettledJob) error {
@@ -168,6 +212,9 @@ func (v *sampleVerifier) verifyOutcome(
 	if !j.Verified && !j.Checked && j.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
 		return nil // The job has no result, so nothing rests on a worker.
 	}
+	if dropped, err := v.x.wasDropped(ctx, r, v.id, c.job); dropped || err != nil {
+		return err
+	}
 	job, err := v.readJob(ctx, c.job, r.Pos)
 	if err != nil {
 		return err
@@ -193,6 +240,9 @@ func (v *sampleVerifier) verifyOutcome(
 func (v *sampleVerifier) verifyCheck(
 	ctx context.Context, r *events.Record, chunk uint32, c chunkClaim, job *jobOutcomes,
 ) error {
+	if dropped, err := v.x.wasDropped(ctx, r, v.id, c.previous); dropped || err != nil {
+		return err
+	}
 	previous, err := v.readJob(ctx, c.previous, r.Pos)
 	if err != nil {
 		return err

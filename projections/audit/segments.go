@@ -38,18 +38,41 @@ func (x *evidenceVerifier) verifySegments(
 		if s.End == segment.Undecided { // It adds nothing to the chain, and its job need not exist.
 			continue
 		}
-		x.sum.Segments++
-		wrong, err := x.segmentFault(ctx, c, s)
-		if err != nil {
+		if err := x.verifySegment(ctx, r, c, s); err != nil {
 			return err
-		}
-		if wrong != "" {
-			x.found.add(r, Segment, "segment %d (job %s) %s", c.Len(), s.Job, wrong)
 		}
 		c.Segments = append(c.Segments, s)
 	}
 	*e.chain = e.chain.Apply(f)
 	return nil
+}
+
+func (x *evidenceVerifier) verifySegment(ctx context.Context, r *events.Record, c segment.Chain, s *eventv1.Segment) error {
+	if dropped, err := x.segmentWasDropped(ctx, r, c, s); dropped || err != nil {
+		return err
+	}
+	x.sum.Segments++
+	wrong, err := x.segmentFault(ctx, c, s)
+	if err == nil && wrong != "" {
+		x.found.add(r, Segment, "segment %d (job %s) %s", c.Len(), s.Job, wrong)
+	}
+	return err
+}
+
+// segmentWasDropped is like wasDropped. A segment stays as long as the job for which it ran, but a chain can also take
+// over the segments of a job that it replaces.
+func (x *evidenceVerifier) segmentWasDropped(ctx context.Context, r *events.Record, c segment.Chain, s *eventv1.Segment) (bool, error) {
+	if c.Spec.Pipeline != "" {
+		return x.wasDropped(ctx, r, c.Spec.Pipeline, s.Job)
+	}
+	if c.Spec.Replaces == "" || s.Job == c.NextJob() {
+		return false, nil
+	}
+	lacks, err := x.lacksJob(ctx, r, s.Job)
+	if lacks {
+		x.sum.DroppedJobs++
+	}
+	return lacks, err
 }
 
 // segmentFault describes why s cannot be the next segment of c, or returns "".

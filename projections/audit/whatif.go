@@ -62,6 +62,8 @@ type Comparison struct {
 	Seconds    float64      `json:"seconds"`
 	EventsPerS float64      `json:"events_per_s"`
 
+	Horizon *Horizon `json:"horizon,omitempty"` // nil if the log has its whole history
+
 	Foreign   projections.Foreign   `json:"foreign"` // skipped, and not included in Events
 	Retention projections.Retention `json:"retention"`
 }
@@ -139,6 +141,14 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	if o.MaxListed < 1 {
 		o.MaxListed = defaultMaxFound
 	}
+	return betweenDrops(ctx, log, func(e extent) (Comparison, bool, error) {
+		c, err := comparePolicies(ctx, log, o)
+		c.Horizon = HorizonOf(e.base)
+		return c, false, err
+	})
+}
+
+func comparePolicies(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	opts := Options{Workers: o.Workers, MaxOpen: o.MaxOpen}.withDefaults()
 	begun := time.Now()
 	comparers := make([]*policyComparer, opts.Workers)

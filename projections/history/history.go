@@ -94,6 +94,20 @@ func (c *Checker) Take(r *events.Record) []Fault {
 	return c.found
 }
 
+// Forget ends the stream of a job or a slot that was dropped from the log, and may begin again. A dead letter then
+// counts as ended.
+func (c *Checker) Forget(stream string) {
+	switch entityType, id, _ := strings.Cut(stream, "-"); {
+	case entityType == actors.AssignmentType:
+		delete(c.live, id)
+	case entityType == actors.JobType && c.jobs[id] != nil:
+		if c.jobs[id].dead {
+			c.counts.Dead--
+		}
+		c.end(id)
+	}
+}
+
 // checkSlot tracks which attempt holds a slot.
 func (c *Checker) checkSlot(id string, r *events.Record) {
 	switch r.Type {

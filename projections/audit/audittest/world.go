@@ -326,7 +326,7 @@ func (f Forged) Read(_ context.Context, name string, span events.Span) iter.Seq2
 	return func(yield func(events.Record, error) bool) {
 		n := 0
 		for _, r := range f.All {
-			if r.Stream != name {
+			if r.Stream != name || r.Rev < span.From {
 				continue
 			}
 			if n++; !yield(r, nil) || n == span.Limit {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -80,6 +81,7 @@ func showReport(a *core.App, r audit.Report) error {
 	}
 	e, h := r.Evidence, r.History
 	err := a.PrintFields("verdict", verdict, "read", fmt.Sprintf("%d events in %d streams, %d commands", r.Events, r.Streams, r.Commands),
+		"horizon", horizonText(r),
 		"skipped", foreignText(r.Foreign),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds),
 		"evidence", fmt.Sprintf("%d signatures, %d unsigned results, %d checksums, %d placements, %d blobs%s",
@@ -103,6 +105,21 @@ func showReport(a *core.App, r audit.Report) error {
 		}
 	}
 	return err
+}
+
+// horizonText says where the history begins, or returns "" if the horizon has never moved.
+func horizonText(r audit.Report) string {
+	var parts []string
+	if r.Horizon != nil {
+		parts = append(parts, r.Horizon.String())
+	}
+	if n := r.Evidence.DroppedJobs; n > 0 {
+		parts = append(parts, phrase.Count(int64(n), "reference")+" to dropped jobs not checked")
+	}
+	if r.VerifiedDrops > 0 {
+		parts = append(parts, phrase.Count(int64(r.VerifiedDrops), "drop")+" compared with the dropped events")
+	}
+	return strings.Join(parts, "; ")
 }
 
 // samplesText describes the evidence for the pipelines' statements, or returns "" if none has a sample.

@@ -3,12 +3,14 @@ package auditcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -64,10 +66,16 @@ func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	id, err := log.jobID(ctx, text)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		story, err = audit.Explain(ctx, log, id)
 	}
-	return audit.Explain(ctx, log, id)
+	if !isUnknownID(err) {
+		return story, err
+	}
+	if base, _ := logread.Horizon(ctx, log); base != nil { // Without it, the error is only less helpful.
+		err = fmt.Errorf("%w; it may have been dropped: %s", err, audit.HorizonOf(base))
+	}
+	return nil, err
 }
 
 // fetchExplanation requests the history of a job from the orchestrator.

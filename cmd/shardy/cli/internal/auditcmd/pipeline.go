@@ -35,6 +35,9 @@ func showPipeline(ctx context.Context, a *core.App, from logcmd.Flags, text stri
 	default:
 		err = a.PrintLines(append(story.Lines(), "It comes from the orchestrator. To verify it, give --data-dir or --log.")...)
 	}
+	if err == nil && story.DroppedJobs > 0 && story.Faults == 0 {
+		err = core.Exitf(core.ExitFailed, "the pipeline cannot be verified, because its jobs were dropped from the log")
+	}
 	if err == nil && from.IsSet() && !story.Verified {
 		err = core.Exitf(core.ExitFailed, "the pipeline's records have %d faults, and %d commands are undecidable", story.Faults, story.Undecidable)
 	}

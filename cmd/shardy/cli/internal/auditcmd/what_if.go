@@ -109,6 +109,9 @@ func showWhatIf(a *core.App, r audit.Comparison) error {
 		fmt.Sprintf("%d jobs compared; skipped: %d open, %d cancelled, %d unreadable", r.Jobs, r.Open, r.Cancelled, r.Unreadable),
 		fmt.Sprintf("correct result known for %d jobs from the referee, %d from ringers, %d from a margin of 2 or more; unknown for %d", r.Truth.Referee, r.Truth.Known, r.Truth.Margin, r.Truth.Unknown),
 	}
+	if r.Horizon != nil {
+		lines = append(lines, "horizon: "+r.Horizon.String())
+	}
 	if skipped := foreignText(r.Foreign); skipped != "" {
 		lines = append(lines, "skipped: "+skipped)
 	}
