@@ -185,7 +185,7 @@ func (s state) deleteJob(id string, j *job) {
 	s.deleteSegmented(id, j)
 	s.Delete(jobRows + id)
 	if j.tenant != "" && !j.isPart() {
-		s.changeProgress(func(p *progress) { p.jobs++ })
+		s.countDeleted(func(p *progress) { p.jobs++ })
 	}
 }
 
@@ -262,7 +262,7 @@ func (s state) deletePipeline(id string, p *pipeline) {
 	p.blobs = 0
 	p.deleted = true
 	s.setEnded(pipelineRows+id, &p.work, 0)
-	s.changeProgress(func(p *progress) { p.pipelines++ })
+	s.countDeleted(func(p *progress) { p.pipelines++ })
 }
 
 func (s state) applyClaim(id string, fact events.Fact, used []use, atUs int64) {
@@ -326,6 +326,13 @@ func (s state) changeProgress(change func(*progress)) {
 	s.store(progressKey, &p)
 }
 
+// countDeleted adds to the totals of the running deletion, unless that was dropped.
+func (s state) countDeleted(add func(*progress)) {
+	if !s.progress().inDropped {
+		s.changeProgress(add)
+	}
+}
+
 func (s state) applyDeletion(stream string, fact events.Fact) error {
 	switch f := fact.(type) {
 	case *eventv1.DeletionRequested:
@@ -338,7 +345,7 @@ func (s state) applyDeletion(stream string, fact events.Fact) error {
 		}
 	case *eventv1.DeletionStarted:
 		if s.progress().inDropped {
-			s.changeProgress(func(p *progress) { *p = progress{epoch: p.epoch, latestDrop: p.latestDrop} })
+			s.changeProgress(func(p *progress) { p.inDropped = false })
 		}
 		s.unpark(stream)
 	case *eventv1.ErasureAnnounced:
