@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"slices"
 	"sort"
+
+	"github.com/shardy-network/orchestrator/events"
 )
 
 // The sizes file lists the size of every checkpoint that the tree has published, in ascending order. The checkpoints
@@ -122,7 +124,10 @@ func (t *Tree) SignedSizes(_ context.Context, first, last uint64) ([]uint64, err
 		return nil, ErrReadOnly
 	}
 	t.mu.Lock()
-	err := t.recordSizes()
+	err := events.ErrClosed
+	if !t.closed {
+		err = t.recordSizes()
+	}
 	sizes := t.sizes
 	t.mu.Unlock()
 	if err != nil {

@@ -9,9 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
@@ -112,5 +115,48 @@ func TestTreeOfARestoredLogShowsALoss(t *testing.T) {
 	}
 	if s.Log = backup; adopt(t, s) == nil || adopt(t, s) != nil {
 		t.Error("the loss was not recorded exactly once")
+	}
+}
+
+func TestMeasureAcrossGap(t *testing.T) {
+	log := memlog.New()
+	defer log.Close()
+	var tree transparency.Frontier
+	var gap transparency.Gap
+	var signed [][]byte // by size, from 1
+	for _, stream := range []string{"shard-1", "shard-1", "shard-1", "shard-1", "shard-2"} {
+		_, err := log.Append(t.Context(), stream, events.Any, eventstest.Draft("A"))
+		must(t, err)
+	}
+	for r, err := range log.ReadAll(t.Context(), 0, events.Filter{}) {
+		must(t, err)
+		tree.Add(transparency.LeafHash(r))
+		head := checkpoint.Head{Origin: transparency.Origin(serverKey.Public().(ed25519.PublicKey)), Size: tree.Size, Root: tree.Root()}
+		note, err := checkpoint.Sign(head, serverKey)
+		must(t, err)
+		signed = append(signed, note)
+		if r.Stream == "shard-1" {
+			gap.AddRecord(&r, tree.Size == 2)
+		}
+	}
+	data, err := proto.Marshal(gap.Message())
+	must(t, err)
+	must(t, log.Drop(t.Context(), events.Drop{
+		Number: 1, Base: [][]byte{{}}, Cuts: []events.Cut{{Stream: "shard-1", Keep: 4, Whole: true}}, Gaps: []events.Gap{{Last: 4, Data: data}},
+	}))
+	for _, c := range []struct {
+		name        string
+		checkpoints [][]byte
+		unmatched   int
+	}{
+		{name: "at the end of a subtree", checkpoints: signed[1:2]},
+		{name: "within a subtree", checkpoints: signed[1:3], unmatched: 1},
+		{name: "within a subtree, before one that matches", checkpoints: signed},
+	} {
+		k, err := Measure(t.Context(), log, serverKey, c.checkpoints)
+		must(t, err)
+		if k.Tree.Root() != tree.Root() || k.shared || len(k.unmatched) != c.unmatched {
+			t.Errorf("%s: %d leaves, %d unmatched, shared: %t", c.name, k.Tree.Size, len(k.unmatched), k.shared)
+		}
 	}
 }

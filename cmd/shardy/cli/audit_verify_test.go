@@ -34,6 +34,12 @@ func treeKey() string {
 // Merkle tree over it.
 func signedDataDir(t *testing.T) string {
 	t.Helper()
+	return signedDataDirOf(t, "assignment")
+}
+
+// signedDataDirOf is like signedDataDir, with nine streams of the given entity type.
+func signedDataDirOf(t *testing.T, entityType string) string {
+	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "server.key"), treeSeed, 0o600); err != nil {
 		t.Fatal(err)
@@ -52,7 +58,7 @@ func signedDataDir(t *testing.T) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := log.Append(t.Context(), fmt.Sprintf("assignment-%d", i%9), events.Any, drafts...); err != nil {
+		if _, err := log.Append(t.Context(), fmt.Sprintf("%s-%d", entityType, i%9), events.Any, drafts...); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -47,7 +47,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 	all = append(all, o.backups.unfinishedMetric(ctx, o.storage.log, o.logUnavailable(stats)))
 	if o.views.tree != nil {
 		all = append(all, gauge("log_tree_stopped",
-			"1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.views.tree.Err() != nil)))
+			"1 if the log's Merkle tree has stopped signing, because the log contradicts a signed checkpoint or cannot be compared with it, or the tree's directory is damaged.", boolValue(o.views.tree.Err() != nil)))
 	}
 	for _, t := range stats.Dispatch.Tiers {
 		tier := strconv.Itoa(int(t.Tier))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -91,6 +92,12 @@ func writeBundle(
 		return "", b, err
 	}
 	job, err := audit.Collect(ctx, log, id)
+	if errors.Is(err, events.ErrNotFound) {
+		if horizon, _ := transparency.ReadHorizon(ctx, log); horizon != nil { // The error is right without the addition.
+			return "", b, core.Exitf(core.ExitNotFound, "%w; if it ended by %s, its history was dropped: %s",
+				err, horizon.Before.Format(time.RFC3339), horizon.Whereabouts())
+		}
+	}
 	if err != nil {
 		return "", b, err
 	}
