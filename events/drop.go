@@ -26,8 +26,8 @@ var ErrDropped = errors.New("history was dropped while it was being read")
 type Dropper interface {
 	// Drop MUST be atomic, also across a crash, and durable when it returns nil. It fails with ErrConflict, and
 	// changes nothing, if the announcement or a cut does not match its stream, or if the number does not exceed that
-	// of the previous drop. It fails with ErrInvalid unless the gaps cover exactly the records that are cut, apart from
-	// earlier gaps. After any other error, the number in the base shows whether the drop has happened.
+	// of the previous drop; see [Drop.Follows]. It fails with ErrInvalid unless the gaps cover exactly the records that
+	// are cut, apart from earlier gaps. After any other error, the number in the base shows whether the drop has happened.
 	//
 	// The disk space may be freed later.
 	Drop(ctx context.Context, d Drop) error
@@ -41,6 +41,12 @@ type Drop struct {
 	Cuts         []Cut
 	Gaps         []Gap    // in order of position
 	Base         [][]byte // the data of the records that replace those of BaseStream
+}
+
+// Follows reports whether the drop may follow the one with the given number. A drop without an announcement may repeat
+// that number, so that the gaps of one drop can be copied to another log in several steps.
+func (d *Drop) Follows(previous uint64) bool {
+	return d.Number > previous || d.Number == previous && len(d.Announcement.Events) == 0
 }
 
 // A Cut removes the revisions of a stream that are below Keep.

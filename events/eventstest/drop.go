@@ -147,4 +147,14 @@ func testDropper(t *testing.T, l events.Log) {
 	if got := readAll(t, l, live.Pos, events.Filter{}); !got[0].IsGap() {
 		t.Fatalf("a read from within a gap yields %q", types(got))
 	}
+
+	unannounced := events.Drop{Number: 1, Base: [][]byte{{1}, {2}, {3}}}
+	if err := dropper.Drop(ctx, unannounced); !errors.Is(err, events.ErrConflict) {
+		t.Fatalf("an unannounced drop with an earlier number: %v", err)
+	}
+	unannounced.Number = 2
+	if err := dropper.Drop(ctx, unannounced); err != nil {
+		t.Fatalf("an unannounced drop with the same number: %v", err)
+	}
+	wantStream(events.BaseStream, "HistoryBase0 HistoryBase1 HistoryBase2")
 }

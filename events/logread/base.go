@@ -41,22 +41,36 @@ type State struct {
 
 // ReadBase is like Horizon, but also returns the states. It fails with events.ErrDropped if a drop replaces them meanwhile.
 func ReadBase(ctx context.Context, log StreamReader) (base *eventv1.HistoryBase, states []State, err error) {
-	var data []byte
+	var records [][]byte
 	for r, err := range Optional(log, events.BaseStream).Records(ctx, events.Span{}) {
-		if err == nil && base == nil {
-			base, err = parseBase(r.Data)
-		} else if err == nil {
-			data = append(data, r.Data...)
-		}
 		if err != nil {
 			return nil, nil, err
 		}
+		records = append(records, r.Data)
 	}
+	base, states, err = DecodeBase(records)
+	if err != nil && base != nil {
+		return nil, nil, explainMismatch(ctx, log, base, err)
+	}
+	return base, states, err
+}
+
+// DecodeBase is the inverse of EncodeBase. It returns nil for no records. If only a state is corrupt, it returns the
+// base together with the error.
+func DecodeBase(records [][]byte) (base *eventv1.HistoryBase, states []State, err error) {
+	if len(records) == 0 {
+		return nil, nil, nil
+	}
+	base, err = parseBase(records[0])
+	if err != nil {
+		return nil, nil, err
+	}
+	data := slices.Concat(records[1:]...)
 	for _, s := range base.GetStates() {
 		n := min(s.Size, uint64(len(data)))
 		sum := sha256.Sum256(data[:n])
 		if !bytes.Equal(sum[:], s.Sha256) {
-			return nil, nil, explainMismatch(ctx, log, base, s)
+			return base, nil, fmt.Errorf("%w: the state %q in the base of the history does not match its checksum", events.ErrCorrupt, s.Name)
 		}
 		states = append(states, State{Name: s.Name, Format: s.Format, Data: data[:n:n]})
 		data = data[n:]
@@ -64,7 +78,7 @@ func ReadBase(ctx context.Context, log StreamReader) (base *eventv1.HistoryBase,
 	return base, states, nil
 }
 
-func explainMismatch(ctx context.Context, log StreamReader, base *eventv1.HistoryBase, s *eventv1.BaseState) error {
+func explainMismatch(ctx context.Context, log StreamReader, base *eventv1.HistoryBase, mismatch error) error {
 	latest, err := Horizon(ctx, log)
 	if err != nil {
 		return err
@@ -72,7 +86,7 @@ func explainMismatch(ctx context.Context, log StreamReader, base *eventv1.Histor
 	if latest.GetNumber() != base.Number {
 		return events.ErrDropped
 	}
-	return fmt.Errorf("%w: the state %q in the base of the history does not match its checksum", events.ErrCorrupt, s.Name)
+	return mismatch
 }
 
 // EncodeBase returns the value for events.Drop.Base. It ignores base.States.

@@ -19,7 +19,7 @@ func (l *Log) Drop(ctx context.Context, d events.Drop) error {
 	defer l.calls.Done()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if d.Number <= l.drops {
+	if !d.Follows(l.drops) {
 		return fmt.Errorf("%w: drop %d follows drop %d", events.ErrConflict, d.Number, l.drops)
 	}
 	announces := len(d.Announcement.Events) > 0

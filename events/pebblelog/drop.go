@@ -200,7 +200,7 @@ func (x *diskIndex) loadDrops() error {
 
 // prepareDrop checks a drop against Pebble, and returns its batch. end is the last durable position.
 func (x *diskIndex) prepareDrop(d *events.Drop, end uint64) (p pendingDrop, err error) {
-	if d.Number <= x.drops {
+	if !d.Follows(x.drops) {
 		return p, fmt.Errorf("%w: drop %d follows drop %d", events.ErrConflict, d.Number, x.drops)
 	}
 	if a := d.Announcement; len(a.Events) > 0 {
