@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/saved"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -53,26 +55,33 @@ func (w *Work) Save() error {
 	return nil
 }
 
-func (w *Work) encode() (_ saved.Anchor, b []byte, err error) {
+func (w *Work) encode() (saved.Anchor, []byte, error) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
+	b, err := w.encodeEntries(func(at uint64) uint64 { return at })
+	return w.anchor, b, err
+}
+
+// encodeEntries returns a checkpoint with the positions that a function returns. The caller must hold w.mu or have
+// exclusive access to w.
+func (w *Work) encodeEntries(position func(uint64) uint64) (b []byte, err error) {
 	for kind, set := range w.sets() {
 		set.oldest(func(id string, at uint64, _ struct{}) bool {
-			b = appendEntry(b, kind, at, id)
+			b = appendEntry(b, kind, position(at), id)
 			return true
 		})
 	}
 	w.chunks.oldest(func(job string, at uint64, pipeline string) bool {
-		b = appendEntry(b, 'c', at, job+" "+pipeline)
+		b = appendEntry(b, 'c', position(at), job+" "+pipeline)
 		return true
 	})
 	w.modules.oldest(func(_ string, at uint64, m *eventv1.ModuleAdmitted) bool {
 		var data []byte
 		data, err = proto.Marshal(m)
-		b = appendEntry(b, 'm', at, string(data))
+		b = appendEntry(b, 'm', position(at), string(data))
 		return err == nil
 	})
-	return w.anchor, append(b, 0), err
+	return append(b, 0), err
 }
 
 func appendEntry(b []byte, kind byte, at uint64, data string) []byte {
@@ -151,4 +160,21 @@ func addUnique[T any](t *table[T], id string, at uint64, v T) error {
 	}
 	t.add(id, at, v)
 	return nil
+}
+
+// BaseName is the name of the projection's state in the base of a log.
+const BaseName = "open work"
+
+// MapPositions returns a state of a log's base with other positions. The function must keep their order.
+func MapPositions(state logread.State, to func(events.Position) events.Position) (logread.State, error) {
+	if state.Format != checkpointFormat {
+		return state, fmt.Errorf("%w: it has the format %q, but this release uses %q", ErrCheckpoint, state.Format, checkpointFormat)
+	}
+	w := new(Work)
+	if err := w.decode(state.Data); err != nil {
+		return state, err
+	}
+	var err error
+	state.Data, err = w.encodeEntries(func(at uint64) uint64 { return uint64(to(events.Position(at))) })
+	return state, err
 }

@@ -75,7 +75,7 @@ var (
 func Open(ctx context.Context, path string, log projections.StreamReader, opts Options) (*Work, error) {
 	opts = opts.withDefaults()
 	w := new(Work)
-	cfg := saved.Config{Path: path, Format: checkpointFormat, Base: "open work", Log: log, Logger: opts.Logger}
+	cfg := saved.Config{Path: path, Format: checkpointFormat, Base: BaseName, Log: log, Logger: opts.Logger}
 	w.file = saved.NewSnapshot(cfg, opts.SaveEvery, w.encode)
 	if path != "" {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

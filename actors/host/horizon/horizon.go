@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -36,6 +37,9 @@ type Policy struct {
 	Keep   time.Duration // recorded for audits
 	Backup string        // the destination that has the events, or empty
 
+	// Needed returns the first position that a backup in progress must still find. Unlike the limit, it may change
+	// during a round.
+	Needed func() events.Position
 	// Signed returns, in ascending order, the sizes from first to last at which a checkpoint was signed.
 	Signed func(ctx context.Context, first, last uint64) ([]uint64, error)
 	// Unpaid reports for each job whether the ledger's settlement may still need its events.
@@ -66,8 +70,17 @@ func (h *Horizon) Step(ctx context.Context, p Policy) (moved *eventv1.HorizonMov
 	if err := h.load(ctx); err != nil {
 		return nil, err
 	}
+	needed := events.Position(math.MaxUint64)
+	if p.Needed != nil {
+		needed = max(p.Needed(), 1)
+	}
+	p.Position = min(p.Position, needed-1)
 	if err := h.survey.advance(ctx, p.Limit); err != nil {
 		return nil, err
+	}
+	// The horizon never moves back, and a drop may remove any event before it. A backup may lack some of those.
+	if h.survey.end.leaves > p.Leaves || h.survey.end.pos >= needed {
+		return nil, nil
 	}
 	chosen, err := h.sweep.choose(ctx, h, &p)
 	if err != nil || chosen.isEmpty() {
