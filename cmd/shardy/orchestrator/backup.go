@@ -44,8 +44,9 @@ func (c BackupConfig) validate(dataDir string) error {
 // backups is the orchestrator's state for backups.
 type backups struct {
 	schedule    *backup.Schedule // nil without BackupConfig.To
-	lastSuccess atomic.Int64     // in microseconds, as the latest scrape that could read the log has found it
-	unfinished  atomic.Int64     // the runs since then, from the same scrape
+	reads       backup.Reads
+	lastSuccess atomic.Int64 // in microseconds, as the latest scrape that could read the log has found it
+	unfinished  atomic.Int64 // the runs since then, from the same scrape
 }
 
 // openBackups prepares the orchestrator's own backups.
@@ -96,7 +97,7 @@ type backupAPI struct {
 }
 
 func (o *Orchestrator) backupAPI(by string) op.BackupServiceHandler {
-	return backupAPI{Reader: backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs}, o: o, by: by}
+	return backupAPI{Reader: backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs, Reads: &o.backups.reads}, o: o, by: by}
 }
 
 // recordedName removes the credentials from a destination that a caller has named.
@@ -162,6 +163,7 @@ func (v *views) checkpointForBackup(ctx context.Context) ([]byte, error) {
 func (b backupAPI) FinishBackup(
 	ctx context.Context, req *operatorv1.FinishBackupRequest,
 ) (*operatorv1.FinishBackupResponse, error) {
+	b.Reads.Finish()
 	f := req.Backup
 	_, err := b.o.host.Do(ctx, actors.BackupsAddress, &eventv1.Command{Kind: &eventv1.Command_CompleteBackup{
 		CompleteBackup: &eventv1.CompleteBackup{Backup: &eventv1.BackupCompleted{

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
-	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
@@ -70,6 +69,7 @@ func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error
 	v := &o.views
 	p := horizon.Policy{
 		Limit:        horizon.Limit{Position: math.MaxUint64, Leaves: v.tree.PublishedSize()},
+		Needed:       o.backups.reads.Needed,
 		Signed:       v.tree.SignedSizes,
 		AwaitErasure: v.holdings.AwaitErasure,
 		Postponed:    v.holdings.Postponed,
@@ -90,9 +90,12 @@ func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error
 		return p, nil
 	}
 	p.Backup = o.backups.schedule.Name()
-	last, err := backup.LastCompleted(ctx, o.storage.log, p.Backup)
-	p.Leaves = min(p.Leaves, last.GetEvents())
-	return p, err
+	held, err := o.backups.schedule.Held(ctx)
+	if err != nil {
+		return p, fmt.Errorf("no verified backup has the events: %w", err)
+	}
+	p.Leaves = min(p.Leaves, held)
+	return p, nil
 }
 
 // reportHorizon records the outcome of a round, and logs a failure unless it repeats the previous one.

@@ -125,9 +125,8 @@ func (a *archive) readHeader(ctx context.Context) error {
 // claim gives an unused destination to a deployment, and refuses that of another deployment. It also refuses other
 // keys, because the run would overwrite those that the earlier backups need.
 func (a *archive) claim(ctx context.Context, id string, k keys) error {
-	want := header{Format: formatVersion, Deployment: id, Keys: k.fingerprint()}
-	data, _ := json.Marshal(want) // cannot fail
-	data = append(data, '\n')
+	want := header{Format: firstFormat, Deployment: id, Keys: k.fingerprint()}
+	data := want.encode()
 	if a.header == (header{}) {
 		if err := a.Create(ctx, storage.BackupFile, data); err != nil && !errors.Is(err, blobs.ErrExists) {
 			return err
@@ -140,7 +139,7 @@ func (a *archive) claim(ctx context.Context, id string, k keys) error {
 		return refuse("%s holds the backups of deployment %s, not of deployment %s. Use another destination",
 			a.name, a.header.Deployment, id)
 	}
-	if a.header != want {
+	if a.header.Keys != want.Keys {
 		return refuse("the orchestrator has other keys than the backups in %s, for example because it was started with an empty data directory. "+
 			"Put the earlier *.key files back (`shardy restore` into a spare directory yields them), or use a new destination", a.name)
 	}
@@ -150,6 +149,25 @@ func (a *archive) claim(ctx context.Context, id string, k keys) error {
 	case !errors.Is(err, blobs.ErrExists):
 		return err
 	}
+	return nil
+}
+
+func (h header) encode() []byte {
+	data, _ := json.Marshal(h) // cannot fail
+	return append(data, '\n')
+}
+
+// raiseFormat makes earlier releases refuse the destination.
+func (a *archive) raiseFormat(ctx context.Context) error {
+	if a.header.Format == formatVersion {
+		return nil
+	}
+	raised := a.header
+	raised.Format = formatVersion
+	if err := a.Write(ctx, storage.BackupFile, raised.encode()); err != nil {
+		return err
+	}
+	a.header = raised
 	return nil
 }
 
@@ -264,6 +282,11 @@ func (a *archive) commit(ctx context.Context, m *manifest) error {
 	if len(data) > maxDocumentBytes {
 		return refuse("a manifest of %s would have %d bytes, limit %d. Use a new destination",
 			a.name, len(data), maxDocumentBytes)
+	}
+	if m.Drops > 0 {
+		if err := a.raiseFormat(ctx); err != nil {
+			return err
+		}
 	}
 	err := a.Create(ctx, manifestName(m.Number), data)
 	if !errors.Is(err, blobs.ErrExists) {

@@ -2,12 +2,14 @@ package backup
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"sync"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
@@ -128,6 +130,9 @@ func (c *catalogue) all(yield func(*manifest) bool) {
 // first manifest.
 func (c catalogue) history(backup *manifest) (all []*manifest, _ error) {
 	for _, m := range c.manifests[:backup.Number] {
+		if m.Series != backup.Series {
+			continue
+		}
 		for len(all) > 0 && all[len(all)-1].Tree.Size > m.First {
 			all = all[:len(all)-1]
 		}
@@ -145,11 +150,19 @@ func (c catalogue) history(backup *manifest) (all []*manifest, _ error) {
 	return all, nil
 }
 
-// records yields the events of a history after the given number of them. Their positions count from 1.
-func (a *archive) records(ctx context.Context, history []*manifest, after events.Position) iter.Seq2[events.Record, error] {
+// base returns the object with the base of a backup's series, which is zero if that has no gaps.
+func (c catalogue) base(backup *manifest) object {
+	if backup.Series.Start == 0 {
+		return object{}
+	}
+	return c.manifests[backup.Series.Start-1].Base
+}
+
+// records yields the events and gaps of a history after the given number of leaves, as a logcopy.Source does.
+func (a *archive) records(ctx context.Context, history []*manifest, after int64) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for _, m := range history {
-			if events.Position(m.Tree.Size) <= after {
+			if m.Tree.Size <= after {
 				continue
 			}
 			all, err := a.readEvents(ctx, m)
@@ -158,7 +171,7 @@ func (a *archive) records(ctx context.Context, history []*manifest, after events
 				return
 			}
 			for _, r := range all {
-				if r.Pos > after && !yield(r, nil) {
+				if r.end > after && !yield(r.Record, nil) {
 					return
 				}
 			}
@@ -166,20 +179,58 @@ func (a *archive) records(ctx context.Context, history []*manifest, after events
 	}
 }
 
-func (a *archive) readEvents(ctx context.Context, m *manifest) ([]events.Record, error) {
-	leaves, err := a.readItems(ctx, m.Events)
+// A storedRecord is an event or a gap. It has a position only if it precedes the horizon of its series.
+type storedRecord struct {
+	events.Record
+	end int64 // the index of the leaf that follows it
+}
+
+// positionBytes is the size of the position that precedes such a record's leaf.
+const positionBytes = 8
+
+// appendRecord appends the encoded record whose first leaf has the given index to a list of events.
+func (s series) appendRecord(list []byte, index int64, leaf []byte, pos events.Position) []byte {
+	if index >= s.Size {
+		return appendItem(list, leaf)
+	}
+	return appendItem(list, append(binary.BigEndian.AppendUint64(nil, uint64(pos)), leaf...))
+}
+
+// parseRecord is the inverse of appendRecord for one item.
+func (s series) parseRecord(index int64, item []byte) (_ storedRecord, err error) {
+	var pos events.Position
+	if index < s.Size && len(item) >= positionBytes {
+		pos = events.Position(binary.BigEndian.Uint64(item))
+		item = item[positionBytes:]
+	}
+	r, err := transparency.ParseLeaf(item)
+	if err != nil {
+		return storedRecord{}, err
+	}
+	r.Pos = pos
+	leaves, err := logcopy.Leaves(&r)
+	if err == nil && r.IsGap() && index+leaves > s.Size {
+		err = errors.New("it has a gap after the horizon")
+	}
+	return storedRecord{Record: r, end: index + leaves}, err
+}
+
+func (a *archive) readEvents(ctx context.Context, m *manifest) ([]storedRecord, error) {
+	items, err := a.readItems(ctx, m.Events)
 	if err != nil {
 		return nil, err
 	}
-	if int64(len(leaves)) != m.Tree.Size-m.First {
-		return nil, damaged(m.Events.Name, fmt.Sprintf("it has %d events, want %d", len(leaves), m.Tree.Size-m.First))
-	}
-	all := make([]events.Record, len(leaves))
-	for i, leaf := range leaves {
-		if all[i], err = transparency.ParseLeaf(leaf); err != nil {
+	all := make([]storedRecord, len(items))
+	end := m.First
+	for i, item := range items {
+		all[i], err = m.Series.parseRecord(end, item)
+		if err != nil {
 			return nil, damaged(m.Events.Name, err)
 		}
-		all[i].Pos = events.Position(m.First + int64(i) + 1)
+		end = all[i].end
+	}
+	if end != m.Tree.Size {
+		return nil, damaged(m.Events.Name, fmt.Sprintf("it has %d events, want %d", end-m.First, m.Tree.Size-m.First))
 	}
 	return all, nil
 }

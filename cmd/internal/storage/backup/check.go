@@ -74,14 +74,23 @@ func planCheck(needed []object, found listing, mark checkMark, budget int64) (re
 	return read, next
 }
 
-// needed returns the objects that Verify reads for a backup with the given history.
-func (c catalogue) needed(history []*manifest) (all []object) {
+// eventObjects returns the objects that have the events of a history, and its base.
+func (c catalogue) eventObjects(history []*manifest) (all []object) {
 	for _, m := range history {
 		all = append(all, m.Events)
 	}
+	if len(history) > 0 && history[0].Series.Start > 0 {
+		all = append(all, c.base(history[0]))
+	}
+	return all
+}
+
+// needed returns the objects that Verify reads for a backup with the given history.
+func (c catalogue) needed(history []*manifest) []object {
+	all := c.eventObjects(history)
 	for _, m := range c.manifests {
 		for _, o := range m.objects() {
-			if o != m.Events && !c.replaced[o.Name] && !strings.HasPrefix(o.Name, chainDir) {
+			if o != m.Events && o != m.Base && !c.replaced[o.Name] && !strings.HasPrefix(o.Name, chainDir) {
 				all = append(all, o)
 			}
 		}

@@ -81,6 +81,9 @@ func (r *restorer) references(ctx context.Context, source logcopy.Source) (map[[
 		if err != nil {
 			return nil, r.explainDamage(err)
 		}
+		if record.IsGap() {
+			continue
+		}
 		if err := add(projections.ContentOf(record)); err != nil {
 			return nil, fmt.Errorf("revision %d of %s: %w", record.Rev, record.Stream, err)
 		}

@@ -16,6 +16,19 @@
 // fails a run or a restore. If the orchestrator cannot reproduce such an object, the run begins another copy of the chain,
 // or else records the damage. No copy is removed, and a restore takes the one whose intact part is highest.
 //
+// # Dropped history
+//
+// A destination keeps the events that the log drops after they were copied. [Schedule.Held] tells the horizon which those
+// are, and [Reads] keeps it from overtaking a run. A restore repeats each drop when it reaches its fact, and a [Replica]
+// keeps all events for audits.
+//
+// If the log has dropped events that a destination lacks, the run begins a series: a new copy of the whole log with its
+// gaps, its base and its content. The series must reproduce the checkpoint of the previous backup, and its first backup
+// replaces all earlier packs, because the deletions in the gaps are unknown. The events of earlier series stay, but are no
+// longer checked. A damaged file cannot be repaired once one of its events, or the decision before them, was dropped.
+//
+// # Limits
+//
 // A run holds the manifests, a listing and a few objects in memory, the hashes of the content that the latest manifests
 // have added, and those of the content that is missing or was deleted since the previous backup.
 //
@@ -28,11 +41,14 @@
 // A document is a line of JSON, followed by a line with that line's SHA-256 in hexadecimal. A list is compressed
 // with Zstandard, and each item follows its length in four big-endian bytes. A destination has these files:
 //
-//   - shardy-backup.json has the format's version, which is 1, the deployment's identity and a SHA-256 of its keys.
+//   - shardy-backup.json has the format's version, the deployment's identity and a SHA-256 of its keys. The version is 1,
+//     and is raised to 2 before the first manifest with the field "drops".
 //   - keys is a document that maps each key's file name to its Base64 encoding. With a passphrase it is keys.age,
 //     which "age --decrypt" reads.
 //   - manifests/N is a document that commits the objects in data/N. N counts from 1, and has ten digits.
-//   - data/N/*.events is a list of consecutive events, each encoded as its leaf in the Merkle tree.
+//   - data/N/*.events is a list of consecutive events, each encoded as its leaf in the Merkle tree. A gap is encoded
+//     like an event. Before the "size" of a series, each item begins with its position in the log, in eight big-endian bytes.
+//   - data/N/*.base is a list with the data of the records in the stream $shardy-base.
 //   - data/N/*.pack is a list of blobs, of about 16 MiB.
 //   - data/N/*.index is a list with one item for each of some packs: the SHA-256 hashes of its blobs.
 //   - data/N/*.journal is a list of items of one letter and a hash, for content that is missing (m, or M for a list
@@ -44,7 +60,10 @@
 //
 // A manifest has the name, size and SHA-256 of its objects, the index of its "first" event, the Merkle "tree" after
 // its last one, and the earlier packs that it "replaces". One with the field "complete" is the backup with the
-// number N. The others are steps of a run. The field "chain" continues the newest copy with the same "genesis", unless it
+// number N. The others are steps of a run. A manifest continues the earlier ones with the same "series", the first of which
+// has the "base". "drops" is the number of the latest drop in that series.
+//
+// The field "chain" continues the newest copy with the same "genesis", unless it
 // has "start". Its objects also have their position in the chain, and its "damage" names those that are beyond repair.
 package backup
 

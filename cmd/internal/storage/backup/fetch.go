@@ -141,8 +141,11 @@ func (r *run) retryMissing(ctx context.Context) error {
 
 // replacePacks replaces the packs that are damaged or have deleted blobs, and returns the number of those blobs. The
 // replacement takes effect with the next commit.
+//
+// It also replaces the packs of an earlier series. The deletions in the gaps are unknown, and the new series has copied
+// the content that remains. Only the blobs that the orchestrator has lost are kept.
 func (r *run) replacePacks(ctx context.Context) (removed int64, _ error) {
-	if len(r.erased) == 0 && len(r.damage) == 0 {
+	if len(r.erased) == 0 && len(r.damage) == 0 && r.previous.Series == r.next.Series {
 		return 0, nil
 	}
 	if err := r.commit(ctx); err != nil { // The run's own packs may have such blobs.
@@ -163,11 +166,16 @@ func (r *run) replacePacks(ctx context.Context) (removed int64, _ error) {
 				return 0, err
 			}
 			for i, pack := range g.Packs {
-				kept := slices.DeleteFunc(index[i], r.isErased)
-				if c.replaced[pack.Name] || len(kept) == len(index[i]) && r.damage[pack.Name] == nil {
+				kept := slices.DeleteFunc(slices.Clone(index[i]), r.isErased)
+				deleted := len(index[i]) - len(kept)
+				if m.Series != r.next.Series {
+					kept = slices.DeleteFunc(kept, func(sum [32]byte) bool { _, lost := r.missing[sum]; return !lost })
+				}
+				if c.replaced[pack.Name] || len(kept) == len(index[i]) && r.damage[pack.Name] == nil && m.Series == r.next.Series {
 					continue
 				}
-				removed, r.next.Replaces = removed+int64(len(index[i])-len(kept)), append(r.next.Replaces, pack.Name)
+				removed += int64(deleted)
+				r.next.Replaces = append(r.next.Replaces, pack.Name)
 				if err := r.repack(ctx, pack, kept); err != nil {
 					return 0, err
 				}
@@ -196,8 +204,9 @@ func (r *run) repack(ctx context.Context, pack object, kept [][32]byte) error {
 		}
 		return r.fetch(ctx, wanted)
 	}
-	for _, item := range items {
-		if blob := events.NewBlob(item); err == nil && !r.isErased(blob.Sum()) {
+	for _, item := range items { // They are in the order of the index.
+		if blob := events.NewBlob(item); err == nil && len(kept) > 0 && blob.Sum() == kept[0] {
+			kept = kept[1:]
 			err = r.addBlob(ctx, blob)
 		}
 	}

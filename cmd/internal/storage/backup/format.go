@@ -18,10 +18,14 @@ import (
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// formatVersion is raised whenever an earlier release would misread a destination.
-const formatVersion = 1
+// The format is raised whenever an earlier release would misread a destination.
+const (
+	firstFormat = 1
+	// formatVersion is that of a destination from whose deployment history was dropped.
+	formatVersion = 2
+)
 
-// A header is the content of deployment.BackupFile. It is written once.
+// A header is the content of deployment.BackupFile. Only its format ever changes.
 type header struct {
 	Format     int    `json:"format"`
 	Deployment string `json:"deployment"`
@@ -33,10 +37,16 @@ type manifest struct {
 	Number int64     `json:"number"`
 	Time   time.Time `json:"time"`
 	// Events holds the leaves from First up to Tree.Size, unless there are none. First is below the previous
-	// manifest's size only if the history of an interrupted run was lost, and those leaves are then void.
+	// manifest's size only if the history of an interrupted run was lost, and those leaves are then void, or if the
+	// manifest begins a series.
 	First  int64                 `json:"first"`
 	Events object                `json:"events,omitzero"`
 	Tree   transparency.Frontier `json:"tree"`
+	Series series                `json:"series,omitzero"`
+	// Base has the records of the log's base. Only the first manifest of a series with gaps has one.
+	Base object `json:"base,omitzero"`
+	// Drops is the number of the latest drop that the series has a base or an announcement for.
+	Drops uint64 `json:"drops,omitempty"`
 	// Last identifies the first and the last record of the last decision. Only the first has a time, without
 	// which another history could have the same record.
 	Last []bookmark `json:"last"`
@@ -51,6 +61,16 @@ type manifest struct {
 	Erased   bool        `json:"erased,omitempty"` // content was deleted, so no stray object may remain
 	Chain    *chainPart  `json:"chain,omitempty"`  // earlier releases ignore it
 	Complete *completion `json:"complete,omitempty"`
+}
+
+// A series is a copy of the log from its beginning, which later manifests continue. A run begins a new one if the log has
+// dropped events that the destination lacks. The zero value is the first series, which has no gaps.
+type series struct {
+	Start int64 `json:"start"` // the number of its first manifest
+	// These are fields of its base.
+	Drop    uint64 `json:"drop"`
+	Size    int64  `json:"size"`
+	Dropped int64  `json:"dropped"`
 }
 
 // A completion marks a manifest as a backup that can be restored.
@@ -70,6 +90,7 @@ type bookmark struct {
 	Revision uint64 `json:"revision"`
 	ID       []byte `json:"id"`
 	Checksum uint32 `json:"checksum"`
+	Position uint64 `json:"position,omitempty"` // of a gap
 }
 
 // A group is a set of packs with their index, whose item i has the hashes of the blobs in Packs[i].
@@ -86,7 +107,7 @@ type object struct {
 }
 
 func (m *manifest) objects() []object {
-	all := []object{m.Events, m.Journal}
+	all := []object{m.Events, m.Journal, m.Base}
 	for _, g := range m.Content {
 		all = append(append(all, g.Index), g.Packs...)
 	}
@@ -147,6 +168,8 @@ func parseManifest(data []byte, number int64) (*manifest, error) {
 		return nil, fmt.Errorf("it has the number %d", m.Number)
 	case m.First < 0 || m.First > m.Tree.Size || (m.First == m.Tree.Size) != (m.Events == object{}):
 		return nil, errors.New("its range of events is invalid")
+	case m.Series.Start < 0 || m.Series.Start > number || (m.Series.Start == number) != (m.Base != object{}):
+		return nil, errors.New("its series is invalid")
 	case slices.ContainsFunc(m.objects(), func(o object) bool { return !objectName.MatchString(o.Name) }):
 		return nil, errors.New("it lists an invalid name")
 	case m.Chain != nil && slices.ContainsFunc(m.Chain.Objects, func(o chainObject) bool { return o.Items < 0 }):

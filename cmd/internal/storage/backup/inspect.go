@@ -25,6 +25,8 @@ type Summary struct {
 	NewEvents int64     `json:"new_events"`
 	Bytes     int64     `json:"bytes"`   // written since the previous backup
 	Missing   int64     `json:"missing"` // blobs that it lacks although they were not deleted
+	// Dropped is the part of Events that the log had dropped before they were copied. The backup has only their hashes.
+	Dropped int64 `json:"dropped,omitempty"`
 	// Chain is the ID of the ledger's chain, or empty if the backup has none.
 	Chain       string `json:"chain"`
 	ChainHeight uint64 `json:"chain_height"`
@@ -35,7 +37,7 @@ func summarise(m *manifest) Summary {
 	return Summary{
 		Chain: part.ID, ChainHeight: part.restorable(),
 		Number: m.Number, Time: m.Time, Events: m.Tree.Size, Root: m.Tree.Root().String(),
-		NewEvents: m.Complete.NewEvents, Bytes: m.Complete.Bytes, Missing: m.Complete.Missing,
+		NewEvents: m.Complete.NewEvents, Bytes: m.Complete.Bytes, Missing: m.Complete.Missing, Dropped: m.Series.Dropped,
 	}
 }
 
@@ -188,12 +190,21 @@ func (a *archive) verifyEvents(ctx context.Context, c catalogue, latest *manifes
 	if err != nil {
 		return err
 	}
+	_, err = a.readBase(ctx, c.base(latest))
+	if err := r.count(err); err != nil {
+		return err
+	}
 	var tree transparency.Frontier
+	compare := func() {
+		if tree.Size == head.Size && tree.Root() == head.Root {
+			r.Signed = head.Size
+		}
+	}
 	for _, m := range history {
 		records, err := a.readEvents(ctx, m)
-		for _, record := range records {
-			if tree.Add(transparency.LeafHash(record)); tree.Size == head.Size && tree.Root() == head.Root {
-				r.Signed = head.Size
+		for i := 0; i < len(records) && err == nil; i++ {
+			if misplaced := tree.AddRecord(&records[i].Record, compare); misplaced != nil {
+				err = damaged(m.Events.Name, misplaced)
 			}
 		}
 		if err == nil && tree.Root() != m.Tree.Root() {

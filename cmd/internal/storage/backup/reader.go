@@ -24,6 +24,7 @@ import (
 type Reader struct {
 	Log   events.Log
 	Blobs *blobs.Store
+	Reads *Reads // optional
 
 	pageBytes int // tests lower it
 }
@@ -38,27 +39,77 @@ const (
 func (r Reader) ReadBackupRecords(
 	ctx context.Context, req *operatorv1.ReadBackupRecordsRequest,
 ) (*operatorv1.ReadBackupRecordsResponse, error) {
+	if req.BaseFrom != nil {
+		return r.readBase(ctx, *req.BaseFrom)
+	}
+	res, err := r.readPage(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	// The horizon is read last, so that it explains every record that was not found.
+	base, err := logread.Horizon(ctx, r.Log)
+	res.Horizon = base.GetSize()
+	return res, err
+}
+
+// readBase returns the next records of the log's base.
+func (r Reader) readBase(ctx context.Context, from uint64) (*operatorv1.ReadBackupRecordsResponse, error) {
+	r.Reads.note(0)
+	res := new(operatorv1.ReadBackupRecordsResponse)
+	size := 0
+	for record, err := range logread.Optional(r.Log, events.BaseStream).Records(ctx, events.Span{From: from}) {
+		if err != nil {
+			return nil, err
+		}
+		res.Base = append(res.Base, record.Data)
+		size += len(record.Data)
+		if size >= cmp.Or(r.pageBytes, pageBytes) {
+			break
+		}
+	}
+	return res, nil
+}
+
+// locateAll returns the positions of the first and the last of some bookmarks, and whether the log has all of them.
+func (r Reader) locateAll(ctx context.Context, marks []*operatorv1.RecordBookmark) (first, last events.Position, ok bool, err error) {
+	for _, b := range marks {
+		last, err = r.locate(ctx, b)
+		if err != nil || last == 0 {
+			return 0, 0, false, err
+		}
+		first = cmp.Or(first, last)
+	}
+	return first, last, true, nil
+}
+
+func (r Reader) readPage(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
 	head, err := r.Log.Head(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var after events.Position
-	for _, b := range req.After {
-		if after, err = r.locate(ctx, b); err != nil {
-			return nil, err
-		}
-		if after == 0 {
-			return &operatorv1.ReadBackupRecordsResponse{Diverged: true}, nil
-		}
+	first, after, ok, err := r.locateAll(ctx, req.After)
+	if !ok {
+		return &operatorv1.ReadBackupRecordsResponse{Diverged: true}, err
 	}
+	r.Reads.note(first)
 	res := &operatorv1.ReadBackupRecordsResponse{Head: uint64(head)}
 	whole, size := 0, 0 // whole counts the leaves up to the end of the last whole decision
 	for record, err := range r.Log.ReadAll(ctx, after, events.Filter{}) {
 		if err != nil {
 			return nil, err
 		}
-		if !rooms.Owns(record.Stream) {
+		if logread.Drops(req.Drop).Check(&record) != nil {
+			if whole > 0 {
+				break
+			}
+			// Diverged also stops a client of an earlier release, which would take an empty page for the end of the log.
+			return &operatorv1.ReadBackupRecordsResponse{Diverged: true, Dropped: true}, nil
+		}
+		if !rooms.Owns(record.Stream) && !record.IsGap() {
 			continue
+		}
+		if req.Drop > 0 {
+			res.Positions = append(res.Positions, uint64(record.Pos))
 		}
 		leaf := transparency.AppendLeaf(nil, &record)
 		res.Leaves = append(res.Leaves, leaf)
@@ -81,6 +132,7 @@ func (r Reader) ReadBackupRecords(
 		}
 	}
 	res.Leaves = res.Leaves[:whole]
+	res.Positions = res.Positions[:min(whole, len(res.Positions))]
 	res.Erasures = slices.DeleteFunc(res.Erasures, func(e *operatorv1.BackupErasure) bool { return int(e.Leaf) >= whole })
 	return res, nil
 }
@@ -115,15 +167,30 @@ func (r Reader) erasedBy(ctx context.Context, decided events.Record) (sums [][]b
 
 // locate returns the position of a bookmarked record, or 0 if the log lacks it.
 func (r Reader) locate(ctx context.Context, b *operatorv1.RecordBookmark) (events.Position, error) {
-	if !rooms.Owns(b.GetStream()) || len(b.Id) != len(events.ID{}) {
+	if len(b.GetId()) != len(events.ID{}) {
 		return 0, nil
 	}
 	want := events.Bookmark{Stream: b.Stream, Rev: b.Revision, ID: events.ID(b.Id), Checksum: b.Checksum}
-	record, found, err := logread.Optional(r.Log, b.Stream).At(ctx, b.Revision)
+	record, found, err := r.bookmarked(ctx, b)
 	if !found || record.Bookmark(record.Stream, record.Rev) != want {
 		return 0, err
 	}
 	return record.Pos, nil
+}
+
+// bookmarked returns the record in the place of a bookmark.
+func (r Reader) bookmarked(ctx context.Context, b *operatorv1.RecordBookmark) (events.Record, bool, error) {
+	if rooms.Owns(b.Stream) {
+		return logread.Optional(r.Log, b.Stream).At(ctx, b.Revision)
+	}
+	head, err := r.Log.Head(ctx)
+	if err != nil || b.Stream != events.GapStream || b.Position == 0 || b.Position > uint64(head) {
+		return events.Record{}, false, err
+	}
+	for record, err := range r.Log.ReadAll(ctx, events.Position(b.Position-1), events.Filter{}) {
+		return record, err == nil, err
+	}
+	return events.Record{}, false, nil
 }
 
 // parallelBlobs is the number of blobs that are opened at once. It hides the latency of a remote log or bucket.
@@ -133,6 +200,7 @@ const parallelBlobs = 16
 func (r Reader) ReadBackupContent(
 	ctx context.Context, req *operatorv1.ReadBackupContentRequest,
 ) (*operatorv1.ReadBackupContentResponse, error) {
+	r.Reads.note(noPosition)
 	res := new(operatorv1.ReadBackupContentResponse)
 	size := 0
 	for sums := range slices.Chunk(req.Sha256, parallelBlobs) {

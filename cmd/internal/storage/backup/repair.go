@@ -7,11 +7,18 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
 )
 
 // repair writes the damaged lists of events, indexes and objects of the chain again. It fails if one of the first two
 // cannot be reproduced. Damaged packs are left to replacePacks, because some of their content may have been deleted since.
 func (r *run) repair(ctx context.Context, c catalogue, history []*manifest) error {
+	if len(history) > 0 && r.damage[c.base(history[0]).Name] != nil {
+		if err := r.repairBase(ctx, c.base(history[0])); err != nil {
+			return err
+		}
+	}
 	var after []bookmark
 	for _, m := range history {
 		if r.damage[m.Events.Name] != nil {
@@ -40,21 +47,40 @@ func (r *run) repair(ctx context.Context, c catalogue, history []*manifest) erro
 // repairEvents copies the events of a manifest from the orchestrator. They follow the given records.
 func (r *run) repairEvents(ctx context.Context, m *manifest, after []bookmark) error {
 	var list []byte
-	for left := m.Tree.Size - m.First; left > 0; {
-		page, records, err := r.readPage(ctx, after)
+	for size := m.First; size < m.Tree.Size; {
+		page, records, err := r.readPage(ctx, after, size)
+		if errors.Is(err, errOvertaken) {
+			return fmt.Errorf("%w, and the orchestrator has dropped the history from which it was copied", r.damage[m.Events.Name])
+		}
 		if err != nil {
 			return err
 		}
 		if len(records) == 0 {
 			break
 		}
-		for _, leaf := range page.Leaves[:min(left, int64(len(page.Leaves)))] {
-			list = appendItem(list, leaf)
-			left--
+		for i := 0; i < len(records) && size < m.Tree.Size; i++ {
+			leaves, err := logcopy.Leaves(&records[i])
+			if err != nil {
+				return fmt.Errorf("%w: %w", errResponse, err)
+			}
+			list = m.Series.appendRecord(list, size, page.Leaves[i], records[i].Pos)
+			size += leaves
 		}
 		after = lastDecision(records)
 	}
 	return r.rewrite(ctx, m.Events, list)
+}
+
+// repairBase copies the base of a series from the orchestrator, which has it until its next drop.
+func (r *run) repairBase(ctx context.Context, o object) error {
+	_, records, err := r.fetchBase(ctx)
+	if err == nil {
+		err = r.rewrite(ctx, o, listOf(records))
+	}
+	if errors.Is(err, ErrDamaged) || errors.Is(err, errOvertaken) {
+		return fmt.Errorf("%w, and the orchestrator has dropped more history since it was copied", r.damage[o.Name])
+	}
+	return err
 }
 
 // repairIndex computes the index of a group from its packs.

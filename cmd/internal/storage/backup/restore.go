@@ -75,7 +75,8 @@ type restorer struct {
 // Restore fills an empty target from a backup, or continues an interrupted restore. It takes these steps:
 //
 //  1. It marks the data directory and then the log as unfinished, so that no orchestrator uses either.
-//  2. It copies the content and then the events, and compares the log's Merkle root with the backup's.
+//  2. It copies the content and then the events, and repeats each drop that they announce. It then compares the log's
+//     Merkle root with the backup's.
 //  3. It records the restore in the log, and writes the keys and the deployment's identity.
 //  4. It copies the ledger's chain. That has no votes, so a validator knows that it lacks its last ones. It also
 //     records the highest block that was backed up, so that the key signs none up to that height again.
@@ -93,6 +94,11 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	}
 	if err := r.selectBackup(ctx); err != nil {
 		return Restored{}, err
+	}
+	if r.backup.Drops > 0 && cfg.Copy.Target.Remote {
+		if err := logcopy.CheckDropper(ctx, cfg.Copy.Target, r.archive.name); err != nil {
+			return Restored{}, err
+		}
 	}
 	if err := r.claimTarget(ctx); err != nil {
 		return Restored{}, err
@@ -190,7 +196,7 @@ func (r *restorer) fillTarget(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	source := func(after events.Position) iter.Seq2[events.Record, error] {
+	source := func(after int64) iter.Seq2[events.Record, error] {
 		return r.archive.records(ctx, history, after)
 	}
 	move, err := r.markLog(ctx, source)
@@ -231,6 +237,9 @@ func (r *restorer) markLog(ctx context.Context, source logcopy.Source) (storage.
 		if err != nil {
 			return move, err
 		}
+		if first.IsGap() {
+			continue
+		}
 		return move.Then(ctx, target.Log, storage.Move{
 			ID: storage.NewMoveID(), History: logcopy.History(&first), Other: r.archive.name, Backup: r.progress.Backup, State: storage.Arriving,
 		})
@@ -249,7 +258,10 @@ func (r *restorer) load(ctx context.Context, store *blobs.Store, source logcopy.
 		r.result.Restore = restores[n-1]
 		return nil
 	}
-	loader := logcopy.NewLoader(r.Copy)
+	loader, err := r.newLoader(ctx, source)
+	if err != nil {
+		return r.explainDamage(err)
+	}
 	if err := r.loadContent(ctx, loader, store, source); err != nil {
 		return err
 	}
@@ -266,6 +278,16 @@ func (r *restorer) load(ctx context.Context, store *blobs.Store, source logcopy.
 	}
 	r.result.Restore, err = kept.Record(ctx, log, &eventv1.DeploymentRestored{By: r.By, Reason: r.Reason, Backup: r.archive.name, Number: uint64(r.backup.Number)})
 	return err
+}
+
+// newLoader returns a loader for the target that has the backup's base.
+func (r *restorer) newLoader(ctx context.Context, source logcopy.Source) (*logcopy.Loader, error) {
+	base, err := r.archive.readBase(ctx, r.catalogue.base(r.backup))
+	if err != nil {
+		return nil, err
+	}
+	loader := logcopy.NewLoader(r.Copy)
+	return loader, loader.SetBase(ctx, base, source)
 }
 
 func (r *restorer) explainDamage(err error) error {

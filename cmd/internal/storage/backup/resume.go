@@ -10,7 +10,7 @@ import (
 )
 
 // resume reads the manifests, and begins the next one. It returns them, and the history that the run continues.
-func (r *run) resume(ctx context.Context) (c catalogue, history []*manifest, _ error) {
+func (r *run) resume(ctx context.Context, how continuation) (c catalogue, history []*manifest, _ error) {
 	last, err := r.archive.lastNumber(ctx)
 	if err != nil {
 		return c, nil, err
@@ -30,16 +30,19 @@ func (r *run) resume(ctx context.Context) (c catalogue, history []*manifest, _ e
 	for _, m := range unfinished {
 		r.written += m.bytes()
 	}
-	if err := r.continueAfter(ctx, unfinished, last+1); err != nil {
+	if err := r.continueAfter(ctx, unfinished, last+1, how); err != nil {
 		return c, nil, err
 	}
 	c.noteReplaced(r.next)
+	if how == newSeries {
+		return c, nil, nil
+	}
 	history, err = catalogue{manifests: append(c.manifests, r.next)}.history(r.next)
 	return c, history, err
 }
 
 // prepare makes sure that the run can build on the destination.
-func (r *run) prepare(ctx context.Context, c catalogue, history []*manifest) error {
+func (r *run) prepare(ctx context.Context, c catalogue, history []*manifest, how continuation) error {
 	found, err := r.archive.listAll(ctx)
 	if err != nil {
 		return err
@@ -47,7 +50,7 @@ func (r *run) prepare(ctx context.Context, c catalogue, history []*manifest) err
 	if found.hasDataFrom(r.next.Number + 1) { // Such objects are written only after that manifest.
 		return damaged(manifestName(r.next.Number), "it is missing")
 	}
-	if found.hasDataFrom(r.next.Number) {
+	if found.hasDataFrom(r.next.Number) && how == continueSeries { // A new series begins with a commit anyway.
 		if err := r.removeLeftovers(ctx); err != nil {
 			return err
 		}
@@ -58,13 +61,21 @@ func (r *run) prepare(ctx context.Context, c catalogue, history []*manifest) err
 	if err := r.repair(ctx, c, history); err != nil {
 		return err
 	}
+	if how == newSeries {
+		err = r.beginSeries(ctx)
+	} else {
+		err = r.resumeSeries(ctx, c)
+	}
+	if err != nil {
+		return err
+	}
 	return r.loadRecent(ctx, c)
 }
 
 // removeLeftovers frees the space of the objects that another run has not committed. That run may still be alive, so
 // this one takes its number with an empty manifest, after which the objects are removed like any that are not listed.
 func (r *run) removeLeftovers(ctx context.Context) error {
-	if _, _, err := r.readPage(ctx, r.next.Last); err != nil { // A diverged history must not change the destination.
+	if _, _, err := r.readPage(ctx, r.next.Last, r.next.Tree.Size); err != nil { // A diverged history must not change the destination.
 		return err
 	}
 	return r.commit(ctx)
@@ -72,10 +83,10 @@ func (r *run) removeLeftovers(ctx context.Context) error {
 
 // continueAfter continues after the manifests of interrupted runs. If the orchestrator lacks their events, as
 // after a restore of the previous backup, it continues after that backup, and discards their content,
-// which no deletion would ever reach.
-func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number int64) error {
+// which no deletion would ever reach. So does a new series.
+func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number int64, how continuation) error {
 	for i := len(unfinished) - 1; i > 0; i-- { // An earlier run may have done the same.
-		if unfinished[i].First < unfinished[i-1].Tree.Size {
+		if unfinished[i].First < unfinished[i-1].Tree.Size || unfinished[i].Series != unfinished[i-1].Series {
 			unfinished = unfinished[i:]
 			break
 		}
@@ -86,11 +97,11 @@ func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number 
 		if seen == nil {
 			seen = unfinished[n-1].Last
 		}
-		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(seen))
+		page, err := r.Source.ReadBackupRecords(ctx, unfinished[n-1].Series.recordsAfter(seen))
 		if err != nil {
 			return err
 		}
-		if page.Diverged {
+		if page.Diverged || how == newSeries {
 			for _, m := range unfinished {
 				for _, pack := range m.packs() {
 					void = append(void, pack.Name)
@@ -105,6 +116,9 @@ func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number 
 		if err != nil {
 			return err
 		}
+		if m.Series.Start == m.Number {
+			r.absences = newAbsences()
+		}
 		if err := r.replay(items); err != nil {
 			return damaged(m.Journal.Name, err)
 		}
@@ -118,13 +132,13 @@ func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number 
 	return nil
 }
 
-// loadRecent remembers the blobs that the newest manifests have added.
+// loadRecent remembers the blobs that the newest manifests of the series have added.
 func (r *run) loadRecent(ctx context.Context, c catalogue) (err error) {
 	var sums [][32]byte
 	newest := c.manifests[max(0, len(c.manifests)-int(r.writer.limits.recentCommit)):]
 	for _, m := range slices.Backward(newest) {
 		for _, g := range m.Content {
-			if len(sums) >= r.writer.limits.recentBlobs {
+			if len(sums) >= r.writer.limits.recentBlobs || m.Series != r.next.Series {
 				break
 			}
 			index, err := r.archive.readIndex(ctx, g)

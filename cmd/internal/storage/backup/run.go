@@ -10,6 +10,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -39,6 +40,9 @@ type Config struct {
 	// Progress is called after each page of records with the number of events in the destination. It is optional.
 	Progress func(events int64)
 
+	// Guard makes the run fail if the destination lacks dropped events that the log says it has.
+	Guard bool
+
 	limits limits // tests lower them
 }
 
@@ -54,6 +58,8 @@ type Result struct {
 	MissingHashes []string `json:"missing_hashes"`
 	// Repaired counts the missing or damaged objects that this run has written again.
 	Repaired int64 `json:"repaired"`
+	// StartedOver is set if the log had dropped events that the previous backup lacks, so that this one copies all that remains.
+	StartedOver bool `json:"started_over,omitempty"`
 	// KeysReplaced is set if the destination had encrypted keys that the passphrase did not open.
 	KeysReplaced bool `json:"keys_replaced"`
 	// ChainError is the reason why the ledger's new blocks could not be copied, or empty.
@@ -72,16 +78,18 @@ type run struct {
 	Config
 	writer
 	absences
-	sealed       sealedKeys                           // the encrypted keys at the start of the run
-	previous     *manifest                            // the latest complete backup, or an empty manifest
-	chain        chainPart                            // the destination's chain
-	knownGone    map[[32]byte]projections.ContentKind // the content that it lacks
-	recent       *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
-	checkpoint   checkpoint.Head                      // the orchestrator's latest, or zero
-	matched      bool                                 // the events have reproduced checkpoint
-	damage       map[string]error                     // describes the damaged objects that the run has found, by their names
-	checked      checkMark                            // the value of completion.Checked
-	hasLedger    bool                                 // Config.Chain can be used
+	sealed     sealedKeys                           // the encrypted keys at the start of the run
+	previous   *manifest                            // the latest complete backup, or an empty manifest
+	chain      chainPart                            // the destination's chain
+	knownGone  map[[32]byte]projections.ContentKind // the content that it lacks
+	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
+	checkpoint checkpoint.Head                      // the orchestrator's latest, or zero
+	matched    bool                                 // the events have reproduced checkpoint
+	// earlier is the checkpoint of the previous backup if that belongs to another series, until the events reproduce it.
+	earlier      checkpoint.Head
+	damage       map[string]error // describes the damaged objects that the run has found, by their names
+	checked      checkMark        // the value of completion.Checked
+	hasLedger    bool             // Config.Chain can be used
 	chainRepairs chainRepairs
 	// behind is set when a blob turns out to be absent, because a later record may explain that.
 	behind bool
@@ -108,21 +116,23 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	if err := a.claim(ctx, begun.Deployment, begun.Keys); err != nil {
 		return Result{}, err
 	}
-	r := &run{
-		Config: cfg, sealed: sealed, hasLedger: begun.Ledger,
-		writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)},
+	attempt := func(how continuation) (Result, error) {
+		r := &run{
+			Config: cfg, sealed: sealed, hasLedger: begun.Ledger,
+			writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)},
+		}
+		return r.attempt(ctx, begun, how)
 	}
-	r.checkpoint, _ = checkpoint.Open(begun.Checkpoint, keys(begun.Keys).public()) // There may be none.
-	c, history, err := r.resume(ctx)
+	res, err := attempt(continueSeries)
+	for i := 0; i < maxNewSeries && errors.Is(err, errOvertaken); i++ {
+		res, err = attempt(newSeries)
+	}
+	if errors.Is(err, errOvertaken) {
+		return res, refuse("%v, each of %d times that the run began. Make the backup through the orchestrator "+
+			"that has --keep-history, which waits for it, or remove that flag for a while", err, maxNewSeries)
+	}
 	if err != nil {
-		return Result{}, beyondRepair(err)
-	}
-	if err := r.prepare(ctx, c, history); err != nil {
-		return Result{}, r.giveUp(ctx, err)
-	}
-	res, err := r.complete(ctx, begun)
-	if err != nil {
-		return res, r.giveUp(ctx, err)
+		return res, err
 	}
 	_, err = cfg.Source.FinishBackup(ctx, &operatorv1.FinishBackupRequest{Backup: &eventv1.BackupCompleted{
 		Destination: a.name, Number: uint64(res.Number), Events: uint64(res.Events), NewEvents: uint64(res.NewEvents),
@@ -130,6 +140,23 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	}})
 	if err != nil {
 		return res, fmt.Errorf("backup %d is complete, but the orchestrator has not recorded that: %w", res.Number, err)
+	}
+	return res, nil
+}
+
+// attempt completes a backup, or fails with errOvertaken if that needs a new series.
+func (r *run) attempt(ctx context.Context, begun *operatorv1.BeginBackupResponse, how continuation) (res Result, err error) {
+	r.checkpoint, _ = checkpoint.Open(begun.Checkpoint, keys(begun.Keys).public()) // There may be none.
+	c, history, err := r.resume(ctx, how)
+	if err != nil {
+		return res, beyondRepair(err)
+	}
+	err = r.prepare(ctx, c, history, how)
+	if err == nil {
+		res, err = r.complete(ctx, begun)
+	}
+	if err != nil {
+		return res, r.giveUp(ctx, err)
 	}
 	return res, nil
 }
@@ -172,6 +199,10 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 	if err := r.catchUp(ctx); err != nil {
 		return res, err
 	}
+	if r.earlier.Size > 0 {
+		return res, r.diverged()
+	}
+	res.StartedOver = r.previous.Complete != nil && r.previous.Series != r.next.Series
 	res.Removed, err = r.replacePacks(ctx)
 	if err != nil {
 		return res, err
@@ -214,10 +245,12 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 	return res, nil
 }
 
-func recordsAfter(last []bookmark) *operatorv1.ReadBackupRecordsRequest {
-	req := new(operatorv1.ReadBackupRecordsRequest)
+func (s series) recordsAfter(last []bookmark) *operatorv1.ReadBackupRecordsRequest {
+	req := &operatorv1.ReadBackupRecordsRequest{Drop: s.Drop}
 	for _, b := range last {
-		req.After = append(req.After, &operatorv1.RecordBookmark{Stream: b.Stream, Revision: b.Revision, Id: b.ID, Checksum: b.Checksum})
+		req.After = append(req.After, &operatorv1.RecordBookmark{
+			Stream: b.Stream, Revision: b.Revision, Id: b.ID, Checksum: b.Checksum, Position: b.Position,
+		})
 	}
 	return req
 }
@@ -225,7 +258,7 @@ func recordsAfter(last []bookmark) *operatorv1.ReadBackupRecordsRequest {
 // copyToHead copies at least the records that the log has now, with their content.
 func (r *run) copyToHead(ctx context.Context) error {
 	for head := uint64(0); ; {
-		page, records, err := r.readPage(ctx, r.next.Last)
+		page, records, err := r.readPage(ctx, r.next.Last, r.next.Tree.Size)
 		if err != nil || len(records) == 0 {
 			return err
 		}
@@ -241,17 +274,22 @@ func (r *run) copyToHead(ctx context.Context) error {
 	}
 }
 
-// readPage returns the page that follows the given records, and its parsed leaves.
+// readPage returns the page that follows the given records, which end with a number of leaves, and its parsed leaves.
 func (r *run) readPage(
-	ctx context.Context, after []bookmark,
+	ctx context.Context, after []bookmark, size int64,
 ) (*operatorv1.ReadBackupRecordsResponse, []events.Record, error) {
-	page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(after))
-	if err != nil {
+	page, err := r.Source.ReadBackupRecords(ctx, r.next.Series.recordsAfter(after))
+	switch {
+	case err != nil:
 		return nil, nil, err
-	}
-	if page.Diverged {
-		return nil, nil, refuse("the orchestrator's log lacks events that %s holds, so its history has diverged, "+
-			"for example through the restore of an older backup. Use a new destination", r.archive.name)
+	case page.Dropped, page.Diverged && int64(page.Horizon) > size-spanOf(after):
+		return nil, nil, errOvertaken
+	case page.Diverged:
+		return nil, nil, r.diverged()
+	case size == 0 && page.Horizon > 0 && r.next.Series.Drop == 0: // The run would meet a gap sooner or later.
+		return nil, nil, errOvertaken
+	case r.next.Series.Drop > 0 && len(page.Positions) != len(page.Leaves):
+		return nil, nil, fmt.Errorf("%w: %d positions for %d records", errResponse, len(page.Positions), len(page.Leaves))
 	}
 	records := make([]events.Record, len(page.Leaves))
 	for i, leaf := range page.Leaves {
@@ -259,15 +297,32 @@ func (r *run) readPage(
 		if err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", errResponse, err)
 		}
+		if i < len(page.Positions) {
+			records[i].Pos = events.Position(page.Positions[i])
+		}
 	}
 	return page, records, nil
 }
 
+func (r *run) diverged() error {
+	return refuse("the orchestrator's log lacks events that %s holds, so its history has diverged, "+
+		"for example through the restore of an older backup. Use a new destination", r.archive.name)
+}
+
 func (r *run) copyPage(ctx context.Context, page *operatorv1.ReadBackupRecordsResponse, records []events.Record) error {
-	first := r.next.Tree.Size
 	tree := r.next.Tree.Clone()
+	indexes := make([]int64, len(records)) // of the first leaf of each
+	drops := r.next.Drops
 	var wanted wants
-	for i, leaf := range page.Leaves {
+	for i := range records {
+		indexes[i] = tree.Size
+		drops = max(drops, logcopy.DropNumber(&records[i]))
+		if err := r.extend(&tree, &records[i]); err != nil {
+			return err
+		}
+		if records[i].IsGap() {
+			continue
+		}
 		refs, err := projections.ContentOf(records[i])
 		if errors.Is(err, projections.ErrForeign) {
 			return refuse("revision %d of %s was %v. Make the backup with the orchestrator's release", records[i].Rev, records[i].Stream, err)
@@ -275,34 +330,52 @@ func (r *run) copyPage(ctx context.Context, page *operatorv1.ReadBackupRecordsRe
 		if err != nil {
 			return err
 		}
-		wanted.add(refs, first+int64(i))
-		tree.Add(transparency.HashLeaf(leaf))
-		if err := r.compare(tree); err != nil {
-			return err
-		}
+		wanted.add(refs, indexes[i])
 	}
 	for _, e := range page.Erasures {
+		if int(e.Leaf) >= len(records) {
+			return fmt.Errorf("%w: an erasure belongs to no record", errResponse)
+		}
 		for _, sum := range e.Sha256 {
 			if len(sum) != 32 {
 				return fmt.Errorf("%w: a hash has %d bytes", errResponse, len(sum))
 			}
-			r.note(blobErased, [32]byte(sum), first+int64(e.Leaf))
+			r.note(blobErased, [32]byte(sum), indexes[e.Leaf])
 		}
 	}
 	r.pending = lastDecision(records)
 	if err := r.fetch(ctx, wanted.all); err != nil {
 		return err
 	}
-	for _, leaf := range page.Leaves {
-		r.events = appendItem(r.events, leaf)
+	for i, leaf := range page.Leaves {
+		r.events = r.next.Series.appendRecord(r.events, indexes[i], leaf, records[i].Pos)
 	}
+	r.next.Drops = drops
 	r.next.Tree, r.next.Last, r.pending = tree, r.pending, nil
 	r.journal, r.changes = append(r.journal, r.changes...), r.changes[:0]
 	return r.commitIfFull(ctx)
 }
 
-// compare refuses a tree that contradicts the orchestrator's checkpoint.
+// extend adds an event or a gap to a tree, and compares that with the checkpoints.
+func (r *run) extend(tree *transparency.Frontier, record *events.Record) (mismatch error) {
+	err := tree.AddRecord(record, func() { mismatch = cmp.Or(mismatch, r.compare(*tree)) })
+	if err != nil {
+		return fmt.Errorf("%w: %w", errResponse, err)
+	}
+	if record.IsGap() && tree.Size > r.next.Series.Size {
+		return fmt.Errorf("%w: a gap follows the horizon", errResponse)
+	}
+	return mismatch
+}
+
+// compare refuses a tree that contradicts the orchestrator's checkpoint, or that of an earlier series.
 func (r *run) compare(tree transparency.Frontier) error {
+	if r.earlier.Size > 0 && tree.Size >= r.earlier.Size {
+		if tree.Size > r.earlier.Size || tree.Root() != r.earlier.Root {
+			return r.diverged()
+		}
+		r.earlier = checkpoint.Head{}
+	}
 	if tree.Size != r.checkpoint.Size {
 		return nil
 	}
@@ -317,12 +390,24 @@ func (r *run) compare(tree transparency.Frontier) error {
 func lastDecision(records []events.Record) (marks []bookmark) {
 	last := len(records) - 1
 	first := last
-	for first > 0 && records[first-1].Stream == records[last].Stream && records[first-1].ID.Command() == records[last].ID.Command() {
+	for first > 0 && !records[last].IsGap() && records[first-1].Stream == records[last].Stream && records[first-1].ID.Command() == records[last].ID.Command() {
 		first--
 	}
 	for _, i := range slices.Compact([]int{first, last}) {
 		b := records[i].Bookmark(records[i].Stream, records[i].Rev)
-		marks = append(marks, bookmark{b.Stream, b.Rev, b.ID[:], b.Checksum})
+		mark := bookmark{Stream: b.Stream, Revision: b.Rev, ID: b.ID[:], Checksum: b.Checksum}
+		if records[i].IsGap() {
+			mark.Position = uint64(records[i].Pos)
+		}
+		marks = append(marks, mark)
 	}
 	return marks
+}
+
+// spanOf returns the number of records from the first to the last bookmark of a value of manifest.Last.
+func spanOf(marks []bookmark) int64 {
+	if len(marks) == 0 {
+		return 0
+	}
+	return int64(marks[len(marks)-1].Revision-marks[0].Revision) + 1
 }

@@ -95,7 +95,7 @@ func TestPagesEndWithWholeDecisions(t *testing.T) {
 	check(t, err)
 	m := new(manifest)
 	for _, want := range []int{1, 3, 0} {
-		page, err := w.ReadBackupRecords(t.Context(), recordsAfter(m.Last))
+		page, err := w.ReadBackupRecords(t.Context(), series{}.recordsAfter(m.Last))
 		if check(t, err); len(page.Leaves) != want {
 			t.Fatalf("a page has %d records, want %d", len(page.Leaves), want)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,10 @@ type Schedule struct {
 	cfg       ScheduleConfig
 	requests  chan string // the caller of the next backup; has capacity 1
 	lastError atomic.Pointer[string]
+
+	surveying sync.Mutex // guards survey
+	survey    survey
+	outdated  atomic.Bool // a run has failed since the survey, possibly because of damage that no listing shows
 }
 
 const (
@@ -119,11 +124,14 @@ func (s *Schedule) untilDue(ctx context.Context) time.Duration {
 }
 
 func (s *Schedule) backUp(ctx context.Context, by string) {
-	res, err := Run(ctx, Config{Source: s.cfg.Source(by), Chain: s.cfg.Chain, Destination: s.cfg.Destination, Passphrase: s.cfg.Passphrase})
+	res, err := Run(ctx, Config{
+		Source: s.cfg.Source(by), Chain: s.cfg.Chain, Destination: s.cfg.Destination, Passphrase: s.cfg.Passphrase, Guard: true,
+	})
 	switch {
 	case ctx.Err() != nil:
 		return
 	case err != nil:
+		s.outdated.Store(true)
 		s.setLastError(err.Error())
 		s.cfg.Logger.Error("backup failed", "destination", s.Name(), "error", err)
 		return
@@ -133,6 +141,10 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 	}
 	if res.Repaired > 0 {
 		s.cfg.Logger.Warn("the backup has repaired missing or damaged files", "destination", s.Name(), "files", res.Repaired)
+	}
+	if res.StartedOver {
+		s.cfg.Logger.Warn("events were dropped before the backup had copied them, so it has copied the remaining log again; "+
+			"make backups more often than history is dropped", "destination", s.Name(), "dropped", res.Dropped)
 	}
 	if res.KeysReplaced {
 		s.cfg.Logger.Warn("the destination's keys were damaged, so they were replaced; "+

@@ -40,7 +40,7 @@ type writer struct {
 
 // continueFrom begins the manifest with the given number, whose events follow those of base.
 func (w *writer) continueFrom(base *manifest, number int64) {
-	w.next = &manifest{Number: number, First: base.Tree.Size, Tree: base.Tree.Clone(), Last: base.Last}
+	w.next = &manifest{Number: number, First: base.Tree.Size, Tree: base.Tree.Clone(), Last: base.Last, Series: base.Series, Drops: base.Drops}
 	w.events, w.journal, w.content = w.events[:0], w.journal[:0], 0
 }
 

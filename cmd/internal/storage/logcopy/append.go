@@ -74,50 +74,125 @@ const groupAppends = 512
 
 // copyEvents appends the events that follow the prefix to the target.
 func (c *copier) copyEvents(ctx context.Context, present prefix) error {
-	return c.appendAll(ctx, c.allEvents(ctx, c.Source, present.last), present)
+	selected := func(yield func(events.Record, error) bool) {
+		for r, err := range c.allEvents(ctx, c.Source, present.last) {
+			if (err != nil || inTree(&r) || c.takeForeign(&r)) && !yield(r, err) {
+				return
+			}
+		}
+	}
+	return c.appendAll(ctx, selected, present)
 }
 
+// appendAll appends the records that follow a prefix.
 func (c *copier) appendAll(ctx context.Context, records iter.Seq2[events.Record, error], present prefix) error {
-	var j joiner
-	var group []events.Chained
-	var groupBytes int
-	write := func() error {
-		if err := c.write(ctx, group); err != nil {
-			return err
-		}
-		for _, a := range group {
-			if rooms.Owns(a.Parts[0].Stream) {
-				c.result.Copied += int64(len(a.Parts[0].Events))
-			}
-		}
-		c.Progress(CopyingEvents, present.events+c.result.Copied, c.result.Events)
-		group, groupBytes = group[:0], 0
-		return nil
+	if err := c.beginBase(ctx); err != nil {
+		return err
 	}
-	enqueue := func(appends []events.Batch) error {
-		for _, b := range appends {
-			a := events.Chained{Parts: []events.Batch{b}}
-			if len(group) == groupAppends || groupBytes+a.Size() > maxAppendBytes {
-				if err := write(); err != nil {
-					return err
-				}
-			}
-			group, groupBytes = append(group, a), groupBytes+a.Size()
-		}
-		return nil
-	}
+	a := appender{copier: c, present: present.events, after: present.last}
 	for r, err := range records {
-		if err == nil && (rooms.Owns(r.Stream) || c.takeForeign(&r)) {
-			err = enqueue(j.add(r))
+		if err == nil {
+			err = a.add(ctx, r)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := enqueue(j.flush()); err != nil {
+	return a.flush(ctx)
+}
+
+// An appender is the state of one call of appendAll.
+type appender struct {
+	*copier
+	present    int64           // the leaves that the target had before
+	after      events.Position // the source's position of the last event of the product, or gap
+	joiner     joiner
+	group      []events.Chained
+	groupBytes int
+}
+
+func (a *appender) add(ctx context.Context, r events.Record) error {
+	if r.IsGap() {
+		return a.addGap(ctx, &r)
+	}
+	if rooms.Owns(r.Stream) {
+		a.after = r.Pos
+	}
+	if drop := DropNumber(&r); drop > 0 && drop >= a.base.GetNumber() {
+		if err := a.flush(ctx); err != nil {
+			return err
+		}
+		if drop == a.base.GetNumber() {
+			if err := a.finishBase(ctx); err != nil {
+				return err
+			}
+		} else if !a.keepsDropped {
+			a.result.Copied++
+			return a.repeatDrop(ctx, r)
+		}
+	}
+	return a.enqueue(ctx, a.joiner.add(r))
+}
+
+func (a *appender) addGap(ctx context.Context, gap *events.Record) error {
+	if gap.Rev > a.base.GetNumber() || a.base.HistoryBase == nil {
+		return refuse("history was dropped from %s during the copy. Stop its orchestrator, and use an empty target", a.Source.Name)
+	}
+	leaves, err := Leaves(gap)
+	if err != nil {
 		return err
 	}
-	return write()
+	for _, r := range a.base.placeholders(gap, a.after) {
+		if err := a.enqueue(ctx, a.joiner.add(r)); err != nil {
+			return err
+		}
+	}
+	a.after = gap.Pos
+	a.result.Copied += leaves
+	if a.base.placeholderBytes < maxPlaceholderBytes {
+		return nil
+	}
+	if err := a.flush(ctx); err != nil {
+		return err
+	}
+	return a.replacePlaceholders(ctx)
+}
+
+func (a *appender) enqueue(ctx context.Context, appends []events.Batch) error {
+	for _, b := range appends {
+		next := events.Chained{Parts: []events.Batch{b}}
+		if len(a.group) == groupAppends || a.groupBytes+next.Size() > maxAppendBytes {
+			if err := a.writeGroup(ctx); err != nil {
+				return err
+			}
+		}
+		a.group = append(a.group, next)
+		a.groupBytes += next.Size()
+	}
+	return nil
+}
+
+// flush makes all added records durable.
+func (a *appender) flush(ctx context.Context) error {
+	if err := a.enqueue(ctx, a.joiner.flush()); err != nil {
+		return err
+	}
+	return a.writeGroup(ctx)
+}
+
+func (a *appender) writeGroup(ctx context.Context) error {
+	if err := a.write(ctx, a.group); err != nil {
+		return err
+	}
+	for _, written := range a.group {
+		if rooms.Owns(written.Parts[0].Stream) {
+			a.result.Copied += int64(len(written.Parts[0].Events))
+		}
+	}
+	a.Progress(CopyingEvents, a.present+a.result.Copied, a.result.Events)
+	a.group = a.group[:0]
+	a.groupBytes = 0
+	return nil
 }
 
 // write makes a group of appends durable in order, and none of them after one that has failed.

@@ -20,13 +20,23 @@ func (l *Loader) PutContent(ctx context.Context, store *blobs.Store, batch []eve
 	return l.c.put(ctx, store, batch)
 }
 
-// A Source yields its records after a position. The positions count the records from 1.
-type Source func(after events.Position) iter.Seq2[events.Record, error]
+// A Source yields its records after a number of leaves of the Merkle tree. If it has gaps, the records before its horizon
+// have the positions to which its base refers.
+type Source func(after int64) iter.Seq2[events.Record, error]
+
+// SetBase gives the loader the records of the base, if the source has gaps. It writes nothing.
+func (l *Loader) SetBase(ctx context.Context, records [][]byte, source Source) error {
+	return l.c.setBase(ctx, records, source(0))
+}
 
 // AppendEvents appends those of the source's total events that the target lacks. It refuses a target that
-// is not a prefix of the source.
+// is not a prefix of the source. It repeats the drops that the events announce, apart from those up to the source's base,
+// and does not compare the events that such a drop has removed.
 func (l *Loader) AppendEvents(ctx context.Context, source Source, total int64) error {
 	l.c.result.Events = total
+	if err := l.c.resumeBase(ctx); err != nil {
+		return err
+	}
 	p, err := l.c.prefixOf(ctx, source(0), Resuming)
 	if err != nil {
 		return err
@@ -34,5 +44,9 @@ func (l *Loader) AppendEvents(ctx context.Context, source Source, total int64) e
 	if p.inTarget != nil {
 		return refuse("after %d events, %s has %s where %s has %s", p.events, l.c.Target.Name, name(p.inTarget), l.c.Source.Name, name(p.inSource))
 	}
-	return l.c.appendAll(ctx, source(p.last), p)
+	return l.c.appendAll(ctx, source(p.events), p)
 }
+
+// KeepDropped makes AppendEvents append the announcements of later drops without repeating them. All records before such
+// an announcement are durable when the source is asked for the next one. The source must rename a stream that begins again.
+func (l *Loader) KeepDropped() { l.c.keepsDropped = true }

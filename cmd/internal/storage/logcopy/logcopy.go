@@ -13,6 +13,8 @@
 //     logs between these two writes.
 //
 // No event is ever removed from either log. Large content stays in the bucket, which both logs share.
+//
+// If history was dropped from the source, the target gets the same gaps and the same base; see sourceBase.
 package logcopy
 
 import (
@@ -21,6 +23,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
@@ -75,7 +78,7 @@ type Config struct {
 
 // Result describes a finished copy.
 type Result struct {
-	Events int64 `json:"events"` // the product's events, which both logs now have
+	Events int64 `json:"events"` // the product's events, which both logs now have, including dropped ones
 	Copied int64 `json:"copied"` // the part of Events that this run has written
 	// Blobs and BlobBytes count the small content that was compared.
 	Blobs     int64 `json:"blobs"`
@@ -95,7 +98,11 @@ type copier struct {
 	history  string       // see storage.Move
 	foreign  map[string]*foreignStream
 	erased   projections.Erasures
-	result   Result
+	base     sourceBase
+	horizon  *horizon.Horizon // of the target; nil until a drop is repeated
+	// keepsDropped is set if the drops that follow the base are not repeated.
+	keepsDropped bool
+	result       Result
 }
 
 // Run moves the deployment from the source to the target, or continues an interrupted move.
@@ -110,6 +117,9 @@ func (c *copier) run(ctx context.Context) error {
 		return err
 	}
 	if err := c.checkSource(ctx); err != nil {
+		return err
+	}
+	if err := c.readBase(ctx); err != nil {
 		return err
 	}
 	if err := c.survey(ctx); err != nil {
@@ -193,12 +203,20 @@ func (c *copier) checkTarget(ctx context.Context) (prefix, error) {
 	if !c.Target.Remote {
 		remedy = "Move that directory elsewhere, and run the command again"
 	}
+	if c.to.State == storage.Arriving && c.to.History == c.history {
+		if err := c.resumeBase(ctx); err != nil {
+			return prefix{}, err
+		}
+	}
 	p, err := c.commonPrefix(ctx, Resuming)
 	switch {
 	case err != nil:
 		return p, err
 	case p.inTarget != nil && p.events == 0, c.to.State != storage.NeverMoved && c.to.History != c.history:
 		return p, refuse("%s holds another deployment. %s", c.Target.Name, remedy)
+	}
+	if err := c.checkTargetBase(ctx, p, remedy); err != nil {
+		return p, err
 	}
 	if c.Target.Remote && c.to.Usable() {
 		if nodes, err := c.members(ctx, c.Target); err != nil {

@@ -72,6 +72,17 @@ func (c *copier) allEvents(ctx context.Context, s Side, after events.Position) i
 	}
 }
 
+// treeRecords is like allEvents, but yields only the product's events and the gaps.
+func (c *copier) treeRecords(ctx context.Context, s Side, after events.Position) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		for r, err := range c.allEvents(ctx, s, after) {
+			if (err != nil || inTree(&r)) && !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
 // ownEvents is like allEvents, but yields only the product's events.
 func (c *copier) ownEvents(ctx context.Context, s Side, after events.Position) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {

@@ -496,6 +496,7 @@ type RecordBookmark struct {
 	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Id            []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`              // The event's 16-byte ID.
 	Checksum      uint32                 `protobuf:"varint,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // The CRC-32 of its metadata.
+	Position      uint64                 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"` // Set only for a gap, which belongs to no stream.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -558,10 +559,22 @@ func (x *RecordBookmark) GetChecksum() uint32 {
 	return 0
 }
 
+func (x *RecordBookmark) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
 type ReadBackupRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The read starts after the last of these records, or at the start of the log if there is none. At most 8.
-	After         []*RecordBookmark `protobuf:"bytes,1,rep,name=after,proto3" json:"after,omitempty"`
+	After []*RecordBookmark `protobuf:"bytes,1,rep,name=after,proto3" json:"after,omitempty"`
+	// The number of the drop whose base the caller has, or 0. The response has the gaps of the drops up to this one, and
+	// ends before any other gap.
+	Drop uint64 `protobuf:"varint,2,opt,name=drop,proto3" json:"drop,omitempty"`
+	// Asks for the records of the stream $shardy-base from this revision on, instead of the log. Only their data is returned.
+	BaseFrom      *uint64 `protobuf:"varint,3,opt,name=base_from,json=baseFrom,proto3,oneof" json:"base_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -603,13 +616,32 @@ func (x *ReadBackupRecordsRequest) GetAfter() []*RecordBookmark {
 	return nil
 }
 
+func (x *ReadBackupRecordsRequest) GetDrop() uint64 {
+	if x != nil {
+		return x.Drop
+	}
+	return 0
+}
+
+func (x *ReadBackupRecordsRequest) GetBaseFrom() uint64 {
+	if x != nil && x.BaseFrom != nil {
+		return *x.BaseFrom
+	}
+	return 0
+}
+
 type ReadBackupRecordsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Leaves        [][]byte               `protobuf:"bytes,1,rep,name=leaves,proto3" json:"leaves,omitempty"`      // The records, encoded as leaves of the log's Merkle tree. Empty at the end of the log.
-	Position      uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // The position of the last of them.
-	Head          uint64                 `protobuf:"varint,3,opt,name=head,proto3" json:"head,omitempty"`         // The position of the log's last event when the call began.
-	Diverged      bool                   `protobuf:"varint,4,opt,name=diverged,proto3" json:"diverged,omitempty"` // The log lacks one of the request's records. No other field is set.
-	Erasures      []*BackupErasure       `protobuf:"bytes,5,rep,name=erasures,proto3" json:"erasures,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Leaves   [][]byte               `protobuf:"bytes,1,rep,name=leaves,proto3" json:"leaves,omitempty"`      // The records, encoded as leaves of the log's Merkle tree. Empty at the end of the log.
+	Position uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // The position of the last of them.
+	Head     uint64                 `protobuf:"varint,3,opt,name=head,proto3" json:"head,omitempty"`         // The position of the log's last event when the call began.
+	// The log lacks one of the request's records, or those that follow them. Only dropped and horizon are also set.
+	Diverged      bool             `protobuf:"varint,4,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	Erasures      []*BackupErasure `protobuf:"bytes,5,rep,name=erasures,proto3" json:"erasures,omitempty"`
+	Dropped       bool             `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`            // The log has the request's records, but the next ones were dropped.
+	Horizon       uint64           `protobuf:"varint,7,opt,name=horizon,proto3" json:"horizon,omitempty"`            // The number of leaves before the log's horizon, or 0.
+	Positions     []uint64         `protobuf:"varint,8,rep,packed,name=positions,proto3" json:"positions,omitempty"` // The position of each of the leaves. Set only if the request has a drop.
+	Base          [][]byte         `protobuf:"bytes,9,rep,name=base,proto3" json:"base,omitempty"`                   // The answer to base_from. Empty at the end of that stream.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -675,6 +707,34 @@ func (x *ReadBackupRecordsResponse) GetDiverged() bool {
 func (x *ReadBackupRecordsResponse) GetErasures() []*BackupErasure {
 	if x != nil {
 		return x.Erasures
+	}
+	return nil
+}
+
+func (x *ReadBackupRecordsResponse) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
+}
+
+func (x *ReadBackupRecordsResponse) GetHorizon() uint64 {
+	if x != nil {
+		return x.Horizon
+	}
+	return 0
+}
+
+func (x *ReadBackupRecordsResponse) GetPositions() []uint64 {
+	if x != nil {
+		return x.Positions
+	}
+	return nil
+}
+
+func (x *ReadBackupRecordsResponse) GetBase() [][]byte {
+	if x != nil {
+		return x.Base
 	}
 	return nil
 }
@@ -1203,20 +1263,29 @@ const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	"\x06ledger\x18\x05 \x01(\bR\x06ledger\x1a7\n" +
 	"\tKeysEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"p\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x8c\x01\n" +
 	"\x0eRecordBookmark\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x1a\n" +
-	"\bchecksum\x18\x04 \x01(\rR\bchecksum\"T\n" +
+	"\bchecksum\x18\x04 \x01(\rR\bchecksum\x12\x1a\n" +
+	"\bposition\x18\x05 \x01(\x04R\bposition\"\x98\x01\n" +
 	"\x18ReadBackupRecordsRequest\x128\n" +
-	"\x05after\x18\x01 \x03(\v2\".shardy.operator.v1.RecordBookmarkR\x05after\"\xbe\x01\n" +
+	"\x05after\x18\x01 \x03(\v2\".shardy.operator.v1.RecordBookmarkR\x05after\x12\x12\n" +
+	"\x04drop\x18\x02 \x01(\x04R\x04drop\x12 \n" +
+	"\tbase_from\x18\x03 \x01(\x04H\x00R\bbaseFrom\x88\x01\x01B\f\n" +
+	"\n" +
+	"_base_from\"\xa4\x02\n" +
 	"\x19ReadBackupRecordsResponse\x12\x16\n" +
 	"\x06leaves\x18\x01 \x03(\fR\x06leaves\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
 	"\x04head\x18\x03 \x01(\x04R\x04head\x12\x1a\n" +
 	"\bdiverged\x18\x04 \x01(\bR\bdiverged\x12=\n" +
-	"\berasures\x18\x05 \x03(\v2!.shardy.operator.v1.BackupErasureR\berasures\";\n" +
+	"\berasures\x18\x05 \x03(\v2!.shardy.operator.v1.BackupErasureR\berasures\x12\x18\n" +
+	"\adropped\x18\x06 \x01(\bR\adropped\x12\x18\n" +
+	"\ahorizon\x18\a \x01(\x04R\ahorizon\x12\x1c\n" +
+	"\tpositions\x18\b \x03(\x04R\tpositions\x12\x12\n" +
+	"\x04base\x18\t \x03(\fR\x04base\";\n" +
 	"\rBackupErasure\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\rR\x04leaf\x12\x16\n" +
 	"\x06sha256\x18\x02 \x03(\fR\x06sha256\"L\n" +
@@ -1340,6 +1409,7 @@ func file_shardy_operator_v1_backup_proto_init() {
 		(*ReadChainRequest_Snapshot)(nil),
 		(*ReadChainRequest_Chunk)(nil),
 	}
+	file_shardy_operator_v1_backup_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

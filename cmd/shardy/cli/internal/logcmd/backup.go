@@ -104,6 +104,14 @@ func missingText(n int64) string {
 	return phrase.Count(n, "blob") + " that the blob store has lost"
 }
 
+// droppedText describes the events that a backup lacks. It is empty if there are none.
+func droppedText(n int64) string {
+	if n == 0 {
+		return ""
+	}
+	return phrase.Count(n, "event") + " that the log had dropped; the backup has only their hashes"
+}
+
 // chainText describes a ledger's chain. It is empty if there is none.
 func chainText(id string, height uint64) string {
 	if id == "" {
@@ -129,6 +137,10 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 			res.ChainDamage + ". Put that file back. Unless a new copy has replaced this one, a backup repairs it too " +
 			"once the orchestrator has the blocks")
 	}
+	if res.StartedOver {
+		a.LogLine("warning: the orchestrator has dropped events before they were copied, so this backup has copied the remaining " +
+			"log again. Make backups more often than the period of --keep-history")
+	}
 	if res.KeysReplaced {
 		a.LogLine("warning: the destination's keys had another passphrase or were damaged, and were replaced. All its " +
 			"backups now need this passphrase")
@@ -137,6 +149,7 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 		err = a.PrintJSON(res)
 	} else {
 		err = a.PrintFields("backup", res.Number, "events", fmt.Sprintf("%d, of which %d are new", res.Events, res.NewEvents),
+			"dropped", droppedText(res.Dropped),
 			"ledger", chainText(res.Chain, res.ChainHeight),
 			"written", core.FormatBytes(uint64(res.Bytes)), "removed", removed, "missing", missingText(res.Missing), "keys", keys)
 	}
@@ -270,6 +283,7 @@ func printVerified(a *core.App, r backup.Report) error {
 	}
 	err := a.PrintFields("verdict", verdict, "backup", fmt.Sprintf("%d, of %s", r.Number, core.FormatTime(r.Time.UnixMicro())), "deployment", r.Deployment,
 		"events", fmt.Sprintf("%d, signed up to %d", r.Events, r.Signed),
+		"dropped", droppedText(r.Dropped),
 		"content", phrase.Count(r.Blobs, "blob")+", "+core.FormatBytes(uint64(r.BlobBytes)),
 		"ledger", chainText(r.Chain, r.ChainHeight), "ledger damage", r.ChainDamage,
 		"missing", missingText(r.Missing), "keys", keys)

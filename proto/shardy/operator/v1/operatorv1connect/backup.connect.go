@@ -65,7 +65,8 @@ const (
 type BackupServiceClient interface {
 	// BeginBackup records the start of a backup, and returns the deployment's secret keys.
 	BeginBackup(context.Context, *v1.BeginBackupRequest) (*v1.BeginBackupResponse, error)
-	// ReadBackupRecords returns the next few megabytes of Shardy's own records. They end with a whole decision.
+	// ReadBackupRecords returns the next few megabytes of Shardy's own records. They end with a whole decision
+	// or a gap.
 	ReadBackupRecords(context.Context, *v1.ReadBackupRecordsRequest) (*v1.ReadBackupRecordsResponse, error)
 	// ReadBackupContent returns blobs by their hashes.
 	ReadBackupContent(context.Context, *v1.ReadBackupContentRequest) (*v1.ReadBackupContentResponse, error)
@@ -198,7 +199,8 @@ func (c *backupServiceClient) RequestBackup(ctx context.Context, req *v1.Request
 type BackupServiceHandler interface {
 	// BeginBackup records the start of a backup, and returns the deployment's secret keys.
 	BeginBackup(context.Context, *v1.BeginBackupRequest) (*v1.BeginBackupResponse, error)
-	// ReadBackupRecords returns the next few megabytes of Shardy's own records. They end with a whole decision.
+	// ReadBackupRecords returns the next few megabytes of Shardy's own records. They end with a whole decision
+	// or a gap.
 	ReadBackupRecords(context.Context, *v1.ReadBackupRecordsRequest) (*v1.ReadBackupRecordsResponse, error)
 	// ReadBackupContent returns blobs by their hashes.
 	ReadBackupContent(context.Context, *v1.ReadBackupContentRequest) (*v1.ReadBackupContentResponse, error)
