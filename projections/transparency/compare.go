@@ -78,16 +78,16 @@ func newComparer(tiles *storedTree, kept []Kept, outside []Checkpoint, maxFound 
 }
 
 // compareLog compares the whole log. A corrupt log is a finding, and any other failure to read it is an error.
-func (c *comparer) compareLog(ctx context.Context, log Log, workers int) error {
+func (c *comparer) compareLog(ctx context.Context, log Log, opts VerifyOptions) error {
 	base, err := readBase(ctx, log)
 	if err != nil {
 		return err
 	}
-	gaps := horizonCheck{found: &c.found, now: time.Now(), base: base}
+	gaps := horizonCheck{found: &c.found, now: time.Now(), base: base, keepsDropped: opts.KeepsDropped}
 	// A long comparison might never end if every drop made it start again.
 	leaves := counter{mayOverlap: func(gap *events.Record) bool { return gap.Rev > base.GetNumber() }}
 	c.checkRoots() // A checkpoint of size 0 must be compared before the first leaf is added.
-	broken := leaves.scan(ctx, log, workers, func(p piece) error {
+	broken := leaves.scan(ctx, log, opts.Workers, func(p piece) error {
 		gaps.add(p)
 		c.add(p)
 		return nil

@@ -76,8 +76,11 @@ type horizonCheck struct {
 	found *findings
 	now   time.Time
 	base  *eventv1.HistoryBase // as of the start; nil if there is none
+	// keepsDropped is set if the drops that follow the base were not made in this log.
+	keepsDropped bool
 
 	announced *eventv1.HistoryBase // the latest fact, in the form of a base
+	made      *eventv1.HistoryBase // the latest of those whose drop was made
 	end       int64                // the number of leaves so far
 	dropped   int64                // the number of those that are in gaps
 	lastGap   piece
@@ -110,6 +113,9 @@ func (c *horizonCheck) addFact(p piece, moved *eventv1.HorizonMoved) {
 		Dropped:  moved.Dropped,
 		KeepMs:   moved.KeepMs,
 		Backup:   moved.Backup,
+	}
+	if !c.keepsDropped || c.announced.Number <= c.base.GetNumber() {
+		c.made = c.announced
 	}
 	if moved.Size > uint64(p.index) {
 		c.found.add(newFinding(Unannounced, p.index, 1, p.record, "it puts the horizon at leaf %d, which follows the announcement", moved.Size))
@@ -147,15 +153,15 @@ func (c *horizonCheck) finish(latest *eventv1.HistoryBase) *Horizon {
 	// If there were drops during the scan, it may have seen any state between the two bases.
 	earliest := c.base
 	if latest.GetNumber() == earliest.GetNumber() {
-		if c.announced == nil {
+		if c.made == nil {
 			report(c.lastGap.index, c.dropped, "the log lacks %s, but no HorizonMoved fact announces a drop", phrase.Count(c.dropped, "event"))
 			return nil
 		}
-		if latest.GetNumber() != c.announced.Number || *horizonOf(latest) != *horizonOf(c.announced) {
+		if latest.GetNumber() != c.made.Number || *horizonOf(latest) != *horizonOf(c.made) {
 			report(0, 0, "the log's description of its horizon differs from the latest HorizonMoved fact")
 		}
-		earliest = c.announced
-		latest = c.announced
+		earliest = c.made
+		latest = c.made
 	}
 	if c.dropped > 0 && uint64(c.lastGap.end()) > latest.GetSize() {
 		report(c.lastGap.index, 1<<c.lastGap.Height, "events up to leaf %d were dropped, but the horizon was announced at leaf %d",

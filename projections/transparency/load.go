@@ -220,7 +220,7 @@ func findContradiction(ctx context.Context, log Log, s *storedTree, kept []Kept)
 		return nil, nil
 	}
 	c := newComparer(s, kept, nil, defaultMaxFound)
-	if err := c.compareLog(ctx, log, 0); err != nil {
+	if err := c.compareLog(ctx, log, VerifyOptions{}); err != nil {
 		return nil, fmt.Errorf("read the log: %w", err)
 	}
 	for _, m := range c.checks {

@@ -24,6 +24,8 @@ type VerifyOptions struct {
 	// OwnStreams skips and counts the records of other applications, like [Options.OwnStreams]. A
 	// checkpoint of an earlier release, which covers those records too, still matches.
 	OwnStreams bool
+	// KeepsDropped says that the log is a backup, which has the events of the drops that follow its base.
+	KeepsDropped bool
 }
 
 const defaultMaxFound = 20
@@ -73,7 +75,7 @@ func verify(ctx context.Context, log Log, dir storage, opts VerifyOptions) (Repo
 	if terr != nil {
 		c.found.add(newFinding(Tile, 0, 0, nil, "%v", terr))
 	}
-	if err := c.compareLog(ctx, log, opts.Workers); err != nil {
+	if err := c.compareLog(ctx, log, opts); err != nil {
 		return Report{}, err
 	}
 	return c.report(kept, outside, begun), nil

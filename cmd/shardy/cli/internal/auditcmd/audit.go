@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
@@ -32,7 +33,7 @@ func auditReplay(a *core.App) *cobra.Command {
 			"compare the resulting events with the recorded ones, and verify the stored evidence.\n\n" +
 			"Replay also checks invariants across the whole log: a job ends once, a slot is assigned to one worker at a time, a\n" +
 			"result is paid once, and a cluster member that has lost a shard no longer writes to it.",
-		Example: "  shardy audit replay --data-dir /var/lib/shardy --json",
+		Example: "  shardy audit replay --data-dir /var/lib/shardy --json\n  shardy audit replay --backup /mnt/backups/shardy",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			r, err := replay(ctx, from, skip)
 			if err != nil {
@@ -50,6 +51,7 @@ func auditReplay(a *core.App) *cobra.Command {
 		}),
 	}
 	from.AddFlags(c)
+	from.AddBackupFlag(a, c)
 	c.Flags().BoolVar(&skip, "skip-evidence", false, "do not verify signatures or stored content")
 	return c
 }
@@ -58,13 +60,13 @@ func auditReplay(a *core.App) *cobra.Command {
 // events. If skip is set, it verifies neither signatures nor stored content. Content is also left
 // unverified if there is no blob store.
 func replay(ctx context.Context, from logcmd.Flags, skip bool) (r audit.Report, err error) {
-	log, err := openForAudit(ctx, &from)
+	log, err := openForAudit(ctx, &from, backup.ReplicaConfig{Content: !skip, AllUses: true})
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	_, atomic := log.Log.(events.Atomic)
-	opts := audit.Options{SkipEvidence: skip, Unfenced: !atomic}
+	opts := audit.Options{SkipEvidence: skip, Unfenced: !atomic && log.replica == nil}
 	if !skip {
 		opts.Blobs = log.Blobs
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
@@ -45,7 +46,7 @@ func auditBundle(a *core.App) *cobra.Command {
 		Args:  cobra.ExactArgs(1),
 		Long: "Write a bundle: one file with the stored records of a job and its slots, proofs that they are in the log, and the\n" +
 			"job's module, input and outputs. shardy audit check verifies it on any machine, without the log.\n\n" +
-			"With --data-dir or --log, the log is read directly. Otherwise the bundle is requested from the orchestrator.",
+			"With --data-dir, --log or --backup, the log is read directly. Otherwise the bundle is requested from the orchestrator.",
 		Example: "  shardy audit bundle 01k9x2 -o verdict.bundle\n  shardy audit bundle 01k9x2 --data-dir /var/lib/shardy --no-content",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if f.to == "" {
@@ -64,7 +65,7 @@ func auditBundle(a *core.App) *cobra.Command {
 			return showBundled(a, b)
 		}),
 	}
-	f.tree.addFlags(c)
+	f.tree.addFlags(a, c)
 	c.Flags().StringVar(&f.tree.log.Blobs,
 		"blobs", "", "location of the blob store (default: the one in the data directory)")
 	core.OutputFlag(c, &f.to, "output", "o", "", "output file, or - for stdout (default: JOB.bundle)")
@@ -82,7 +83,7 @@ func writeBundle(
 	if !f.tree.log.IsSet() {
 		return fetchBundle(ctx, a, f, text)
 	}
-	log, err := openForAudit(ctx, &f.tree.log)
+	log, err := openForAudit(ctx, &f.tree.log, backup.ReplicaConfig{Content: !f.noContent})
 	if err != nil {
 		return "", b, err
 	}
@@ -105,7 +106,14 @@ func writeBundle(
 	if !f.noContent {
 		opts.Content = log.Blobs
 	}
-	if !f.noProof {
+	if !f.noProof && log.replica != nil {
+		key, err := f.tree.keyOfBackup(log.replica)
+		if err != nil {
+			return "", b, err
+		}
+		opts.Prover = backupProver{replica: log.replica, key: key}
+		b.Key = hex.EncodeToString(key)
+	} else if !f.noProof {
 		prover, closeTree, err := treeProver(ctx, a, f.tree, log)
 		if err != nil {
 			return "", b, err

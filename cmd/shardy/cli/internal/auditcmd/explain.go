@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
@@ -23,7 +24,7 @@ func auditExplain(a *core.App) *cobra.Command {
 		Long: "Explain how a job's verdict was reached: its submitter, the worker and outcome of each attempt, the votes, the rule\n" +
 			"that decided, and any contradicted workers. The explanation also states what was verified and what is not proven.\n\n" +
 			"For a pipeline, give its statement. With the log, also repeat its draws and compare its claims with its jobs.\n\n" +
-			"With --data-dir or --log, the log is read directly. Otherwise the explanation is requested from the orchestrator.",
+			"With --data-dir, --log or --backup, the log is read directly. Otherwise the explanation is requested from the orchestrator.",
 		Example: "  shardy audit explain 01k9x2\n  shardy audit explain 01k9x2 --data-dir /var/lib/shardy --json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			story, err := explain(ctx, a, from, args[0])
@@ -47,6 +48,7 @@ func auditExplain(a *core.App) *cobra.Command {
 		}),
 	}
 	from.AddFlags(c)
+	from.AddBackupFlag(a, c)
 	return c
 }
 
@@ -60,7 +62,7 @@ func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (
 	if !from.IsSet() {
 		return fetchExplanation(ctx, a, text)
 	}
-	log, err := openForAudit(ctx, &from)
+	log, err := openForAudit(ctx, &from, backup.ReplicaConfig{})
 	if err != nil {
 		return nil, err
 	}

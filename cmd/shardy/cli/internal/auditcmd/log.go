@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
@@ -22,14 +23,31 @@ import (
 // auditLog is an event log that is open for reading, together with its blob store.
 type auditLog struct {
 	events.Log
-	Blobs audit.Blobs // nil if there is no blob store
-	Dir   string      // data directory; empty for a remote log
-	store *blobs.Store
+	Blobs   audit.Blobs // nil if there is no blob store
+	Dir     string      // data directory; empty for a remote log
+	store   *blobs.Store
+	replica *backup.Replica // the log, if it was loaded from a backup
+}
+
+// openBackup loads the backup that the flags select. The caller must close the result.
+func openBackup(ctx context.Context, l *logcmd.Flags, cfg backup.ReplicaConfig) (*auditLog, error) {
+	replica, err := l.OpenBackup(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	h := &auditLog{Log: replica, replica: replica}
+	if replica.Blobs != nil {
+		h.Blobs = auditBlobs{replica.Blobs}
+	}
+	return h, nil
 }
 
 // openForAudit opens the log that the flags select, and its blob store if there is one. The caller
-// must close the result.
-func openForAudit(ctx context.Context, l *logcmd.Flags) (*auditLog, error) {
+// must close the result. cfg says which parts of a backup are needed.
+func openForAudit(ctx context.Context, l *logcmd.Flags, cfg backup.ReplicaConfig) (*auditLog, error) {
+	if l.Backup != "" {
+		return openBackup(ctx, l, cfg)
+	}
 	log, err := openEventLog(ctx, l)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/verification"
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
@@ -48,7 +49,7 @@ func explainPipeline(ctx context.Context, a *core.App, from logcmd.Flags, text s
 	if !from.IsSet() {
 		return fetchStatement(ctx, a, text)
 	}
-	log, err := openForAudit(ctx, &from)
+	log, err := openForAudit(ctx, &from, backup.ReplicaConfig{Content: true})
 	if err != nil {
 		return nil, err
 	}

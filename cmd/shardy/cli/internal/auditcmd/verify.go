@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
@@ -33,8 +34,9 @@ type treeFlags struct {
 	key   string
 }
 
-func (f *treeFlags) addFlags(c *cobra.Command) {
+func (f *treeFlags) addFlags(a *core.App, c *cobra.Command) {
 	f.log.AddLogFlags(c)
+	f.log.AddBackupFlag(a, c)
 	c.Flags().StringVar(&f.tiles, "tiles", "", "directory of the Merkle tree (default: the subdirectory tree of --data-dir)")
 	keyFlag(c, &f.key)
 }
@@ -124,7 +126,7 @@ func auditVerify(a *core.App) *cobra.Command {
 			return err
 		}),
 	}
-	from.addFlags(c)
+	from.addFlags(a, c)
 	c.Flags().StringArrayVar(&outside, "checkpoint", nil, "file with a signed checkpoint that was saved elsewhere (may be repeated)")
 	return c
 }
@@ -140,6 +142,9 @@ func verifyLog(ctx context.Context, from treeFlags, outside []string) (r transpa
 			return r, err
 		}
 		opts.Outside = append(opts.Outside, signed)
+	}
+	if from.log.Backup != "" {
+		return verifyBackup(ctx, from, opts)
 	}
 	log, err := openEventLog(ctx, &from.log)
 	if err != nil {
@@ -183,6 +188,7 @@ func treeError(err error) error {
 	}
 	for _, refusal := range []error{
 		transparency.ErrSignature, transparency.ErrCheckpoint, transparency.ErrProofText, transparency.ErrLeaf, events.ErrInvalid, events.ErrDenied,
+		backup.ErrRefused,
 	} {
 		if errors.Is(err, refusal) {
 			return core.Exitf(core.ExitRefused, "%w", err)
@@ -303,18 +309,11 @@ func auditProve(a *core.App) *cobra.Command {
 			"orchestrator's public key can verify it offline, with shardy audit verify-proof or any tool for that format.",
 		Example: "  shardy audit prove --data-dir /var/lib/shardy --stream job-01jd2h7k3m5n7p9r1t3v5x7z9b --revision 4 --out verdict.tlog-proof",
 		RunE: a.RunE(func(ctx context.Context, _ []string) (err error) {
-			key, err := from.publicKey()
-			if err != nil {
-				return err
+			prove := proveRecord
+			if from.log.Backup != "" {
+				prove = proveInBackup
 			}
-			if key == nil {
-				return core.Usagef("the orchestrator's public key is unknown: give --key")
-			}
-			dir := from.treeDir()
-			if dir == "" {
-				return core.Exitf(core.ExitNotFound, "no Merkle tree found for this log: give --tiles")
-			}
-			e, err := proveRecord(ctx, from, dir, stream, rev)
+			e, key, err := prove(ctx, from, stream, rev)
 			if err != nil {
 				return treeError(err)
 			}
@@ -342,7 +341,7 @@ func auditProve(a *core.App) *cobra.Command {
 			return nil
 		}),
 	}
-	from.addFlags(c)
+	from.addFlags(a, c)
 	c.Flags().StringVar(&stream, "stream", "", "stream of the record, for example job-01jd2h7k3m5n7p9r1t3v5x7z9b")
 	c.Flags().Uint64Var(&rev, "revision", 0, "revision of the record within its stream, starting at 0")
 	core.OutputFlag(c, &to, "out", "", "-", "output file, or - for stdout")
@@ -354,15 +353,27 @@ func auditProve(a *core.App) *cobra.Command {
 	return c
 }
 
-func proveRecord(ctx context.Context, from treeFlags, dir, stream string, rev uint64) (e transparency.Evidence, err error) {
+// proveRecord returns the evidence for a record, and the key with which it must verify.
+func proveRecord(ctx context.Context, from treeFlags, stream string, rev uint64) (e transparency.Evidence, key ed25519.PublicKey, err error) {
+	key, err = from.publicKey()
+	if err != nil {
+		return e, nil, err
+	}
+	if key == nil {
+		return e, nil, core.Usagef("the orchestrator's public key is unknown: give --key")
+	}
+	dir := from.treeDir()
+	if dir == "" {
+		return e, nil, core.Exitf(core.ExitNotFound, "no Merkle tree found for this log: give --tiles")
+	}
 	log, err := openEventLog(ctx, &from.log)
 	if err != nil {
-		return e, err
+		return e, nil, err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{OwnStreams: true})
 	if err != nil {
-		return e, err
+		return e, nil, err
 	}
 	defer func() { err = errors.Join(err, tree.Close()) }()
 	e, err = tree.Evidence(ctx, stream, rev)
@@ -371,7 +382,7 @@ func proveRecord(ctx context.Context, from treeFlags, dir, stream string, rev ui
 			err = fmt.Errorf("%w: %s", err, horizon.Whereabouts())
 		}
 	}
-	return e, err
+	return e, key, err
 }
 
 func auditVerifyProof(a *core.App) *cobra.Command {

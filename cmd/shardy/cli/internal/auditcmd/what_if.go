@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/storage/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -73,7 +74,7 @@ func readPolicy(a *core.App, file string) (*eventv1.Policy, error) {
 }
 
 func whatIf(ctx context.Context, from logcmd.Flags, o audit.WhatIfOptions) (r audit.Comparison, err error) {
-	log, err := openForAudit(ctx, &from)
+	log, err := openForAudit(ctx, &from, backup.ReplicaConfig{})
 	if err != nil {
 		return r, err
 	}
