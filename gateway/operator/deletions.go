@@ -161,7 +161,7 @@ func (svc *deletionService) resolveTarget(
 func (svc *deletionService) checkTenantKnown(ctx context.Context, name string) error {
 	known, err := svc.deleter.Holdings().Knows(ctx, name)
 	if err == nil && !known {
-		return fmt.Errorf("%w: the tenant %s has never had work or uploads; \"shardy tenant list\" shows the names",
+		return fmt.Errorf("%w: the tenant %s has no work or uploads in the log; \"shardy tenant list\" shows the names",
 			errNotFound, name)
 	}
 	return err

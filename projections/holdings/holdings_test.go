@@ -5,10 +5,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -118,4 +120,28 @@ func BenchmarkIndex(b *testing.B) {
 		x.write("job-"+idOf(fmt.Sprint(i)), &eventv1.ContentDeleted{})
 	}
 	measure("cpu-µs/removed")
+}
+
+func TestNoRowOutlivesDroppedWork(t *testing.T) {
+	x := newFixture(t)
+	x.claim("ann", "input")
+	x.verified("job", "ann", "input", "output", "outvoted")
+	x.write("pipeline-"+idOf("p"), &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Tenant: "ann"}}, &eventv1.PipelineCompleted{})
+	x.write("job-"+idOf("job"), &eventv1.VerdictReused{Pipeline: idOf("p")})
+	x.write("job-"+idOf("chunk"), &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "ann", Pipeline: idOf("p")}})
+	r := tenantDeletion("ann")
+	r.Number = 1
+	x.carryOut(rand.New(rand.NewPCG(1, 1)), r, func(*eventv1.DeletionRequested) {})
+	x.write(actors.HorizonAddress.Stream(), &eventv1.HorizonMoved{Streams: []string{"pipeline-" + idOf("p")}})
+	var keys []string
+	err := x.read(t.Context(), func(s state) {
+		for _, prefix := range "abcdefghijklmnopqrstuvwxyz" {
+			for key := range s.Scan(string(prefix)) {
+				keys = append(keys, string(prefix)+key)
+			}
+		}
+	})
+	if !slices.Equal(keys, []string{progressKey, tenantRows + "ann"}) || err != nil {
+		t.Errorf("the rows %q remain: %v", keys, err)
+	}
 }

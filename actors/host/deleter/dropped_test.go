@@ -389,7 +389,7 @@ func TestAuditOfPartlyDroppedPipeline(t *testing.T) {
 		// A repeated request derives the same IDs.
 		b.drop(f.Holdings(), allPaid)
 		f.put("module")
-		time.Sleep(time.Hour)
+		f.length = 2
 		f.submitChains(4, 2)
 		time.Sleep(settleTime)
 		if r := b.wantCleanAudits(f.content()); r.Evidence.Segments != 4*2 {
