@@ -5,46 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"time"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
-	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // maxAttempts limits how often a log is read again because history was dropped from it meanwhile.
 const maxAttempts = 3
-
-// A Horizon says where the complete history of a log begins. Of the events before it, only those that were still needed
-// remain.
-type Horizon struct {
-	DroppedEvents uint64    `json:"dropped_events"`
-	Before        time.Time `json:"before"`  // No later event was dropped.
-	KeepMs        uint64    `json:"keep_ms"` // the period for which the operator keeps all events
-	Backup        string    `json:"backup"`  // the destination that has the dropped events; empty if they were discarded
-}
-
-// HorizonOf returns the horizon of a log with the given base, or nil for nil.
-func HorizonOf(base *eventv1.HistoryBase) *Horizon {
-	if base == nil {
-		return nil
-	}
-	return &Horizon{DroppedEvents: base.Dropped, Before: time.UnixMicro(base.BeforeUs).UTC(), KeepMs: base.KeepMs, Backup: base.Backup}
-}
-
-// String describes the horizon in one line. It is empty for nil.
-func (h *Horizon) String() string {
-	if h == nil {
-		return ""
-	}
-	fate := "discarded"
-	if h.Backup != "" {
-		fate = fmt.Sprintf("moved to the backup %q", h.Backup)
-	}
-	return fmt.Sprintf("the history is complete after %s (--keep-history %s); %s of earlier work %s",
-		h.Before.Format(time.RFC3339), time.Duration(h.KeepMs)*time.Millisecond, phrase.Count(int64(h.DroppedEvents), "event"), fate)
-}
 
 // extent describes which part of its history a log has. The zero value is a log whose horizon has never moved.
 type extent struct {

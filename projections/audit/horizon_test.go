@@ -121,7 +121,7 @@ func TestRemainingAndWholeHistoryAreClean(t *testing.T) {
 			t.Fatalf("the log has %v and %d undecidable commands, and its backup %v", remaining.Found, remaining.Undecidable, whole.Found)
 		}
 		h := remaining.Horizon
-		if h.DroppedEvents != whole.Events-remaining.Events || h.Backup != "/backups" || h.KeepMs != 3_600_000 || time.Since(h.Before) > time.Hour {
+		if uint64(h.Dropped) != whole.Events-remaining.Events || h.Backup != "/backups" || h.KeepMs != 3_600_000 || time.Since(h.Before) > time.Hour {
 			t.Errorf("%d of %d events remain, and the horizon is: %s", remaining.Events, whole.Events, h)
 		}
 		if remaining.History.Jobs != drops || remaining.Foreign.Events > 0 || whole.Horizon != nil || whole.VerifiedDrops != drops {

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/history"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -162,7 +163,7 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	found.merge(whole)
 	moves.finish()
 	found.merge(moves.found)
-	r.Horizon = HorizonOf(opts.extent.base)
+	r.Horizon = transparency.HorizonOf(opts.extent.base)
 	r.VerifiedDrops = moves.moves
 	r.History, r.Foreign, r.Retention = past.Counts(), survey.Foreign, survey.Limits()
 	for _, j := range replayers {

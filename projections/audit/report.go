@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/history"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
 // Kind classifies a divergence.
@@ -102,7 +103,7 @@ type Report struct {
 	Statements []PipelineStatement `json:"statements,omitempty"`
 
 	// Horizon is nil if the log has its whole history.
-	Horizon *Horizon `json:"horizon,omitempty"`
+	Horizon *transparency.Horizon `json:"horizon,omitempty"`
 	// VerifiedDrops counts the moves of the horizon that were compared with the events that they list, which a backup has.
 	VerifiedDrops uint64 `json:"verified_drops,omitzero"`
 

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -62,7 +63,7 @@ type Comparison struct {
 	Seconds    float64      `json:"seconds"`
 	EventsPerS float64      `json:"events_per_s"`
 
-	Horizon *Horizon `json:"horizon,omitempty"` // nil if the log has its whole history
+	Horizon *transparency.Horizon `json:"horizon,omitempty"` // nil if the log has its whole history
 
 	Foreign   projections.Foreign   `json:"foreign"` // skipped, and not included in Events
 	Retention projections.Retention `json:"retention"`
@@ -143,7 +144,7 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	}
 	return betweenDrops(ctx, log, func(e extent) (Comparison, bool, error) {
 		c, err := comparePolicies(ctx, log, o)
-		c.Horizon = HorizonOf(e.base)
+		c.Horizon = transparency.HorizonOf(e.base)
 		return c, false, err
 	})
 }

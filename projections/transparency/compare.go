@@ -95,7 +95,7 @@ func (c *comparer) compareLog(ctx context.Context, log Log, opts VerifyOptions) 
 	if broken != nil && !errors.Is(broken, events.ErrCorrupt) {
 		return broken
 	}
-	c.horizon = horizonOf(base)
+	c.horizon = HorizonOf(base)
 	if broken == nil {
 		latest, err := readBase(ctx, log)
 		if err != nil {

@@ -27,10 +27,11 @@ type Horizon struct {
 // ReadHorizon returns the horizon of a log without verifying it, or nil if nothing was dropped.
 func ReadHorizon(ctx context.Context, log logread.StreamReader) (*Horizon, error) {
 	base, err := logread.Horizon(ctx, log)
-	return horizonOf(base), err
+	return HorizonOf(base), err
 }
 
-func horizonOf(base *eventv1.HistoryBase) *Horizon {
+// HorizonOf returns the horizon that the base of a log describes, or nil for nil.
+func HorizonOf(base *eventv1.HistoryBase) *Horizon {
 	if base == nil {
 		return nil
 	}
@@ -122,7 +123,7 @@ func (c *horizonCheck) addFact(p piece, moved *eventv1.HorizonMoved) {
 	}
 	// The operator may have lengthened the period, so it binds only a fact that moves the horizon.
 	advances := previous.GetNumber() == p.record.Rev && moved.Size > previous.GetSize()
-	h := horizonOf(c.announced)
+	h := HorizonOf(c.announced)
 	at := time.UnixMicro(min(moved.AtUs, c.now.UnixMicro()))
 	if advances && h.Before.Add(h.keep()).After(at.Add(clockTolerance)) {
 		c.found.add(newFinding(Unannounced, p.index, 1, p.record, "it moves the horizon to %s, which is within the period of %s that it claims to keep",
@@ -135,7 +136,7 @@ func (c *horizonCheck) addFact(p piece, moved *eventv1.HorizonMoved) {
 func (c *horizonCheck) checkAge(p piece) {
 	envelope, _ := events.DecodeEnvelope(*p.record) // A record without an envelope has no time.
 	at := time.UnixMicro(envelope.GetCommand().GetAtUs()).UTC()
-	if before := horizonOf(c.base).Before; at.After(before.Add(clockTolerance)) {
+	if before := HorizonOf(c.base).Before; at.After(before.Add(clockTolerance)) {
 		c.tooRecent = true
 		c.found.add(newFinding(Unannounced, p.index, 1, p.record, "this event of %s precedes the horizon, whose date is given as %s",
 			at.Format(time.RFC3339), before.Format(time.RFC3339)))
@@ -157,7 +158,7 @@ func (c *horizonCheck) finish(latest *eventv1.HistoryBase) *Horizon {
 			report(c.lastGap.index, c.dropped, "the log lacks %s, but no HorizonMoved fact announces a drop", phrase.Count(c.dropped, "event"))
 			return nil
 		}
-		if latest.GetNumber() != c.made.Number || *horizonOf(latest) != *horizonOf(c.made) {
+		if latest.GetNumber() != c.made.Number || *HorizonOf(latest) != *HorizonOf(c.made) {
 			report(0, 0, "the log's description of its horizon differs from the latest HorizonMoved fact")
 		}
 		earliest = c.made
@@ -173,7 +174,7 @@ func (c *horizonCheck) finish(latest *eventv1.HistoryBase) *Horizon {
 	if c.number > latest.GetNumber() {
 		report(0, 0, "a gap is from drop %d, but only %d were announced", c.number, latest.GetNumber())
 	}
-	return horizonOf(latest)
+	return HorizonOf(latest)
 }
 
 // readBase is like logread.Horizon, but treats a corrupt base as missing, which a horizonCheck then reports.

@@ -76,7 +76,7 @@
 // # Dropped history
 //
 // Package horizon drops the streams of complete deletions in the order of their numbers, and the log's base has the
-// last of these numbers. Whoever finds a stream missing therefore reads the base afterwards, and continues from there.
+// last of these numbers. A reader that finds a stream missing therefore reads the base afterwards, and continues from there.
 //
 // # Costs
 //

@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/audit"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -74,8 +74,8 @@ func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (
 	if !isUnknownID(err) {
 		return story, err
 	}
-	if base, _ := logread.Horizon(ctx, log); base != nil { // Without it, the error is only less helpful.
-		err = fmt.Errorf("%w; it may have been dropped: %s", err, audit.HorizonOf(base))
+	if horizon, _ := transparency.ReadHorizon(ctx, log); horizon != nil { // The error is right without the addition.
+		err = fmt.Errorf("%w; it may have been dropped, because the history is %s", err, horizon)
 	}
 	return nil, err
 }
