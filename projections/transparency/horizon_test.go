@@ -631,3 +631,15 @@ func TestGapsAreOwnRecords(t *testing.T) {
 	_, err = readOnly.Evidence(t.Context(), l.whole.records[0].Stream, 3)
 	must(t, err)
 }
+
+// A tree whose full tiles are all in gaps writes its positions before any other file.
+func TestExtendCreatesTheSubdirectory(t *testing.T) {
+	disk, err := openDisk(t.TempDir(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer disk.close()
+	if err := (subdirectory{disk, "restore-01/"}).extend(positionsFile, 0, make([]byte, 8)); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -185,10 +185,21 @@ func (d *diskStorage) extend(name string, at int64, data []byte) error {
 	path := d.path(name)
 	_, err := os.Stat(path)
 	fresh := errors.Is(err, fs.ErrNotExist)
-	if err := writeFile(path, os.O_CREATE, at, data, true); err != nil || !fresh {
+	dirs := map[string]bool{}
+	if fresh { // If the first leaves are in gaps, no tile has created the subdirectory.
+		if err := d.mkdir(filepath.Dir(path), dirs); err != nil {
+			return err
+		}
+	}
+	if err := writeFile(path, os.O_CREATE, at, data, true); err != nil {
 		return err
 	}
-	return durable.SyncDir(filepath.Dir(path))
+	for dir := range dirs {
+		if err := durable.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *diskStorage) list(dir string) (names []string, _ error) {
