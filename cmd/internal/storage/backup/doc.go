@@ -23,9 +23,11 @@
 // keeps all events for audits.
 //
 // If the log has dropped events that a destination lacks, the run begins a series: a new copy of the whole log with its
-// gaps, its base and its content. The series must reproduce the checkpoint of the previous backup, and its first backup
-// replaces all earlier packs, because the deletions in the gaps are unknown. The events of earlier series stay, but are no
-// longer checked. A damaged file cannot be repaired once one of its events, or the decision before them, was dropped.
+// gaps, its base and its content. The log must have the last event of the previous backup, or reproduce its checkpoint.
+// The first backup of a series replaces all earlier packs, because the deletions in the gaps are unknown. The events of
+// earlier series stay, but are no longer checked.
+//
+// A damaged file cannot be repaired once one of its events, or the decision before them, was dropped.
 //
 // # Limits
 //

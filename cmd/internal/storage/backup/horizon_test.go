@@ -336,6 +336,30 @@ func TestDestinationThatFellBehindStartsOver(t *testing.T) {
 	}
 }
 
+func TestStartingOverNeedsTheLastEventOrTheCheckpoint(t *testing.T) {
+	for _, c := range []struct{ lastDropped, signed bool }{{false, false}, {true, true}, {true, false}} {
+		w, to := newWorld(t), t.TempDir()
+		w.period()
+		if c.lastDropped {
+			w.append(returning, &eventv1.ContentClaimed{Owner: "lab"}, &eventv1.ClaimReleased{Owner: "lab"})
+		}
+		if !c.signed {
+			w.signed = []byte{}
+		}
+		_, err := w.tryBackup(to, "")
+		check(t, err)
+		w.signed = nil
+		w.period()
+		w.drop(policy())
+		if c.lastDropped && !c.signed {
+			_, err := w.tryBackup(to, "")
+			wantError(t, err, ErrRefused, "has no checkpoint")
+		} else if res := w.backup(to); !res.StartedOver {
+			t.Errorf("%+v: the backup is %+v", c, res)
+		}
+	}
+}
+
 func TestDivergedHistoryDoesNotStartOver(t *testing.T) {
 	w, to := newWorld(t), t.TempDir()
 	w.period()

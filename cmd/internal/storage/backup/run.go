@@ -390,7 +390,8 @@ func (r *run) compare(tree transparency.Frontier) error {
 func lastDecision(records []events.Record) (marks []bookmark) {
 	last := len(records) - 1
 	first := last
-	for first > 0 && !records[last].IsGap() && records[first-1].Stream == records[last].Stream && records[first-1].ID.Command() == records[last].ID.Command() {
+	for first > 0 && !records[last].IsGap() &&
+		records[first-1].Stream == records[last].Stream && records[first-1].ID.Command() == records[last].ID.Command() {
 		first--
 	}
 	for _, i := range slices.Compact([]int{first, last}) {

@@ -65,7 +65,7 @@ func (r *run) beginSeries(ctx context.Context) error {
 	r.next = next
 	r.pending = nil
 	r.absences = newAbsences()
-	if err := r.expectEarlier(); err != nil {
+	if err := r.expectEarlier(ctx); err != nil {
 		return err
 	}
 	next.Base, err = r.archive.writeItems(ctx, dataPrefix(next.Number), "base", listOf(records))
@@ -87,21 +87,26 @@ func (r *run) resumeSeries(ctx context.Context, c catalogue) error {
 			return errOvertaken
 		}
 	}
-	return r.expectEarlier()
+	return r.expectEarlier(ctx)
 }
 
 // expectEarlier sets r.earlier. A new series replaces the content of the previous one, so it must be shown to continue the
-// same history. The bookmarks cannot show that, but a gap keeps the root at every signed size.
-func (r *run) expectEarlier() error {
+// same history. If the bookmarked events were dropped, the checkpoint shows that, because a gap keeps the root at every
+// signed size.
+func (r *run) expectEarlier(ctx context.Context) error {
 	if r.previous.Complete == nil || r.previous.Series == r.next.Series {
 		return nil
+	}
+	page, err := r.Source.ReadBackupRecords(ctx, r.previous.Series.recordsAfter(r.previous.Last))
+	if err != nil || !page.Diverged || page.Dropped {
+		return err
 	}
 	head, err := checkpoint.Read([]byte(r.previous.Complete.Checkpoint))
 	if err != nil {
 		return refuse("%v, and its latest backup has no checkpoint with which the log could be compared. Keep %s, and use a new destination",
 			errOvertaken, r.archive.name)
 	}
-	if head.Size > r.next.Tree.Size { // Otherwise an interrupted run has compared it.
+	if head.Size > r.next.Tree.Size { // Otherwise an interrupted run has compared it or the bookmarks.
 		r.earlier = head
 	}
 	return nil
