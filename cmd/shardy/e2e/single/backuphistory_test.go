@@ -1,6 +1,7 @@
 package single
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -38,7 +39,7 @@ func TestBackupHasTheDroppedHistory(t *testing.T) {
 
 	s.Mus.Shardy("audit", "explain", job, "--backup", own)
 	bundle := filepath.Join(t.TempDir(), "bundle")
-	s.Mus.Shardy("audit", "bundle", job, "--backup", own, "--no-content", "--out", bundle)
+	s.Mus.Shardy("audit", "bundle", job, "--backup", own, "--no-content", "--output", bundle)
 	s.Mus.Shardy("audit", "check", bundle)
 	if out := s.Mus.Shardy("audit", "prove", "--backup", own, "--stream", "job-"+job, "--revision", "0").Out; !strings.Contains(out, "tlog-proof") {
 		t.Errorf("the proof is %q", out)
@@ -53,4 +54,12 @@ func TestBackupHasTheDroppedHistory(t *testing.T) {
 		s.Mus.Shardy("audit", "verify", "--data-dir", dir, "--checkpoint", early)
 		s.RunJSON(3, "audit", "explain", job, "--data-dir", dir)
 	}
+
+	s.Must(os.Rename(s.Dir, filepath.Join(t.TempDir(), "old")))
+	s.MustRun("restore", own, "--data-dir", s.Dir)
+	s.Start()
+	awaitPage(s, "/checkpoint", "/restore-")
+	more := []*site.Task{{Low: 6_000_000, High: 6_001_000}}
+	s.Submit(primes, "after", more, nil)
+	s.AwaitVerified(more)
 }

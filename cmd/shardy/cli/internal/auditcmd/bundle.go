@@ -72,6 +72,8 @@ func auditBundle(a *core.App) *cobra.Command {
 	c.Flags().BoolVar(&f.noContent, "no-content", false, "omit the module, input and outputs, and keep only their hashes")
 	c.Flags().BoolVar(&f.noProof, "no-proof", false,
 		"omit the inclusion proofs, so that nothing ties the records to a log")
+	cmdline.GroupFlags(c, cmdline.CommonGroup, "output", "no-content")
+	cmdline.GroupFlags(c, "Direct Access", "data-dir", "log", "backup", "blobs", "tiles", "key", "no-proof")
 	return c
 }
 
