@@ -266,6 +266,43 @@ func (b *backedUpLog) wantErasures(latest [][32]byte) {
 	}
 }
 
+// Only the events of a deleted job lead a rebuilt index to the upload that the job has used.
+func TestJobStaysUntilItsUploadIsReleased(t *testing.T) {
+	for name, failsFor := range map[string]time.Duration{"running": skipAfter / 2, "postponed": skipAfter + pollEvery} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.refuse = func(to actors.Address) error {
+					if to.Room == actors.ContentType {
+						return errors.New("the upload's stream is damaged")
+					}
+					return nil
+				}
+				m := w.start("a", true)
+				m.ended("holds the module", "bob", "other")
+				m.ended("job", "ann", "input")
+				w.must(m.claim("ann", "input"))
+				_, err := m.Request(t.Context(), &eventv1.DeletionRequested{
+					Scope: eventv1.DeletionScope_DELETION_SCOPE_JOB, Tenant: "ann", Work: idOf("job"), By: "ann",
+				})
+				w.must(err)
+				time.Sleep(failsFor)
+				if postponed, err := m.Holdings().Postponed(t.Context()); len(postponed) > 0 != (name == "postponed") || err != nil {
+					t.Fatalf("the postponed deletions are %v: %v", postponed, err)
+				}
+				w.backUp().drop(m.Holdings(), allPaid)
+				m.stop()
+				w.refuse = nil
+				w.start("a", true)
+				time.Sleep(maxRetryPause)
+				if w.has("input") {
+					t.Error("the upload is not erased")
+				}
+			})
+		})
+	}
+}
+
 func TestGateContinuesAfterItsDeletionWasDropped(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		w := newWorld(t)
