@@ -5,7 +5,8 @@
 //
 //   - A job, with its slots, when it is deleted, paid and erased. Its pipeline and the pipelines that have reused its
 //     verdict must be deleted too. A segment is dropped after the job of its chunk.
-//   - A pipeline, when its deletion is complete and its jobs are dropped. A repeated request would derive the same job IDs.
+//   - A pipeline, when its deletion is complete, and its jobs and those whose verdicts it has reused are dropped. A
+//     repeated request would derive the same IDs.
 //   - An upload, when all its claims are released.
 //   - A deletion, when it and all earlier ones are complete.
 //   - A worker, when it is disconnected, none of its results has counted, and no operator has changed its standing.

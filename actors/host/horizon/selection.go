@@ -22,6 +22,7 @@ type unit struct {
 	last      events.Position // the largest of the positions
 	blobs     [][32]byte      // the content that the events use
 	pipeline  string          // of a job
+	reusedBy  []string        // the pipeline of each reuse of a job's verdict
 }
 
 func (u *unit) isTruncation() bool { return !u.cuts[0].Whole }
@@ -116,11 +117,16 @@ func readWhole(ctx context.Context, log Log, at actors.Address, each func(events
 // readJob returns the unit of a job, and its state.
 func readJob(ctx context.Context, log Log, id string) (*unit, job.State, error) {
 	state := job.EntityType.Zero(id)
+	var reusedBy []string
 	u, err := readWhole(ctx, log, actors.JobAddress(id), func(fact events.Fact) (err error) {
+		if reused, ok := fact.(*eventv1.VerdictReused); ok {
+			reusedBy = append(reusedBy, reused.Pipeline)
+		}
 		state, err = job.Evolve(state, fact)
 		return err
 	})
 	u.pipeline = state.Spec.GetPipeline()
+	u.reusedBy = reusedBy
 	slots := state.First + uint32(len(state.Slots))
 	for slot := uint32(0); slot < slots && err == nil; slot++ {
 		err = u.addStream(ctx, log, actors.SlotAddress(id, slot).Stream(), nil)

@@ -57,7 +57,9 @@ type mark struct {
 
 type pipeline struct {
 	deleted bool
-	jobs    uint64 // that are not dropped
+	// jobs counts the pipeline's jobs and its reuses of verdicts, as far as those jobs are not dropped. A job sends its
+	// corrections to the pipelines that have reused it, and they must not reach a new pipeline with the same ID.
+	jobs uint64
 }
 
 // A basedProjection is one whose state at the horizon is stored in the log's base.
@@ -171,6 +173,12 @@ func (s *survey) notePipeline(r *events.Record) (err error) {
 		if p := s.pipelines[submitted.GetSpec().GetPipeline()]; p != nil {
 			p.jobs++
 		}
+	case r.Type == typeVerdictReused:
+		r.Shared, err = events.Decode(*r)
+		reused, _ := r.Shared.(*eventv1.VerdictReused)
+		if p := s.pipelines[reused.GetPipeline()]; p != nil {
+			p.jobs++
+		}
 	}
 	return err
 }
@@ -229,8 +237,10 @@ func (s *survey) markBefore(pos events.Position) mark {
 func (s *survey) noteDrop(number uint64, chosen *selection, gaps []events.Gap) {
 	s.drops = logread.Drops(number)
 	for _, u := range chosen.units {
-		if p := s.pipelines[u.pipeline]; p != nil {
-			p.jobs--
+		for _, id := range append([]string{u.pipeline}, u.reusedBy...) {
+			if p := s.pipelines[id]; p != nil {
+				p.jobs--
+			}
 		}
 		if u.at.Room == actors.PipelineType {
 			delete(s.pipelines, u.at.ID)

@@ -28,6 +28,7 @@ const recheckShare = 20
 // These are the types of facts that the horizon looks at.
 const (
 	typeJobSubmitted     = "JobSubmitted"
+	typeVerdictReused    = "VerdictReused"
 	typeContentDeleted   = "ContentDeleted"
 	typeDeletionFinished = "DeletionFinished"
 	typeSnapshot         = "WorkerSnapshotTaken"
