@@ -134,7 +134,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.runBacklogEviction)
 	h.wg.Go(h.windows.run)
 	h.wg.Go(func() { h.chains.Run(h.ctx) })
-	h.Observe(h.checks.Allowances.Observe)
+	h.Observe(h.checks.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
 	if h.clustered() { // A member resumes the work of a shard only when Place assigns the shard to it.
 		h.member.start()

@@ -107,6 +107,19 @@ func New(cfg Config, host Host) *Checks {
 	return c
 }
 
+// Observe must be called with durable facts, including those that other members write.
+func (c *Checks) Observe(to actors.Address, facts []events.Fact) {
+	c.Allowances.Observe(to, facts)
+	if to.Room != actors.PipelineType || len(facts) == 0 {
+		return
+	}
+	// A new pipeline may have the ID of one that was dropped from the log, and must not inherit what was learnt there.
+	if _, submitted := facts[0].(*eventv1.PipelineSubmitted); submitted {
+		c.Referees.failing.Remove(to.ID)
+		c.FuelClaims.forget(to.ID)
+	}
+}
+
 // Request queues a job's request for the referee.
 func (c *Checks) Request(x actors.Referee) {
 	if x.ClaimedFuel > 0 && c.Referees.cfg.Referee != nil {

@@ -63,6 +63,17 @@ func newFuelClaims(host Host, referees *Referees) *FuelClaims {
 	return f
 }
 
+// forget discards the histories of a pipeline's stages.
+func (f *FuelClaims) forget(pipeline string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, stage := range f.histories.Keys() {
+		if stage.pipeline == pipeline {
+			f.histories.Remove(stage)
+		}
+	}
+}
+
 // boundedJob returns the state of an entity if it is a job of a pipeline with a bound, and its fuel is paid for.
 func boundedJob(entity actors.Entity) (*job.State, bool) {
 	s, ok := entity.Look().(*job.State)
