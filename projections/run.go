@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -51,6 +52,12 @@ func (r *projectionRun) loop(ctx context.Context) error {
 	for {
 		before := r.p.Position()
 		err := r.attempt(ctx)
+		if skipper, ok := r.p.(Skipper); ok && errors.Is(err, events.ErrDropped) {
+			err = r.skipToHorizon(ctx, skipper)
+			if err == nil {
+				continue
+			}
+		}
 		switch {
 		case ctx.Err() != nil:
 			r.answerRebuilds(ctx.Err())
@@ -84,6 +91,24 @@ func (r *projectionRun) loop(ctx context.Context) error {
 			"projection", r.p.Name(), "error", err, "again_in", delay)
 		_ = ctxtime.Sleep(ctx, delay)
 	}
+}
+
+func (r *projectionRun) skipToHorizon(ctx context.Context, skipper Skipper) error {
+	streams, ok := r.log.(logread.StreamReader)
+	if !ok {
+		return errors.New("the log has a gap, but its horizon cannot be read")
+	}
+	base, err := logread.Horizon(ctx, streams)
+	if err != nil {
+		return err
+	}
+	horizon := events.Position(base.GetPosition())
+	if horizon <= r.p.Position() {
+		return fmt.Errorf("%w: the log has a gap after its horizon", events.ErrCorrupt)
+	}
+	r.opts.Logger.Warn("projection is behind the horizon and skips to it", "projection", r.p.Name())
+	skipper.SkipTo(horizon)
+	return nil
 }
 
 // attempt follows the log from the projection's position until an error occurs. The calling

@@ -70,6 +70,13 @@ type Lazy interface {
 	Unfold()
 }
 
+// Skipper is implemented by a projection that has no use for history, such as one that counts events. If events are
+// dropped before it has read them, the runner calls SkipTo instead of Reset.
+type Skipper interface {
+	// SkipTo advances Position to the log's horizon without applying the records up to there.
+	SkipTo(horizon events.Position)
+}
+
 // Loser is implemented by a projection that can discover, between two batches, that it has lost
 // data that it had already applied.
 type Loser interface {

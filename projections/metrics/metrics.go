@@ -136,3 +136,11 @@ func (m *Metrics) Reset(context.Context) error {
 	m.at = m.start
 	return nil
 }
+
+// SkipTo implements projections.Skipper. The counters keep their values.
+func (m *Metrics) SkipTo(horizon events.Position) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.open = newSubmissions(maxSubmissions) // Their verdicts may have been skipped.
+	m.at = horizon
+}

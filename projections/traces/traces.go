@@ -188,3 +188,12 @@ func (t *Traces) Reset(context.Context) error {
 	clear(t.pipelines)
 	return nil
 }
+
+// SkipTo implements projections.Skipper. It drops the open jobs and pipelines, whose ends may have been skipped.
+func (t *Traces) SkipTo(horizon events.Position) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	clear(t.jobs)
+	clear(t.pipelines)
+	t.at = horizon
+}
