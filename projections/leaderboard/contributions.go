@@ -194,6 +194,19 @@ func (x *Index) apply(ctx context.Context, r *events.Record, fact events.Fact) e
 	case actors.WorkerType:
 		x.state.evolveWorker(id, fact)
 	}
+	if moved, ok := fact.(*eventv1.HorizonMoved); ok {
+		x.forget(moved)
+	}
 	x.anchor = saved.AnchorOf(r)
 	return nil
+}
+
+// forget removes what is kept about dropped jobs and pipelines, whose IDs may be used again. The counts stay.
+func (x *Index) forget(moved *eventv1.HorizonMoved) {
+	for _, id := range moved.Jobs {
+		delete(x.state.Revoked, id)
+	}
+	for _, stream := range moved.Streams {
+		x.pipelines.Remove(stream)
+	}
 }

@@ -98,6 +98,9 @@ func (l flakyLog) Read(ctx context.Context, stream string, span events.Span) ite
 func (s scene) catchUp(path string, log logread.StreamReader) *Board {
 	s.Helper()
 	x, err := Open(s.Context(), path, log, slog.Default())
+	for errors.Is(err, events.ErrUnavailable) {
+		x, err = Open(s.Context(), path, log, slog.Default())
+	}
 	s.must(err)
 	var batch []events.Record
 	for r, err := range s.log.ReadAll(s.Context(), x.Position(), x.Filter()) {
@@ -291,5 +294,29 @@ func TestLeaderboardIsBounded(t *testing.T) {
 	b := s.board()
 	if last := b.Row(hash("0")); len(b.Leaders) != MaxLeaders || b.Leaders[0].Name != "104" || last.Rank != 105 {
 		t.Errorf("got %d leaders, from %+v; the last worker has %+v", len(b.Leaders), b.Leaders[0], last)
+	}
+}
+
+func TestDroppedWorkIsForgottenButStaysCounted(t *testing.T) {
+	s := newScene(t)
+	p := actors.PipelineAddress("p")
+	original := pipeline.ChunkJobID(p.ID, true, 0, 0)
+	s.write(p, &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Sample: new(eventv1.SampleSpec)}})
+	s.write(s.compute(original, nil, "a", "b"), verdict("wrong", 9, 0, 1))
+	s.write(s.compute("other", nil, "c", "d"), verdict("right", 5, 0, 1))
+	s.write(p, &eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Output: blob("right"), Corrected: true}}})
+	s.write(actors.HorizonAddress, &eventv1.HorizonMoved{Jobs: []string{original, "other"}, Streams: []string{p.Stream()}})
+	s.want("2/10 c=5 d=5")
+
+	x, err := Open(t.Context(), "", s.log, slog.Default())
+	s.must(err)
+	var kept []int
+	for r, err := range s.log.ReadAll(t.Context(), 0, x.Filter()) {
+		s.must(err)
+		s.must(x.Apply(t.Context(), []events.Record{r}, r.Pos))
+		kept = append(kept, len(x.state.Revoked)+x.pipelines.Len())
+	}
+	if last := kept[len(kept)-2:]; !slices.Equal(last, []int{2, 0}) {
+		t.Errorf("the entries before and after the drop are %v, want 2 and 0", last)
 	}
 }
