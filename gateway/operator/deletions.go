@@ -208,7 +208,7 @@ func (svc *deletionService) GetDeletion(
 		return nil, err
 	}
 	if s.Phase == deletion.Absent || !c.SeesTenant(s.Request.Tenant) {
-		return nil, fmt.Errorf("%w: deletion-%s", errNotFound, req.Id)
+		return nil, missingStream(actors.DeletionType + "-" + req.Id)
 	}
 	return &operatorv1.GetDeletionResponse{Deletion: c.withhold(deletionOf(&s))}, nil
 }

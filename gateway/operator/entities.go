@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
@@ -40,7 +39,7 @@ func (er *entityReader) readFacts(
 // streamError converts the error of a read, so that a missing stream looks like one that the caller may not access.
 func streamError(stream string, err error) error {
 	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-		return fmt.Errorf("%w: %s", errNotFound, stream)
+		return missingStream(stream)
 	}
 	return err
 }
@@ -68,17 +67,25 @@ func foldEntity[S any](ctx context.Context, er *entityReader, at actors.Address,
 // reads backwards to the last fact that changed the state, because the referee's facts may follow
 // the verdict.
 func (er *entityReader) jobState(ctx context.Context, c *caller, id string) (*operatorv1.JobUpdate, error) {
+	update, _, err := er.jobStateAt(ctx, c, id)
+	return update, err
+}
+
+// jobStateAt is like jobState, and also returns the position of the job's latest fact.
+func (er *entityReader) jobStateAt(
+	ctx context.Context, c *caller, id string,
+) (update *operatorv1.JobUpdate, latest events.Position, err error) {
 	if _, err := er.jobSpec(ctx, c, id); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	var update *operatorv1.JobUpdate
-	err := er.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true},
-		func(f events.Fact, _ events.Record) bool {
+	err = er.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true},
+		func(f events.Fact, r events.Record) bool {
+			latest = max(latest, r.Pos)
 			update = jobUpdate(id, []events.Fact{f})
 			return update == nil
 		})
 	if update == nil {
 		update = &operatorv1.JobUpdate{Id: id, State: operatorv1.JobState_JOB_STATE_OPEN}
 	}
-	return update, err
+	return update, latest, err
 }

@@ -127,6 +127,7 @@ var commonMappings = []mapping{
 	{err: events.ErrConflict, code: connect.CodeAborted, reason: "CONFLICT"},
 	{err: events.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
 	{err: events.ErrDeleted, code: connect.CodeNotFound, reason: "DELETED"},
+	{err: events.ErrDropped, code: connect.CodeFailedPrecondition, reason: "HISTORY_DROPPED"},
 	{err: events.ErrTooLarge, code: connect.CodeInvalidArgument, reason: "TOO_LARGE"},
 	{err: events.ErrInvalid, code: connect.CodeInvalidArgument, reason: "INVALID"},
 	{err: events.ErrUnavailable, code: connect.CodeUnavailable, reason: "LOG_UNAVAILABLE"},

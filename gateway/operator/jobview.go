@@ -3,7 +3,6 @@ package operator
 import (
 	"cmp"
 	"context"
-	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -161,7 +160,7 @@ func (er *entityReader) readJob(ctx context.Context, c *caller, id string) (*job
 		return nil, err
 	}
 	if v.job.Spec == nil || !c.SeesTenant(v.job.Spec.Tenant) {
-		return nil, fmt.Errorf("%w: %s", errNotFound, stream)
+		return nil, missingStream(stream)
 	}
 	return v, nil
 }
@@ -179,7 +178,7 @@ func (er *entityReader) jobSpec(ctx context.Context, c *caller, id string) (*eve
 	}
 	spec := submitted.GetSpec()
 	if spec == nil || !c.SeesTenant(spec.Tenant) {
-		return nil, fmt.Errorf("%w: %s", errNotFound, at.Stream())
+		return nil, missingStream(at.Stream())
 	}
 	return spec, nil
 }

@@ -186,6 +186,7 @@ func (d apiInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		}
 		res, err := next(ctx, req)
 		if err != nil {
+			err = d.api.shared.entities.explainDropped(ctx, err)
 			return nil, noteError(ctx, ownDeadline(ctx, err))
 		}
 		if v := anonymousRequestOf(ctx); v != nil {
@@ -209,6 +210,7 @@ func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) 
 			defer out.stop()
 			return next(ctx, out)
 		})
+		err = d.api.shared.entities.explainDropped(ctx, err)
 		return noteError(ctx, ownDeadline(ctx, err))
 	}
 }

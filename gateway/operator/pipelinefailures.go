@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -66,13 +67,28 @@ func (svc *pipelineOutcomeService) lockView(ctx context.Context, c *caller, id s
 		return nil, nil, context.Cause(ctx)
 	}
 	unlock = func() { <-shared.lock }
-	if err := svc.entities.foldPipeline(ctx, c, shared.view); err != nil {
+	if err := svc.refreshView(ctx, c, shared); err != nil {
 		unlock()
 		return nil, nil, err
 	}
 	// Adding a view may evict another, so it follows the fold, which has checked that the caller may see the pipeline.
 	svc.views.Add(id, shared)
 	return shared.view, unlock, nil
+}
+
+// refreshView applies the new facts to a locked view. It starts again if the pipeline was dropped from the log, and a
+// repeated request has used its ID.
+func (svc *pipelineOutcomeService) refreshView(ctx context.Context, c *caller, shared *sharedView) error {
+	if v := shared.view; v.next > 0 {
+		first, _, err := logread.Deletable(svc.entities.log, actors.PipelineAddress(v.p.Id).Stream()).First(ctx)
+		if err != nil {
+			return err
+		}
+		if first.Pos != v.submitted {
+			shared.view = newPipelineView(v.p.Id)
+		}
+	}
+	return svc.entities.foldPipeline(ctx, c, shared.view)
 }
 
 // failedPage returns up to limit failed chunks with their jobs and origins, and the position of the next one or "".

@@ -68,7 +68,8 @@ func (a *API) sendOutputOverHTTP(r *http.Request, send func(*operatorv1.Download
 	}
 	req.Id = r.PathValue("id")
 	req.Join = true
-	return a.runStream(ctx, func(ctx context.Context) error { return a.sendOutput(ctx, req, send) })
+	err = a.runStream(ctx, func(ctx context.Context) error { return a.sendOutput(ctx, req, send) })
+	return a.shared.entities.explainDropped(ctx, err)
 }
 
 // parseOutputQuery reads the options of a download. Each may stand alone, as in ?follow.

@@ -334,7 +334,7 @@ func (er *entityReader) foldSpan(ctx context.Context, c *caller, v *pipelineView
 		return err
 	}
 	if v.spec == nil || !c.SeesTenant(v.p.Tenant) {
-		return fmt.Errorf("%w: %s", errNotFound, stream)
+		return missingStream(stream)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ type progressReader struct {
 
 // A stageRun identifies a stage between two resumptions.
 type stageRun struct {
-	pipeline           string
+	submitted          events.Position // identifies the pipeline, whose ID may be used again after a drop
 	stage, resumptions uint32
 }
 
@@ -85,7 +85,7 @@ func (pr *progressReader) addTo(ctx context.Context, p *operatorv1.Pipeline, v *
 		p.SegmentWarning = pr.warning(ctx, p.Id)
 		return
 	}
-	run := stageRun{pipeline: p.Id, stage: p.Stage, resumptions: p.Resumptions}
+	run := stageRun{submitted: v.submitted, stage: p.Stage, resumptions: p.Resumptions}
 	found, _ := pr.recent.Get(run)
 	if time.Now().After(found.expires) {
 		found.chunks = pr.find(ctx, p.Id, readmodel.Advanced, longchunk.MaxShown)

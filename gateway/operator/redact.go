@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -13,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -24,17 +26,25 @@ const maxDecided = 4096
 type redactor struct {
 	entities *entityReader
 	caller   *caller
-	decided  map[string]bool // jobs known to be in a final state
+	// decided has the jobs that are known to be in a final state, with the position of their latest fact. A later record
+	// may belong to a new job, which has the ID of one that was dropped.
+	decided map[string]events.Position
 }
 
 func newRedactor(entities *entityReader, c *caller) *redactor {
-	return &redactor{entities: entities, caller: c, decided: map[string]bool{}}
+	return &redactor{entities: entities, caller: c, decided: map[string]events.Position{}}
 }
 
 func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Event, error) {
 	e := &operatorv1.Event{
 		Position: uint64(r.Pos), Stream: r.Stream, Revision: r.Rev, Id: r.ID[:], Type: r.Type, TimeUs: r.Time.UnixMicro(),
 		Data: r.Data, Meta: r.Meta,
+	}
+	if r.IsGap() {
+		gap, _, err := transparency.ParseGap(r.Data)
+		e.DataJson = fmt.Sprintf(`{"dropped_events":%d}`, gap.Leaves)
+		e.Data = nil // The hashes serve only the Merkle tree.
+		return e, err
 	}
 	fact, err := events.Decode(r)
 	if errors.Is(err, events.ErrUnknownType) || !rooms.Owns(r.Stream) {
@@ -53,7 +63,7 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 		return nil, err
 	}
 	record := access.Record{Stream: r.Stream, Fact: fact, Envelope: env}
-	hidden, err := x.caller.Redact(record, func(job string) (bool, error) { return x.isFinal(ctx, job) })
+	hidden, err := x.caller.Redact(record, func(job string) (bool, error) { return x.isFinal(ctx, job, r.Pos) })
 	if err != nil {
 		return nil, err
 	}
@@ -90,11 +100,11 @@ func toJSON(m proto.Message) (string, error) {
 
 // isFinal reports whether no further replica of a job will be computed. An open job may be decided while a call
 // follows the log, so only final jobs are cached.
-func (x *redactor) isFinal(ctx context.Context, job string) (bool, error) {
-	if x.decided[job] {
+func (x *redactor) isFinal(ctx context.Context, job string, at events.Position) (bool, error) {
+	if latest, ok := x.decided[job]; ok && at <= latest {
 		return true, nil
 	}
-	u, err := x.entities.jobState(ctx, internalAdmin, job)
+	u, latest, err := x.entities.jobStateAt(ctx, internalAdmin, job)
 	if errors.Is(err, errNotFound) || errors.Is(err, events.ErrBadID) {
 		return false, nil
 	}
@@ -104,6 +114,6 @@ func (x *redactor) isFinal(ctx context.Context, job string) (bool, error) {
 	if len(x.decided) >= maxDecided {
 		clear(x.decided)
 	}
-	x.decided[job] = true
+	x.decided[job] = latest
 	return true, nil
 }

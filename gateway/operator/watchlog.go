@@ -15,13 +15,13 @@ import (
 var jobUpdateTypes = []string{"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued"}
 
 // watchLog sends the updates of all jobs after a log position. A client that resumes from the last
-// position it received gets every update exactly once.
+// position it received gets every update exactly once, or an error if some were dropped from the log meanwhile.
 func (s *jobSender) watchLog(ctx context.Context, after events.Position) error {
 	if err := s.out.Send(&operatorv1.WatchJobsResponse{Position: uint64(after)}); err != nil {
 		return err
 	}
 	p := newPump(ctx, func(ctx context.Context) iter.Seq2[events.Tick, error] {
-		return s.svc.log.Tail(ctx, after, events.Filter{Types: jobUpdateTypes})
+		return tailComplete(ctx, s.svc.log, after, events.Filter{Types: jobUpdateTypes})
 	})
 	err := s.drain(ctx, p.ticks)
 	if failed := p.end(); err == nil {

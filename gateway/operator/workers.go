@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"crypto/ed25519"
-	"fmt"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -76,8 +75,15 @@ type workerView struct {
 
 func (v *workerView) apply(f events.Fact, atUs int64) {
 	w := v.w
+	isFirst := !v.known
 	v.known = true
 	switch f := f.(type) {
+	case *eventv1.WorkerSnapshotTaken:
+		if isFirst { // The earlier facts were dropped.
+			for _, earlier := range worker.SnapshotFacts(f) {
+				v.apply(earlier, atUs)
+			}
+		}
 	case *eventv1.ProfileReported:
 		w.Claim = f.Profile
 	case *eventv1.ChallengePassed:
@@ -205,7 +211,7 @@ func (svc *workerService) readWorker(ctx context.Context, key []byte) (*workerVi
 		return true
 	})
 	if err == nil && !v.known {
-		err = fmt.Errorf("%w: %s", errNotFound, stream)
+		err = missingStream(stream)
 	}
 	return v, err
 }

@@ -6219,7 +6219,8 @@ type GetStatusResponse struct {
 	DaysUntilDiskFull *float64    `protobuf:"fixed64,142,opt,name=days_until_disk_full,json=daysUntilDiskFull,proto3,oneof" json:"days_until_disk_full,omitempty"`
 	TaskTarget        *TaskTarget `protobuf:"bytes,150,opt,name=task_target,json=taskTarget,proto3" json:"task_target,omitempty"` // It is absent if few workers leave, and in earlier releases.
 	// Says that a TLS certificate of the process is missing, has expired or is overdue for renewal. It is empty otherwise.
-	CertificateWarning string `protobuf:"bytes,160,opt,name=certificate_warning,json=certificateWarning,proto3" json:"certificate_warning,omitempty"`
+	CertificateWarning string   `protobuf:"bytes,160,opt,name=certificate_warning,json=certificateWarning,proto3" json:"certificate_warning,omitempty"`
+	History            *History `protobuf:"bytes,170,opt,name=history,proto3" json:"history,omitempty"` // It is absent unless events were dropped from the log, or the process is set to drop them.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -6415,6 +6416,99 @@ func (x *GetStatusResponse) GetCertificateWarning() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetHistory() *History {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// History describes the log's horizon, before which events that nothing needs any more are dropped.
+type History struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeforeUs      int64                  `protobuf:"varint,1,opt,name=before_us,json=beforeUs,proto3" json:"before_us,omitempty"`                // No event that was appended later has been dropped. It is 0 if none has.
+	KeepMs        uint64                 `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // The period for which all events are kept.
+	DroppedEvents uint64                 `protobuf:"varint,3,opt,name=dropped_events,json=droppedEvents,proto3" json:"dropped_events,omitempty"` // It is 0 for clients.
+	// Only operators and admins receive the remaining fields.
+	Backup        string `protobuf:"bytes,4,opt,name=backup,proto3" json:"backup,omitempty"`        // The destination that has the events of the latest drop.
+	Discarded     bool   `protobuf:"varint,5,opt,name=discarded,proto3" json:"discarded,omitempty"` // The events of the latest drop were not required to be in a backup.
+	Error         string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`          // The reason why this process's latest attempt to drop events has failed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *History) Reset() {
+	*x = History{}
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *History) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*History) ProtoMessage() {}
+
+func (x *History) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use History.ProtoReflect.Descriptor instead.
+func (*History) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *History) GetBeforeUs() int64 {
+	if x != nil {
+		return x.BeforeUs
+	}
+	return 0
+}
+
+func (x *History) GetKeepMs() uint64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *History) GetDroppedEvents() uint64 {
+	if x != nil {
+		return x.DroppedEvents
+	}
+	return 0
+}
+
+func (x *History) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *History) GetDiscarded() bool {
+	if x != nil {
+		return x.Discarded
+	}
+	return false
+}
+
+func (x *History) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // TaskTarget is the size of a task for which four fifths of this process's workers are expected to stay.
 type TaskTarget struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6426,7 +6520,7 @@ type TaskTarget struct {
 
 func (x *TaskTarget) Reset() {
 	*x = TaskTarget{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6438,7 +6532,7 @@ func (x *TaskTarget) String() string {
 func (*TaskTarget) ProtoMessage() {}
 
 func (x *TaskTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6451,7 +6545,7 @@ func (x *TaskTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskTarget.ProtoReflect.Descriptor instead.
 func (*TaskTarget) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TaskTarget) GetSeconds() uint32 {
@@ -6483,7 +6577,7 @@ type TierCount struct {
 
 func (x *TierCount) Reset() {
 	*x = TierCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6495,7 +6589,7 @@ func (x *TierCount) String() string {
 func (*TierCount) ProtoMessage() {}
 
 func (x *TierCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6508,7 +6602,7 @@ func (x *TierCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCount.ProtoReflect.Descriptor instead.
 func (*TierCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TierCount) GetTier() uint32 {
@@ -6556,7 +6650,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6568,7 +6662,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6581,7 +6675,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Counter) GetName() string {
@@ -6606,7 +6700,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6618,7 +6712,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6631,7 +6725,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
 }
 
 type GetPolicyResponse struct {
@@ -6643,7 +6737,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +6749,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +6762,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *v1.Policy {
@@ -6693,7 +6787,7 @@ type ChangePolicyRequest struct {
 
 func (x *ChangePolicyRequest) Reset() {
 	*x = ChangePolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6705,7 +6799,7 @@ func (x *ChangePolicyRequest) String() string {
 func (*ChangePolicyRequest) ProtoMessage() {}
 
 func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6718,7 +6812,7 @@ func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ChangePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ChangePolicyRequest) GetPolicy() *v1.Policy {
@@ -6750,7 +6844,7 @@ type ChangePolicyResponse struct {
 
 func (x *ChangePolicyResponse) Reset() {
 	*x = ChangePolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6856,7 @@ func (x *ChangePolicyResponse) String() string {
 func (*ChangePolicyResponse) ProtoMessage() {}
 
 func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6869,7 @@ func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyResponse.ProtoReflect.Descriptor instead.
 func (*ChangePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
 }
 
 type ExplainVerdictRequest struct {
@@ -6787,7 +6881,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +6893,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +6906,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ExplainVerdictRequest) GetId() string {
@@ -6832,7 +6926,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6844,7 +6938,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6857,7 +6951,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ExplainVerdictResponse) GetStory() *v11.Story {
@@ -6884,7 +6978,7 @@ type GetBundleRequest struct {
 
 func (x *GetBundleRequest) Reset() {
 	*x = GetBundleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6896,7 +6990,7 @@ func (x *GetBundleRequest) String() string {
 func (*GetBundleRequest) ProtoMessage() {}
 
 func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[96]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6909,7 +7003,7 @@ func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleRequest.ProtoReflect.Descriptor instead.
 func (*GetBundleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{96}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetBundleRequest) GetId() string {
@@ -6935,7 +7029,7 @@ type GetBundleResponse struct {
 
 func (x *GetBundleResponse) Reset() {
 	*x = GetBundleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[97]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6947,7 +7041,7 @@ func (x *GetBundleResponse) String() string {
 func (*GetBundleResponse) ProtoMessage() {}
 
 func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[97]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6960,7 +7054,7 @@ func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleResponse.ProtoReflect.Descriptor instead.
 func (*GetBundleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{97}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetBundleResponse) GetData() []byte {
@@ -7459,7 +7553,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xf5\x06\n" +
+	"\x10GetStatusRequest\"\xad\a\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -7490,8 +7584,16 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x14days_until_disk_full\x18\x8e\x01 \x01(\x01H\x00R\x11daysUntilDiskFull\x88\x01\x01\x12@\n" +
 	"\vtask_target\x18\x96\x01 \x01(\v2\x1e.shardy.operator.v1.TaskTargetR\n" +
 	"taskTarget\x120\n" +
-	"\x13certificate_warning\x18\xa0\x01 \x01(\tR\x12certificateWarningB\x17\n" +
-	"\x15_days_until_disk_full\":\n" +
+	"\x13certificate_warning\x18\xa0\x01 \x01(\tR\x12certificateWarning\x126\n" +
+	"\ahistory\x18\xaa\x01 \x01(\v2\x1b.shardy.operator.v1.HistoryR\ahistoryB\x17\n" +
+	"\x15_days_until_disk_full\"\xb2\x01\n" +
+	"\aHistory\x12\x1b\n" +
+	"\tbefore_us\x18\x01 \x01(\x03R\bbeforeUs\x12\x17\n" +
+	"\akeep_ms\x18\x02 \x01(\x04R\x06keepMs\x12%\n" +
+	"\x0edropped_events\x18\x03 \x01(\x04R\rdroppedEvents\x12\x16\n" +
+	"\x06backup\x18\x04 \x01(\tR\x06backup\x12\x1c\n" +
+	"\tdiscarded\x18\x05 \x01(\bR\tdiscarded\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\":\n" +
 	"\n" +
 	"TaskTarget\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x12\n" +
@@ -7596,7 +7698,7 @@ func file_shardy_operator_v1_operator_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
 var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(JobState)(0),                      // 0: shardy.operator.v1.JobState
 	(PipelineState)(0),                 // 1: shardy.operator.v1.PipelineState
@@ -7687,79 +7789,80 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*ReadEventsResponse)(nil),         // 86: shardy.operator.v1.ReadEventsResponse
 	(*GetStatusRequest)(nil),           // 87: shardy.operator.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 88: shardy.operator.v1.GetStatusResponse
-	(*TaskTarget)(nil),                 // 89: shardy.operator.v1.TaskTarget
-	(*TierCount)(nil),                  // 90: shardy.operator.v1.TierCount
-	(*Counter)(nil),                    // 91: shardy.operator.v1.Counter
-	(*GetPolicyRequest)(nil),           // 92: shardy.operator.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),          // 93: shardy.operator.v1.GetPolicyResponse
-	(*ChangePolicyRequest)(nil),        // 94: shardy.operator.v1.ChangePolicyRequest
-	(*ChangePolicyResponse)(nil),       // 95: shardy.operator.v1.ChangePolicyResponse
-	(*ExplainVerdictRequest)(nil),      // 96: shardy.operator.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),     // 97: shardy.operator.v1.ExplainVerdictResponse
-	(*GetBundleRequest)(nil),           // 98: shardy.operator.v1.GetBundleRequest
-	(*GetBundleResponse)(nil),          // 99: shardy.operator.v1.GetBundleResponse
-	(*v1.JobSpec)(nil),                 // 100: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),               // 101: shardy.event.v1.JobPolicy
-	(*v1.TaskVerified)(nil),            // 102: shardy.event.v1.TaskVerified
-	(*v1.JobDeadLettered)(nil),         // 103: shardy.event.v1.JobDeadLettered
-	(*v1.ReplicaReturned)(nil),         // 104: shardy.event.v1.ReplicaReturned
-	(*v1.ContentDeleted)(nil),          // 105: shardy.event.v1.ContentDeleted
-	(*v1.Diagnosis)(nil),               // 106: shardy.event.v1.Diagnosis
-	(v1.JobKind)(0),                    // 107: shardy.event.v1.JobKind
-	(v1.DeadLetterReason)(0),           // 108: shardy.event.v1.DeadLetterReason
-	(v1.VerdictBasis)(0),               // 109: shardy.event.v1.VerdictBasis
-	(*v1.PipelineSpec)(nil),            // 110: shardy.event.v1.PipelineSpec
-	(*v1.BlobRef)(nil),                 // 111: shardy.event.v1.BlobRef
-	(*v1.ChunkPart)(nil),               // 112: shardy.event.v1.ChunkPart
-	(*v1.SampleReport)(nil),            // 113: shardy.event.v1.SampleReport
-	(*v1.ModuleAdmitted)(nil),          // 114: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 115: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 116: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 117: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 118: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 119: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 120: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 121: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 122: shardy.audit.v1.Story
+	(*History)(nil),                    // 89: shardy.operator.v1.History
+	(*TaskTarget)(nil),                 // 90: shardy.operator.v1.TaskTarget
+	(*TierCount)(nil),                  // 91: shardy.operator.v1.TierCount
+	(*Counter)(nil),                    // 92: shardy.operator.v1.Counter
+	(*GetPolicyRequest)(nil),           // 93: shardy.operator.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),          // 94: shardy.operator.v1.GetPolicyResponse
+	(*ChangePolicyRequest)(nil),        // 95: shardy.operator.v1.ChangePolicyRequest
+	(*ChangePolicyResponse)(nil),       // 96: shardy.operator.v1.ChangePolicyResponse
+	(*ExplainVerdictRequest)(nil),      // 97: shardy.operator.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),     // 98: shardy.operator.v1.ExplainVerdictResponse
+	(*GetBundleRequest)(nil),           // 99: shardy.operator.v1.GetBundleRequest
+	(*GetBundleResponse)(nil),          // 100: shardy.operator.v1.GetBundleResponse
+	(*v1.JobSpec)(nil),                 // 101: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),               // 102: shardy.event.v1.JobPolicy
+	(*v1.TaskVerified)(nil),            // 103: shardy.event.v1.TaskVerified
+	(*v1.JobDeadLettered)(nil),         // 104: shardy.event.v1.JobDeadLettered
+	(*v1.ReplicaReturned)(nil),         // 105: shardy.event.v1.ReplicaReturned
+	(*v1.ContentDeleted)(nil),          // 106: shardy.event.v1.ContentDeleted
+	(*v1.Diagnosis)(nil),               // 107: shardy.event.v1.Diagnosis
+	(v1.JobKind)(0),                    // 108: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 109: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 110: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 111: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 112: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 113: shardy.event.v1.ChunkPart
+	(*v1.SampleReport)(nil),            // 114: shardy.event.v1.SampleReport
+	(*v1.ModuleAdmitted)(nil),          // 115: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 116: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 117: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 118: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 119: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 120: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 121: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 122: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 123: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
-	100, // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
+	101, // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
 	2,   // 1: shardy.operator.v1.NewJob.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	3,   // 2: shardy.operator.v1.SubmitJobsRequest.jobs:type_name -> shardy.operator.v1.NewJob
 	6,   // 3: shardy.operator.v1.SubmitJobsResponse.jobs:type_name -> shardy.operator.v1.SubmittedJob
 	0,   // 4: shardy.operator.v1.Job.state:type_name -> shardy.operator.v1.JobState
-	100, // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
-	101, // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
-	102, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
-	103, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	104, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
+	101, // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
+	102, // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
+	103, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
+	104, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	105, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
 	9,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
-	105, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
-	106, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	106, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
+	107, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
 	8,   // 13: shardy.operator.v1.Job.progress:type_name -> shardy.operator.v1.ChunkProgress
 	7,   // 14: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
 	0,   // 15: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
-	107, // 16: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
+	108, // 16: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
 	0,   // 17: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
 	0,   // 18: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
-	107, // 19: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
-	108, // 20: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	109, // 21: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
+	108, // 19: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
+	109, // 20: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	110, // 21: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
 	13,  // 22: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
 	15,  // 23: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
 	0,   // 24: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
 	0,   // 25: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
-	102, // 26: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
-	103, // 27: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	103, // 26: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
+	104, // 27: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
 	17,  // 28: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
-	110, // 29: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
-	111, // 30: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
+	111, // 29: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
+	112, // 30: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
 	26,  // 31: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
-	111, // 32: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
-	112, // 33: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
+	112, // 32: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
+	113, // 33: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
 	1,   // 34: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
-	105, // 35: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
-	113, // 36: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
+	106, // 35: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
+	114, // 36: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
 	8,   // 37: shardy.operator.v1.Pipeline.progress:type_name -> shardy.operator.v1.ChunkProgress
 	28,  // 38: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
 	31,  // 39: shardy.operator.v1.GetPipelineResponse.changed_limits:type_name -> shardy.operator.v1.StageLimits
@@ -7769,33 +7872,33 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	34,  // 43: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
 	1,   // 44: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
 	28,  // 45: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	111, // 46: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	112, // 46: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
 	44,  // 47: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	111, // 48: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
+	112, // 48: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
 	45,  // 49: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	114, // 50: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	114, // 51: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	115, // 52: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	116, // 53: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	117, // 54: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	115, // 50: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	115, // 51: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	116, // 52: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	117, // 53: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	118, // 54: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
 	49,  // 55: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
 	52,  // 56: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
 	49,  // 57: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	108, // 58: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	107, // 59: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	108, // 60: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	107, // 61: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	109, // 58: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	108, // 59: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	109, // 60: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	108, // 61: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
 	62,  // 62: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
 	61,  // 63: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
 	65,  // 64: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	108, // 65: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	109, // 65: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
 	61,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
 	7,   // 67: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
 	83,  // 68: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
 	68,  // 69: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
 	69,  // 70: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	103, // 71: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	111, // 72: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	104, // 71: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	112, // 72: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
 	72,  // 73: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
 	62,  // 74: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
 	77,  // 75: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
@@ -7803,94 +7906,95 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	62,  // 77: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
 	77,  // 78: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
 	61,  // 79: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	118, // 80: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	111, // 81: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	119, // 80: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	112, // 81: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
 	78,  // 82: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	119, // 83: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	120, // 83: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
 	2,   // 84: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	79,  // 85: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	100, // 86: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	101, // 87: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	101, // 86: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	102, // 87: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
 	82,  // 88: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	120, // 89: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	121, // 89: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
 	85,  // 90: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	90,  // 91: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	91,  // 92: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	89,  // 93: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
-	121, // 94: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	121, // 95: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	122, // 96: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 97: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	10,  // 98: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	12,  // 99: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	16,  // 100: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	19,  // 101: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	21,  // 102: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	23,  // 103: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	25,  // 104: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	29,  // 105: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	32,  // 106: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	35,  // 107: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	37,  // 108: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	39,  // 109: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	41,  // 110: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	43,  // 111: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	47,  // 112: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	50,  // 113: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	53,  // 114: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	55,  // 115: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	57,  // 116: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	59,  // 117: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	63,  // 118: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	66,  // 119: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	70,  // 120: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	73,  // 121: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	75,  // 122: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	80,  // 123: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	84,  // 124: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	96,  // 125: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	98,  // 126: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	87,  // 127: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	92,  // 128: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	94,  // 129: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 130: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	11,  // 131: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	14,  // 132: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	18,  // 133: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	20,  // 134: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	22,  // 135: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	24,  // 136: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	27,  // 137: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	30,  // 138: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	33,  // 139: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	36,  // 140: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	38,  // 141: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	40,  // 142: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	42,  // 143: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	46,  // 144: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	48,  // 145: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	51,  // 146: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	54,  // 147: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	56,  // 148: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	58,  // 149: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	60,  // 150: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	64,  // 151: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	67,  // 152: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	71,  // 153: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	74,  // 154: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	76,  // 155: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	81,  // 156: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	86,  // 157: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	97,  // 158: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	99,  // 159: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	88,  // 160: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	93,  // 161: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	95,  // 162: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	130, // [130:163] is the sub-list for method output_type
-	97,  // [97:130] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	91,  // 91: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	92,  // 92: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	90,  // 93: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
+	89,  // 94: shardy.operator.v1.GetStatusResponse.history:type_name -> shardy.operator.v1.History
+	122, // 95: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	122, // 96: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	123, // 97: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 98: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	10,  // 99: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	12,  // 100: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	16,  // 101: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	19,  // 102: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	21,  // 103: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	23,  // 104: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	25,  // 105: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	29,  // 106: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	32,  // 107: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	35,  // 108: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	37,  // 109: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	39,  // 110: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	41,  // 111: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	43,  // 112: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	47,  // 113: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	50,  // 114: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	53,  // 115: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	55,  // 116: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	57,  // 117: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	59,  // 118: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	63,  // 119: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	66,  // 120: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	70,  // 121: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	73,  // 122: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	75,  // 123: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	80,  // 124: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	84,  // 125: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	97,  // 126: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	99,  // 127: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	87,  // 128: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	93,  // 129: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	95,  // 130: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 131: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	11,  // 132: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	14,  // 133: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	18,  // 134: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	20,  // 135: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	22,  // 136: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	24,  // 137: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	27,  // 138: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	30,  // 139: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	33,  // 140: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	36,  // 141: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	38,  // 142: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	40,  // 143: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	42,  // 144: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	46,  // 145: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	48,  // 146: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	51,  // 147: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	54,  // 148: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	56,  // 149: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	58,  // 150: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	60,  // 151: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	64,  // 152: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	67,  // 153: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	71,  // 154: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	74,  // 155: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	76,  // 156: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	81,  // 157: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	86,  // 158: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	98,  // 159: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	100, // 160: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	88,  // 161: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	94,  // 162: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	96,  // 163: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	131, // [131:164] is the sub-list for method output_type
+	98,  // [98:131] is the sub-list for method input_type
+	98,  // [98:98] is the sub-list for extension type_name
+	98,  // [98:98] is the sub-list for extension extendee
+	0,   // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }
@@ -7916,7 +8020,7 @@ func file_shardy_operator_v1_operator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_operator_proto_rawDesc), len(file_shardy_operator_v1_operator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   98,
+			NumMessages:   99,
 			NumExtensions: 0,
 			NumServices:   8,
 		},
