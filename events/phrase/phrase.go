@@ -5,6 +5,7 @@ package phrase
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
@@ -39,4 +40,17 @@ func Count[N int | int64](n N, noun string) string {
 		return fmt.Sprintf("%d %sies", n, stem)
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// Period returns a duration in the largest unit that divides it: "30 days", "90 minutes".
+func Period(d time.Duration) string {
+	for _, unit := range []struct {
+		name   string
+		length time.Duration
+	}{{"day", 24 * time.Hour}, {"hour", time.Hour}, {"minute", time.Minute}, {"second", time.Second}} {
+		if d%unit.length == 0 {
+			return Count(int64(d/unit.length), unit.name)
+		}
+	}
+	return Count(d.Milliseconds(), "millisecond")
 }

@@ -65,6 +65,9 @@ func (v Viewer) Can(role string) bool {
 // belongs to no tenant, such as workers.
 func (v Viewer) Staff() bool { return v.principal().Is(access.Readers) }
 
+// seesBackups reports whether the viewer is told where dropped events are.
+func (v Viewer) seesBackups() bool { return v.principal().Is(access.Staff) }
+
 // Sees reports whether the viewer may see the given tenant's data.
 func (v Viewer) Sees(tenant string) bool {
 	return v.principal().SeesTenant(tenant)

@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -83,7 +85,7 @@ func (rd *renderer) errorPageFor(r *http.Request, err error) errorPage {
 	}
 	for _, t := range errorPages {
 		if errors.Is(err, t.err) {
-			return t.errorPage
+			return rd.explainDropped(r, t.errorPage)
 		}
 	}
 	ref := strings.ToLower(rand.Text()[:8])
@@ -92,6 +94,24 @@ func (rd *renderer) errorPageFor(r *http.Request, err error) errorPage {
 		Status: http.StatusInternalServerError, Title: "Internal error", Ref: ref,
 		Text: "The page could not be rendered. See the server log for the cause.", Retryable: true,
 	}
+}
+
+// droppablePaths are the prefixes of the pages about objects that may be dropped from the log.
+var droppablePaths = []string{"/jobs/", "/deadletters/", "/pipelines/", "/workers/", "/events/streams/"}
+
+// explainDropped adds the log's horizon to a page that reports such an object as missing.
+func (rd *renderer) explainDropped(r *http.Request, t errorPage) errorPage {
+	path := strings.TrimPrefix(r.URL.Path, "/live")
+	isBelow := func(prefix string) bool { return strings.HasPrefix(path, prefix) }
+	viewer := identityFrom(r.Context())
+	if t.Status != http.StatusNotFound || viewer.Role == 0 || !slices.ContainsFunc(droppablePaths, isBelow) {
+		return t
+	}
+	base, _ := logread.Horizon(r.Context(), rd.log) // If this read fails, the page is still true.
+	if base != nil {
+		t.Text += " " + sentence(logread.ExplainMissing(base, viewer.seesBackups()))
+	}
+	return t
 }
 
 func sentence(s string) string {

@@ -129,10 +129,10 @@ func (v *eventView) relate(at decodedRecord, decision, near []decodedRecord) {
 		r.Current = x.Rev == at.Rev
 		v.Siblings = append(v.Siblings, r)
 	}
-	if at.Rev > 0 {
-		v.Prev = linkRecord(at.Stream, at.Rev-1)
-	}
 	for i := range near {
+		if near[i].Stream == at.Stream && near[i].Rev+1 == at.Rev {
+			v.Prev = linkRecord(at.Stream, at.Rev-1)
+		}
 		if near[i].Stream == at.Stream && near[i].Rev == at.Rev+1 {
 			v.Next = linkRecord(at.Stream, at.Rev+1)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
 // eventPages serves the event list, the page of one stream and the page of one event.
@@ -167,6 +168,9 @@ func eventTable(q *pageRequest) table {
 // eventCells returns the cells of an event in a list. If stream is true, they include the stream
 // name.
 func eventCells(d *decodedRecord, stream bool) []cell {
+	if d.IsGap() {
+		return gapCells(&d.Record)
+	}
 	b := badge{toneQuiet, d.Type}
 	summary := "this version cannot decode the event"
 	if d.Fact != nil {
@@ -180,6 +184,15 @@ func eventCells(d *decodedRecord, stream bool) []cell {
 	}
 	where := cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}.withDetail("revision " + formatCount(d.Rev))
 	return []cell{event, where, countCell(uint64(d.Pos)), at}
+}
+
+// gapCells returns the cells of a record that stands for dropped events. It has no page, and is in no stream's list.
+func gapCells(r *events.Record) []cell {
+	summary := "events were dropped here"
+	if gap, _, err := transparency.ParseGap(r.Data); err == nil {
+		summary = phrase.Count(gap.Leaves, "event") + " dropped here"
+	}
+	return []cell{badgeCell(toneQuiet, r.Type).withDetail(summary), emptyCell(), countCell(uint64(r.Pos)), {At: r.Time}}
 }
 
 // shortStream abbreviates a stream name to its entity type and a shortened ID.
@@ -231,7 +244,8 @@ func (pg *eventPages) showStream(ctx context.Context, q *pageRequest) (any, erro
 		if v.OldestFirst && n == eventsPageSize {
 			v.Next = q.urlWith("after", strconv.FormatUint(all[n-1].Rev+1, 10))
 		}
-		if !v.OldestFirst && all[n-1].Rev > 0 {
+		// The beginning of a stream may have been dropped.
+		if !v.OldestFirst && all[n-1].Rev > 0 && n == eventsPageSize {
 			v.Next = q.urlWith("after", strconv.FormatUint(all[n-1].Rev, 10))
 		}
 	}

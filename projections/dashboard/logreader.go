@@ -83,6 +83,8 @@ func (lr logReader) streamPage(ctx context.Context, stream string, rev uint64, n
 		return nil, err
 	}
 	if !newer && rev != 0 {
+		// If the beginning of the span was dropped, the log has returned later records instead.
+		all = slices.DeleteFunc(all, func(d decodedRecord) bool { return d.Rev >= rev })
 		slices.Reverse(all)
 	}
 	return all, nil

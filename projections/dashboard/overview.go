@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -57,6 +59,8 @@ type overviewView struct {
 	Note         string // notice about the state of the process
 	Warnings     []string
 	DiskForecast string
+	History      string // describes the log's horizon
+	Incomplete   string // says that the chart lacks dropped work
 }
 
 // recentRows is the number of rows in the short lists of summary pages.
@@ -104,7 +108,25 @@ func (pg *overviewPages) overview(ctx context.Context, q *pageRequest) (any, err
 		v.Spans = append(v.Spans, choice{Text: other.text, Href: q.urlWith("span", name), Selected: other.name == s.name})
 	}
 	v.Projections = pg.lagTable(ctx)
+	if err := pg.addHistory(ctx, q, v, since); err != nil {
+		return nil, err
+	}
 	return v, pg.addWorkerTables(ctx, q, v)
+}
+
+// addHistory describes the log's horizon, and its effect on a chart that begins at the given time.
+func (pg *overviewPages) addHistory(ctx context.Context, q *pageRequest, v *overviewView, since time.Time) error {
+	base, _ := logread.Horizon(ctx, pg.log) // The overview must also work while the log is unavailable.
+	if base != nil {
+		v.History = "History is kept for at least " + phrase.Period(time.Duration(base.KeepMs)*time.Millisecond) + "; " +
+			logread.DescribeHorizon(base, q.Viewer.seesBackups())
+	}
+	totals, err := pg.model.Totals(ctx)
+	if totals.IncompleteBefore.After(since) {
+		v.Incomplete = "The read model was rebuilt after history had been dropped, so the figures before " +
+			totals.IncompleteBefore.Format("2006-01-02 15:04 UTC") + " are incomplete"
+	}
+	return err
 }
 
 // addStatistics adds the job counts by state, the ledger height and the in-memory statistics to v.

@@ -146,7 +146,8 @@ func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 // prepare returns the cached image of a stage. On first use it allocates the canvas, whose size
 // is in the stage's first chunk.
 func (tr *tileRenderer) prepare(ctx context.Context, id string, s readmodel.Stage) (*stageImage, error) {
-	p := tr.cached(fmt.Sprintf("%s/%d/%x", id, s.Stage, s.Manifest.GetSha256()))
+	// The time tells a pipeline from a dropped one with the same ID.
+	p := tr.cached(fmt.Sprintf("%s/%d/%x/%d", id, s.Stage, s.Manifest.GetSha256(), s.Started.UnixMicro()))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.canvas != nil {

@@ -162,6 +162,7 @@ func (s *pageTemplate) execute(w io.Writer, name string, f templateData) error {
 type renderer struct {
 	site    templateData // the fields that are the same for every request
 	model   *readmodel.Model
+	log     Log
 	assets  *assets
 	layout  layoutTemplates
 	bare    map[string]*pageTemplate // the login and error pages, by name
@@ -188,7 +189,7 @@ func newRenderer(deps Deps) (*renderer, error) {
 			Pools:   deps.Pools != nil,
 			Tenants: deps.Tenants != nil,
 		},
-		model: deps.Model, assets: assets, layout: layout,
+		model: deps.Model, log: deps.Log, assets: assets, layout: layout,
 		bare: map[string]*pageTemplate{
 			"login": layout.forPage(page{name: "login"}),
 			"error": layout.forPage(page{name: "error"}),

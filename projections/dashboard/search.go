@@ -241,7 +241,7 @@ func (s *search) events(ctx context.Context) error {
 		if err != nil && !errors.Is(err, events.ErrInvalid) {
 			return err
 		}
-		if uint64(r.Pos) == pos {
+		if uint64(r.Pos) == pos && !r.IsGap() {
 			s.add("Event", cell{Text: "position " + formatCount(pos)}, linkRecord(r.Stream, r.Rev), textCell(r.Type))
 		}
 	}
@@ -257,7 +257,7 @@ func (s *search) events(ctx context.Context) error {
 		if seen > maxEventsScanned || n == maxResultsPerKind {
 			break
 		}
-		if strings.HasPrefix(r.ID.String(), s.id) {
+		if strings.HasPrefix(r.ID.String(), s.id) && !r.IsGap() {
 			n++
 			s.add("Event", idCell(r.ID.String(), ""), linkRecord(r.Stream, r.Rev), textCell(r.Type))
 		}

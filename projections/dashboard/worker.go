@@ -153,17 +153,22 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 }
 
 func (pg *workerPages) properties(w *readmodel.Worker) []property {
+	registered, sessions := timeCell(w.Registered), countCell(w.Sessions)
+	if w.Truncated {
+		registered = registered.withDetail("or earlier; older events were dropped")
+		sessions = sessions.withDetail("or more")
+	}
 	props := []property{
 		{Name: "State", cell: workerStatusCell(w).withDetail(w.Detail)},
 		{Name: "Display name", cell: textCell(leaderboard.DescribeName(w.Claim.GetDisplayName(), w.NameHidden))},
 		{Name: "Tag", cell: textCell(leaderboard.Tag(w.Key))},
 		{Name: "Tier", cell: textCell(tierText(w.Tier))},
 		{Name: "Last seen", cell: timeCell(w.LastSeen)},
-		{Name: "Registered", cell: timeCell(w.Registered)},
+		{Name: "Registered", cell: registered},
 		{Name: "Owner", cell: hexCell(w.Owner, "")},
 		{Name: "Identity group", cell: textCell(w.Group)},
 		{Name: "Connected to", cell: textCell(w.Node)},
-		{Name: "Sessions", cell: countCell(w.Sessions)},
+		{Name: "Sessions", cell: sessions},
 	}
 	if w.Rejection != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
 		props = append(props, property{
