@@ -105,6 +105,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Uploads and new work are refused for lack of disk space."}
+      - alert: ShardyHorizonFailing
+        expr: shardy_horizon_failing == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "Old history cannot be dropped, so the log keeps growing."}
       - alert: ShardyAPIErrors
         expr: |
           sum by (job) (rate(shardy_api_requests_total{code=~"internal|unknown|unavailable|data_loss"}[5m]))

@@ -201,6 +201,15 @@ tests:
       - expr: count by (job) (ALERTS{alertname="ShardyDiskFilling", alertstate="firing"})
         eval_time: 60m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
+  - name: ShardyHorizonFailing
+    interval: 1m
+    input_series:
+      - {series: 'shardy_horizon_failing{job="shardy-bad", instance="a"}', values: '1x70'}
+      - {series: 'shardy_horizon_failing{job="shardy-good", instance="a"}', values: '1x30 0x10 1x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyHorizonFailing", alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyDiskAlmostFull
     interval: 1m
     input_series:

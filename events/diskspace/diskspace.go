@@ -63,7 +63,8 @@ func (d Disk) available() int64 { return d.Free + d.Ballast }
 
 func (d Disk) refusal() error {
 	return fmt.Errorf("%w: its %s directory has %d MiB left, and %d MiB are reserved; "+
-		"delete work (shardy pipeline delete), or have its operator free space",
+		"delete work (shardy pipeline delete), or have its operator free space; "+
+		"the event log shrinks only with a retention period and serve --keep-history",
 		ErrFull, d.Name, d.available()>>20, d.Reserve>>20)
 }
 

@@ -42,6 +42,9 @@ func (o *Orchestrator) warnings() (all []string) {
 	if text, warning := o.storage.diskNotice(); warning {
 		all = append(all, text)
 	}
+	if o.history.lastFailure() != "" { // Viewers see warnings too, and the cause can name the backup.
+		all = append(all, "old history cannot be dropped; shardy status gives the cause")
+	}
 	if err := o.storage.archiveErr; err != nil {
 		all = append(all, err.Error())
 	}

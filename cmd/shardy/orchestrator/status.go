@@ -63,6 +63,10 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 			res.DaysUntilDiskFull = &f.Days
 		}
 	}
+	res.History, err = o.historyStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
 	res.CertificateWarning = o.certificateWarning()
 	if o.views.tree != nil {
 		if err := o.views.tree.Err(); err != nil {

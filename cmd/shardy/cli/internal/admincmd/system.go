@@ -41,7 +41,7 @@ func StatusCommand(a *core.App) *cobra.Command {
 				"log", fmt.Sprintf("position %d, read model %s", s.Head, core.FormatLag(s.Lag > 0, s.LagSeconds)),
 				"jobs", jobsText(s),
 				"not signing", s.CheckpointError, "restored", s.Restored, "disk", cmp.Or(s.DiskFull, s.DiskForecast),
-				"certificate", s.CertificateWarning,
+				"certificate", s.CertificateWarning, "history", core.FormatHistory(s.History), "not dropping", s.History.GetError(),
 			}
 			for _, t := range s.Workers {
 				pairs = append(pairs, fmt.Sprintf("tier %d", t.Tier), fmt.Sprintf("%d workers, %d idle", t.Connected, t.Idle))

@@ -122,7 +122,7 @@ func RunWithID[T any](a *App, resolve func(*Client, context.Context, string) (T,
 
 // ResolveJob expands a unique prefix to a full job ID.
 func (c *Client) ResolveJob(ctx context.Context, text string) (string, error) {
-	return CompleteID("job", text, IsEntityID, c.JobIDs(ctx))
+	return c.completeDroppable(ctx, "job", text, IsEntityID, c.JobIDs(ctx))
 }
 
 // JobIDs returns a lister of job IDs.
@@ -142,7 +142,7 @@ func (c *Client) JobIDs(ctx context.Context) IDLister {
 
 // ResolveDeadLetter expands a unique prefix to the full ID of a dead-lettered job.
 func (c *Client) ResolveDeadLetter(ctx context.Context, text string) (string, error) {
-	return CompleteID("dead letter", text, IsEntityID, c.DeadLetterIDs(ctx))
+	return c.completeDroppable(ctx, "dead letter", text, IsEntityID, c.DeadLetterIDs(ctx))
 }
 
 // DeadLetterIDs returns a lister of the IDs of dead-lettered jobs.
@@ -162,7 +162,7 @@ func (c *Client) DeadLetterIDs(ctx context.Context) IDLister {
 
 // ResolvePipeline expands a unique prefix to a full pipeline ID.
 func (c *Client) ResolvePipeline(ctx context.Context, text string) (string, error) {
-	return CompleteID("pipeline", text, IsEntityID, c.PipelineIDs(ctx))
+	return c.completeDroppable(ctx, "pipeline", text, IsEntityID, c.PipelineIDs(ctx))
 }
 
 // PipelineIDs returns a lister of pipeline IDs.
@@ -188,7 +188,7 @@ func (c *Client) ResolveWorker(ctx context.Context, text string) ([]byte, error)
 			return key, err
 		}
 	}
-	id, err := CompleteID("worker", text, IsHex32, c.WorkerKeys(ctx))
+	id, err := c.completeDroppable(ctx, "worker", text, IsHex32, c.WorkerKeys(ctx))
 	if err != nil {
 		return nil, err
 	}
