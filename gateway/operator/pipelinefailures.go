@@ -47,8 +47,9 @@ const maxSharedViews = 16
 
 // A sharedView is a pipeline's view that outlives a call.
 type sharedView struct {
-	lock chan struct{} // guards view; a channel, so that a call can be cancelled while it waits
-	view *pipelineView
+	lock  chan struct{} // guards view; a channel, so that a call can be cancelled while it waits
+	view  *pipelineView
+	drops logread.Drops // those that precede the latest refresh; guarded like view
 }
 
 // lockView returns the current view of a pipeline. It keeps the view, so that the next page or a refresh reads only
@@ -79,7 +80,11 @@ func (svc *pipelineOutcomeService) lockView(ctx context.Context, c *caller, id s
 // refreshView applies the new facts to a locked view. It starts again if the pipeline was dropped from the log, and a
 // repeated request has used its ID.
 func (svc *pipelineOutcomeService) refreshView(ctx context.Context, c *caller, shared *sharedView) error {
-	if v := shared.view; v.next > 0 {
+	drops, err := logread.DropsBefore(ctx, svc.entities.log, 0)
+	if err != nil {
+		return err
+	}
+	if v := shared.view; v.next > 0 && drops != shared.drops {
 		first, _, err := logread.Deletable(svc.entities.log, actors.PipelineAddress(v.p.Id).Stream()).First(ctx)
 		if err != nil {
 			return err
@@ -88,6 +93,7 @@ func (svc *pipelineOutcomeService) refreshView(ctx context.Context, c *caller, s
 			shared.view = newPipelineView(v.p.Id)
 		}
 	}
+	shared.drops = drops
 	return svc.entities.foldPipeline(ctx, c, shared.view)
 }
 

@@ -249,7 +249,10 @@ type countingLog struct {
 func (l *countingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for r, err := range l.Log.Read(ctx, stream, span) {
-			if l.read.Add(1); !yield(r, err) {
+			if err == nil {
+				l.read.Add(1)
+			}
+			if !yield(r, err) {
 				return
 			}
 		}
