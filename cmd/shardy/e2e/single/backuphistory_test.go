@@ -37,22 +37,27 @@ func TestBackupHasTheDroppedHistory(t *testing.T) {
 	})
 	s.Stop()
 
-	s.Mus.Shardy("audit", "explain", job, "--backup", own)
+	s.MustRun("audit", "explain", job, "--backup", own)
 	bundle := filepath.Join(t.TempDir(), "bundle")
-	s.Mus.Shardy("audit", "bundle", job, "--backup", own, "--no-content", "--output", bundle)
-	s.Mus.Shardy("audit", "check", bundle)
-	if out := s.Mus.Shardy("audit", "prove", "--backup", own, "--stream", "job-"+job, "--revision", "0").Out; !strings.Contains(out, "tlog-proof") {
+	s.MustRun("audit", "bundle", job, "--backup", own, "--no-content", "--output", bundle)
+	s.MustRun("audit", "check", bundle)
+	if out := s.MustRun("audit", "prove", "--backup", own, "--stream", "job-"+job, "--revision", "0").Out; !strings.Contains(out, "tlog-proof") {
 		t.Errorf("the proof is %q", out)
 	}
-	s.RunJSON(3, "audit", "explain", job, "--backup", late)
+	wantDropped := func(flag, from string) {
+		if r := s.Shardy("audit", "explain", job, flag, from); r.Code == 0 || !strings.Contains(r.ErrOut, "may have been dropped") {
+			t.Errorf("with %s %s, the explanation is %+v", flag, from, r)
+		}
+	}
+	wantDropped("--backup", late)
 	for _, from := range []string{own, late} {
-		s.Mus.Shardy("audit", "replay", "--backup", from)
-		s.Mus.Shardy("audit", "verify", "--backup", from, "--checkpoint", early)
+		s.MustRun("audit", "replay", "--backup", from)
+		s.MustRun("audit", "verify", "--backup", from, "--checkpoint", early)
 		dir := filepath.Join(t.TempDir(), "restored")
 		s.MustRun("restore", from, "--data-dir", dir)
-		s.Mus.Shardy("audit", "replay", "--data-dir", dir)
-		s.Mus.Shardy("audit", "verify", "--data-dir", dir, "--checkpoint", early)
-		s.RunJSON(3, "audit", "explain", job, "--data-dir", dir)
+		s.MustRun("audit", "replay", "--data-dir", dir)
+		s.MustRun("audit", "verify", "--data-dir", dir, "--checkpoint", early)
+		wantDropped("--data-dir", dir)
 	}
 
 	s.Must(os.Rename(s.Dir, filepath.Join(t.TempDir(), "old")))
