@@ -67,6 +67,9 @@ func restrictHistory(h *operatorv1.History, c *caller) {
 	}
 }
 
+// errStopped ends a tail whose consumer has left its loop.
+var errStopped = errors.New("the reader has stopped")
+
 // tailComplete is like Log.Tail, but fails with events.ErrDropped rather than skip events that a reader would miss. A
 // reader that begins at position 0 expects no events that were dropped earlier. The ticks include gaps.
 func tailComplete(ctx context.Context, log Log, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
@@ -76,14 +79,18 @@ func tailComplete(ctx context.Context, log Log, after events.Position, f events.
 			yield(events.Tick{}, err)
 			return
 		}
-		for t, err := range log.Tail(ctx, after, f.WithGaps()) {
-			if err == nil && t.Event != nil && drops.Check(t.Event) != nil {
-				err = fmt.Errorf("%w: events after position %d are missing; watch again from position 0, or without a position",
+		err = logread.Tail(ctx, log, after, f.WithGaps(), func(t events.Tick) error {
+			if t.Event != nil && drops.Check(t.Event) != nil {
+				return fmt.Errorf("%w: events after position %d are missing; watch again from position 0, or without a position",
 					events.ErrDropped, after)
 			}
-			if !yield(t, err) || err != nil {
-				return
+			if !yield(t, nil) {
+				return errStopped
 			}
+			return nil
+		})
+		if !errors.Is(err, errStopped) {
+			yield(events.Tick{}, err)
 		}
 	}
 }
