@@ -117,6 +117,42 @@ func shardsMoving(c *operatorv1.GetClusterResponse) bool {
 	return false
 }
 
+// clusterCPU is the CPU time of a cluster's processes in seconds, summed by their kind.
+type clusterCPU struct{ log, full, lean float64 }
+
+// clusterCPU returns the zero value if the run has no cluster.
+func (d *deployment) clusterCPU() (cpu clusterCPU) {
+	if d.log == nil {
+		return cpu
+	}
+	f := readForest()
+	cpu.log = f.procs[d.log.pid()].cpu
+	for _, n := range d.nodes {
+		if n.lean {
+			cpu.lean += f.procs[n.process.pid()].cpu
+		} else {
+			cpu.full += f.procs[n.process.pid()].cpu
+		}
+	}
+	return cpu
+}
+
+// clusterCosts adds the CPU time that the log server has spent on each job, and that a member has spent on each job
+// of its own. The client gives every member the same share of the jobs.
+func (f metrics) clusterCosts(before, after clusterCPU, cfg config, jobs int) {
+	if cfg.nodes == 1 {
+		return
+	}
+	perJob := func(seconds float64, shares int) float64 {
+		return round(ratio(1000*seconds, float64(jobs*shares)/float64(cfg.nodes)), 3)
+	}
+	f["cpu_log_ms_per_job"] = perJob(after.log-before.log, cfg.nodes)
+	f["cpu_full_ms_per_own_job"] = perJob(after.full-before.full, cfg.nodes-cfg.lean)
+	if cfg.lean > 0 {
+		f["cpu_lean_ms_per_own_job"] = perJob(after.lean-before.lean, cfg.lean)
+	}
+}
+
 func (d *deployment) stopNodes() {
 	for _, n := range d.nodes {
 		if n.process != nil {

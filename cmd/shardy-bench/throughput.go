@@ -103,11 +103,13 @@ func (d *deployment) measureWindow(ctx context.Context, l *load) (metrics, error
 	if err != nil {
 		return nil, err
 	}
+	clusterBefore := d.clusterCPU()
 	before, m0, from := d.meter.usage(), readMachine(), time.Now().UnixNano()
 	if err := ctxtime.Sleep(ctx, d.cfg.dur); err != nil {
 		return nil, err
 	}
 	to, m1, after := time.Now().UnixNano(), readMachine(), d.meter.usage()
+	clusterAfter := d.clusterCPU()
 	paidAfter, err := d.ledgerStatus(ctx)
 	if err != nil {
 		return nil, err
@@ -122,6 +124,7 @@ func (d *deployment) measureWindow(ctx context.Context, l *load) (metrics, error
 	jobs, _ := l.latencies(from, to, false)
 	f["dur_s"], f["jobs"], f["jobs_per_s"] = round(seconds, 2), jobs, round(float64(jobs)/seconds, 1)
 	f.costs(before, after, m0, m1, jobs, seconds)
+	f.clusterCosts(clusterBefore, clusterAfter, d.cfg, jobs)
 	f.settlement(paid, paidAfter, seconds)
 	return f, nil
 }
