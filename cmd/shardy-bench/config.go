@@ -47,6 +47,7 @@ type config struct {
 	content    contentConfig
 	apart      bool
 	lean       int
+	tokens     bool
 
 	// The remaining fields are set only in child processes.
 	role   string
@@ -99,6 +100,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 
 	f.IntVar(&c.nodes, "nodes", 1, "number of orchestrator processes; several processes share a separate log server")
 	f.IntVar(&c.lean, "lean", 0, "number of a cluster's nodes that keep no read model, as with serve --lean")
+	f.BoolVar(&c.tokens, "tokens", false, "require tokens in a cluster, which makes its members index the content of each tenant (modes sat and open)")
 	f.BoolVar(&c.apart, "apart", false, "connect each worker process to only one node, so that every job needs a worker of another node")
 	c.fleet.flags(f)
 	c.content.flags(f)
@@ -148,6 +150,7 @@ func (c *config) validate() error {
 		"agents": c.agents < 1 || c.agents > 1000,
 		"pairs":  c.pairs < 1,
 		"lean":   c.lean < 0 || c.role == "" && c.lean >= c.clusterSize(),
+		"tokens": c.tokens && c.role == "" && (c.nodes == 1 || c.mode != "sat" && c.mode != "open"),
 		"folder": c.serverDir != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
 		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover", "fleet"}, c.mode)),
 		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
@@ -165,6 +168,9 @@ func (c *config) validate() error {
 	}
 	return c.fleet.validate()
 }
+
+// hasTokens reports whether the servers require the tokens of benchTokens.
+func (c *config) hasTokens() bool { return c.tokens || c.mode == "startup" }
 
 // clusterSize returns the largest number of nodes in any run.
 func (c *config) clusterSize() int {
@@ -201,6 +207,9 @@ func (c *config) label() string {
 	}
 	if c.nodes > 1 && c.lean > 0 {
 		label += " lean-" + strconv.Itoa(c.lean)
+	}
+	if c.tokens {
+		label += " tokens"
 	}
 	if c.apart {
 		label += " apart"

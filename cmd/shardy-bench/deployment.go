@@ -76,13 +76,10 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	if err != nil {
 		return nil, errors.Join(err, d.close())
 	}
-	d.client = newClient(d.addr)
-	if cfg.mode == "startup" {
-		d.client.withToken(adminSecret)
-	}
+	d.client = d.connect(d.addr)
 	d.client.requestIDs = cfg.requestIDs
 	for _, n := range d.nodes[min(1, len(d.nodes)):] {
-		d.client.others = append(d.client.others, newClient(n.addr))
+		d.client.others = append(d.client.others, d.connect(n.addr))
 	}
 	if err = d.client.admit(ctx); err == nil && cfg.past > 0 {
 		err = d.prefill(ctx, cfg.past)
@@ -91,6 +88,14 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
+}
+
+// connect returns a client of one of the run's servers, with the admin's token if they require one.
+func (d *deployment) connect(addr string) *client {
+	if d.cfg.hasTokens() {
+		return newClient(addr).withToken(adminSecret)
+	}
+	return newClient(addr)
 }
 
 func (d *deployment) data() string { return cmp.Or(d.cfg.serverDir, filepath.Join(d.dir, "server")) }
@@ -169,7 +174,7 @@ func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
 	defer cancel()
 	clients := []*client{d.client} // Each node counts only its own workers.
 	for _, other := range d.nodes[min(1, len(d.nodes)):] {
-		clients = append(clients, newClient(other.addr))
+		clients = append(clients, d.connect(other.addr))
 	}
 	for {
 		connected := 0

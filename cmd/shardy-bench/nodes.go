@@ -70,14 +70,14 @@ func (d *deployment) startNode(ctx context.Context, n *node) error {
 	var err error
 	n.process, err = spawn(n.name, filepath.Join(d.dir, n.name+".log"), "-role", roleServer, "-addr", n.addr, "-lean", lean,
 		"-dir", filepath.Join(d.dir, n.name), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance), "-node", n.name,
-		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-log", d.logURL, "-shared", d.dir)
+		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-log", d.logURL, "-shared", d.dir, "-tokens="+strconv.FormatBool(d.cfg.tokens))
 	if err != nil {
 		return err
 	}
 	if n.addr, err = n.process.await(ctx); err != nil {
 		return err
 	}
-	n.cluster = operatorv1connect.NewClusterServiceClient(newClient(n.addr).web, "http://"+n.addr)
+	n.cluster = operatorv1connect.NewClusterServiceClient(d.connect(n.addr).web, "http://"+n.addr)
 	pids := []int{d.log.pid()}
 	for _, x := range d.nodes {
 		pids = append(pids, x.process.pid())

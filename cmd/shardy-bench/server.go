@@ -47,7 +47,7 @@ func serve(ctx context.Context, cfg config) error {
 		return err
 	}
 	serverCfg := orchestrator.Config{DataDir: cfg.dir, Listen: cfg.addr, Policy: benchPolicy(cfg), Version: "shardy-bench", Mesh: mesh}
-	if cfg.mode == "startup" {
+	if cfg.hasTokens() {
 		serverCfg.Tokens = benchTokens()
 	}
 	serverCfg.Door.Mirrors = strings.Fields(cfg.content.mirror)

@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// These are the secrets of the tokens of mode startup. Its server listens only on the loopback interface.
+// These are the secrets of the tokens of mode startup and of -tokens. The servers listen only on the loopback interface.
 const (
 	adminSecret  = "shardy-bench-admin-0123456789abcdef0123456789"
 	clientSecret = "shardy-bench-client-0123456789abcdef0123456789"
