@@ -18,8 +18,15 @@ const followPause = 4 * time.Millisecond
 
 type followStream = grpc.GenericServerStream[esdbv1.FollowRequest, esdbv1.FollowResponse]
 
-// linkFollow handles the Follow method of linkService: a subscription to the whole log with many records per message.
+// linkFollow handles the Follow method of linkService: a subscription to the log with many records per message.
 func (s *Server) linkFollow(q *esdbv1.FollowRequest, ss *followStream) error {
+	if len(q.GetTypes()) > maxPrefixes {
+		return invalid("a filter may have at most %d prefixes", maxPrefixes)
+	}
+	wanted := allEvents
+	if len(q.GetTypes()) > 0 {
+		wanted = events.Filter{Types: q.GetTypes()}
+	}
 	if err := s.authorizeRead(ss.Context(), ""); err != nil {
 		return err
 	}
@@ -45,7 +52,7 @@ func (s *Server) linkFollow(q *esdbv1.FollowRequest, ss *followStream) error {
 			return err
 		case changed == nil:
 			sent = true
-			if err := sendPage(ctx, ss, p, access); err != nil {
+			if err := sendPage(ctx, ss, p, &wanted, access); err != nil {
 				return err
 			}
 		case sent:
@@ -61,10 +68,15 @@ func (s *Server) linkFollow(q *esdbv1.FollowRequest, ss *followStream) error {
 	return ctx.Err()
 }
 
-// sendPage sends the records of a page that the client may read, in one message.
-func sendPage(ctx context.Context, ss *followStream, p *page, access *readAccessCache) error {
+// sendPage sends the records of a page that the client wants and may read, in one message.
+func sendPage(ctx context.Context, ss *followStream, p *page, wanted *events.Filter, access *readAccessCache) error {
 	const overhead = 128 // the usual size of a record without its data and metadata, in bytes
-	b := make([]byte, 0, p.bytes+overhead*len(p.records))
+	p.keep(func(e *events.Record) bool { return wanted.Match(e.Stream, e.Type) })
+	size := 0
+	for _, e := range p.records {
+		size += len(e.Data) + len(e.Meta) + overhead
+	}
+	b := make([]byte, 0, size)
 	for _, e := range p.records {
 		ok, err := access.canRead(ctx, e.Stream)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -28,22 +29,38 @@ import (
 // feedBytes limits the total data and metadata of the events that the feed keeps.
 const feedBytes = 32 << 20
 
-// feed holds one subscription to the whole log on behalf of all tails, and keeps the newest events
-// for them. It never waits for a tail; a tail that is too slow reads history from the server. The
+// feed holds one subscription to the log on behalf of all tails, and keeps the newest events for
+// them. It never waits for a tail; a tail that is too slow reads history from the server. The
 // feed's goroutine starts with the first tail and exits when the Log is closed.
 type feed struct {
 	l    *Log
 	once sync.Once
 	done chan struct{} // closed when the goroutine has exited
 
+	headMoved chan struct{} // capacity 1; signalled by noteHead
+	events    atomic.Uint64 // see Log.Received
+
 	mu      sync.Mutex // guards the following fields
 	window  *fanout.Window[events.Record]
 	started bool  // whether window has been moved to the head of the log
 	err     error // set after an outage longer than CallTimeout, or at once for any other kind of error
+
+	selection selection               // empty unless the Log is selective
+	types     []string                // the prefixes that the window covers once started is set; nil for every event
+	cancel    context.CancelCauseFunc // ends the current subscription; nil before the first
+	head      events.Position         // the greatest position that noteHead has received
+	received  events.Position         // the position that the current subscription has reached
+	missed    events.Position         // the position of the last event that closeGap has stored for it
 }
 
 func newFeed(l *Log) *feed {
-	return &feed{l: l, done: make(chan struct{}), window: fanout.NewWindow[events.Record](l.opts.Window, feedBytes)}
+	return &feed{
+		l:         l,
+		done:      make(chan struct{}),
+		headMoved: make(chan struct{}, 1),
+		selection: selection{},
+		window:    fanout.NewWindow[events.Record](l.opts.Window, feedBytes),
+	}
 }
 
 // start starts the feed unless it is running. The caller must have called beginCall.
@@ -65,6 +82,12 @@ func (f *feed) run() {
 		if ctx.Err() != nil {
 			return
 		}
+		if errors.Is(err, errReselected) {
+			if up {
+				since = time.Time{}
+			}
+			continue
+		}
 		if up || since.IsZero() {
 			since = time.Now()
 			f.l.log.Debug("subscription to the event log ended", "error", err)
@@ -84,21 +107,38 @@ func (f *feed) update(do func()) {
 	f.window.Wake()
 }
 
-var errStalled = errors.New("the subscription to the event log has stalled")
+var (
+	errStalled    = errors.New("the subscription to the event log has stalled")
+	errReselected = errors.New("the tails need other event types")
+)
 
 // follow subscribes after the feed's last position and stores events until the subscription ends.
 // It reports whether the server confirmed the subscription.
 func (f *feed) follow(ctx context.Context) (up bool, err error) {
-	after, err := f.resumePosition(ctx)
-	if err != nil {
-		return false, err
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	sub, err := f.resume(ctx, cancel)
+	if err == nil {
+		up, err = f.subscribe(ctx, cancel, sub)
 	}
+	if errors.Is(context.Cause(ctx), errReselected) {
+		return up, errReselected
+	}
+	return up, err
+}
+
+// A subscription requests the events after a position.
+type subscription struct {
+	after events.Position
+	types []string // the prefixes of their types; nil for every event
+}
+
+// subscribe runs one subscription. cancel MUST cancel ctx.
+func (f *feed) subscribe(ctx context.Context, cancel context.CancelCauseFunc, sub subscription) (up bool, err error) {
 	cc, err := f.l.reads.conn(ctx)
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var trailer metadata.MD
 	confirmTimer := time.AfterFunc(f.l.opts.CallTimeout, func() { cancel(errStalled) })
 	defer confirmTimer.Stop()
@@ -110,21 +150,27 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 			up = true
 			confirmTimer.Stop()
 			f.update(func() { f.err = nil })
-			watch.Go(func() { f.watch(ctx, cancel) })
+			watch.Go(func() { f.watch(ctx, cancel, sub.types != nil) })
+			if sub.types != nil {
+				watch.Go(func() { f.closeGaps(ctx, sub.types) })
+			}
 		}
 	}
 	var invalid error
 	if f.l.linked {
-		invalid, err = f.receivePages(ctx, cc.ClientConn, after, &trailer, confirmed)
+		invalid, err = f.receivePages(ctx, cc.ClientConn, sub, &trailer, confirmed)
 	}
 	if !f.l.linked || status.Code(err) == codes.Unimplemented { // Older Shardy log servers lack the method.
-		invalid, err = f.receiveEvents(ctx, cc.ClientConn, after, &trailer, confirmed)
+		invalid, err = f.receiveEvents(ctx, cc.ClientConn, sub, &trailer, confirmed)
 	}
 	if invalid != nil {
 		return up, invalid
 	}
-	if errors.Is(context.Cause(ctx), errStalled) {
+	switch cause := context.Cause(ctx); {
+	case errors.Is(cause, errStalled):
 		return up, unavailable("%v", errStalled)
+	case errors.Is(cause, errReselected): // The connection is not to blame.
+		return up, cause
 	}
 	err = translateError(err, trailer, "")
 	f.l.reads.follow(cc, err)
@@ -134,9 +180,9 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 // receiveEvents runs a subscription in EventStoreDB's protocol. It ends with an invalid message or
 // with the error of the call.
 func (f *feed) receiveEvents(
-	ctx context.Context, cc *grpc.ClientConn, after events.Position, trailer *metadata.MD, confirmed func(),
+	ctx context.Context, cc *grpc.ClientConn, sub subscription, trailer *metadata.MD, confirmed func(),
 ) (invalid, err error) {
-	s, err := streams.NewStreamsClient(cc).Read(leaderOnly(ctx), subscribeRequest(after), grpc.Trailer(trailer), withLinkCodec())
+	s, err := streams.NewStreamsClient(cc).Read(leaderOnly(ctx), sub.request(), grpc.Trailer(trailer), withLinkCodec())
 	var b []byte
 	for err == nil && invalid == nil {
 		if err = s.RecvMsg(&b); err != nil {
@@ -160,13 +206,13 @@ func (f *feed) receiveEvents(
 
 // receivePages is like receiveEvents, but uses the log link, which sends many events per message.
 func (f *feed) receivePages(
-	ctx context.Context, cc *grpc.ClientConn, after events.Position, trailer *metadata.MD, confirmed func(),
+	ctx context.Context, cc *grpc.ClientConn, sub subscription, trailer *metadata.MD, confirmed func(),
 ) (invalid, err error) {
 	s, err := cc.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, followMethod, withLinkCodec(), grpc.Trailer(trailer))
 	if err != nil {
 		return nil, err
 	}
-	if err := s.SendMsg(&esdbv1.FollowRequest{After: uint64(after)}); err != nil && !errors.Is(err, io.EOF) {
+	if err := s.SendMsg(&esdbv1.FollowRequest{After: uint64(sub.after), Types: sub.types}); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err // After io.EOF, RecvMsg returns the cause.
 	}
 	var page []events.Record
@@ -184,33 +230,46 @@ func (f *feed) receivePages(
 	}
 }
 
-// resumePosition returns the position after which the next subscription starts. The first
-// subscription starts at the head of the log.
-func (f *feed) resumePosition(ctx context.Context) (events.Position, error) {
+// resume returns the next subscription, which cancel must end. The first subscription, and the
+// first after a change of the selection, starts at the head of the log.
+func (f *feed) resume(ctx context.Context, cancel context.CancelCauseFunc) (sub subscription, err error) {
 	f.mu.Lock()
-	started, end := f.started, f.window.End()
-	f.mu.Unlock()
-	if started {
-		return end, nil
-	}
-	head, err := f.l.head(ctx)
-	if err != nil {
-		return 0, err
-	}
-	f.update(func() {
+	defer f.mu.Unlock()
+	if !f.started {
+		f.mu.Unlock()
+		head, err := f.l.head(ctx)
+		f.mu.Lock()
+		if err != nil {
+			return sub, err
+		}
 		f.started = true
 		f.window.Reset(head)
-	})
-	return head, nil
+		f.window.Wake()
+	}
+	f.cancel = cancel
+	f.received = f.window.End()
+	f.missed = 0
+	return subscription{after: f.window.End(), types: f.types}, nil
 }
 
-func subscribeRequest(after events.Position) *streams.ReadReq {
-	return &streams.ReadReq{Options: &streams.ReadReq_Options{
-		StreamOption: allFrom(after, false),
+// request returns the subscription in EventStoreDB's protocol.
+func (s subscription) request() *streams.ReadReq {
+	o := &streams.ReadReq_Options{
+		StreamOption: allFrom(s.after, false),
 		CountOption:  &streams.ReadReq_Options_Subscription{Subscription: &streams.ReadReq_Options_SubscriptionOptions{}},
 		FilterOption: &streams.ReadReq_Options_NoFilter{NoFilter: &shared.Empty{}},
 		UuidOption:   &streams.ReadReq_Options_UUIDOption{Content: &streams.ReadReq_Options_UUIDOption_Structured{Structured: &shared.Empty{}}},
-	}}
+	}
+	if s.types != nil {
+		o.FilterOption = &streams.ReadReq_Options_Filter{Filter: &streams.ReadReq_Options_FilterOptions{
+			Filter: &streams.ReadReq_Options_FilterOptions_EventType{
+				EventType: &streams.ReadReq_Options_FilterOptions_Expression{Prefix: s.types},
+			},
+			Window:                       &streams.ReadReq_Options_FilterOptions_Max{Max: checkpointEvents},
+			CheckpointIntervalMultiplier: 1,
+		}}
+	}
+	return &streams.ReadReq{Options: o}
 }
 
 // handleResponse stores the event or checkpoint in a message of the subscription.
@@ -220,7 +279,11 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 		if c.GetCommitPosition() > maxRev {
 			return unavailable("the server sent a checkpoint whose position is out of range")
 		}
-		f.update(func() { f.window.Advance(events.Position(c.GetCommitPosition())) })
+		at := events.Position(c.GetCommitPosition())
+		f.update(func() {
+			f.window.Advance(at)
+			f.received = max(f.received, at)
+		})
 		return nil
 	}
 	r, ok, err := parseReadResponse(resp, "")
@@ -233,16 +296,25 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 
 // store adds records to the window, and wakes the waiting tails.
 func (f *feed) store(rs ...events.Record) {
+	f.events.Add(uint64(len(rs)))
 	for i := range slices.Backward(rs) { // The guard needs only the newest of them.
 		f.l.opts.Guard.observeRecord(&rs[i])
 	}
 	f.update(func() {
-		for _, r := range rs {
-			if r.Pos > f.window.End() { // Some servers begin with the event at the requested position.
-				f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
-			}
+		f.append(rs)
+		if len(rs) > 0 {
+			f.received = max(f.received, rs[len(rs)-1].Pos)
 		}
 	})
+}
+
+// append adds the records that lie beyond the end of the window. f.mu must be held.
+func (f *feed) append(rs []events.Record) {
+	for _, r := range rs {
+		if r.Pos > f.window.End() { // Some servers begin with the event at the requested position.
+			f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
+		}
+	}
 }
 
 // feedState is the state of the feed as seen from one tail's position.
@@ -273,20 +345,28 @@ func (f *feed) read(at events.Position, buf []events.Record) ([]events.Record, f
 	return buf, g
 }
 
-// watch cancels a subscription that makes no progress although the log has grown. Servers and
-// networks are known to drop subscriptions without an error.
-func (f *feed) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	var last, head events.Position
+// watch cancels a subscription that makes no progress although the log has an event for it. Servers
+// and networks are known to drop subscriptions without an error. For a filtered subscription, only
+// closeGaps can tell whether there is such an event.
+func (f *feed) watch(ctx context.Context, cancel context.CancelCauseFunc, filtered bool) {
+	var last, due events.Position
 	for ctxtime.Sleep(ctx, f.l.opts.Watch) == nil {
-		_, g := f.read(0, nil)
-		if g.end == last && head > last {
+		f.mu.Lock()
+		received, missed := f.received, f.missed
+		f.mu.Unlock()
+		if received == last && due > last {
 			cancel(errStalled)
 			return
 		}
-		h, err := f.l.head(ctx)
+		head, err := f.l.head(ctx)
 		if err != nil {
-			h = 0 // An outage is not a stall; run handles outages.
+			head = 0 // An outage is not a stall; run handles outages.
 		}
-		last, head = g.end, h
+		last = received
+		due = head
+		if filtered {
+			due = missed
+			f.noteHead(head)
+		}
 	}
 }

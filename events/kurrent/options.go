@@ -36,6 +36,11 @@ type Options struct {
 	// Plain restricts the client to EventStoreDB's protocol, even if the server offers the log
 	// link.
 	Plain bool
+	// Selective makes the server send only the event types that the tails ask for, instead of the
+	// whole log. That pays if every tail names types, and they leave out much of the log. A tail
+	// then learns late of the positions of other events: it reaches at once only those up to a
+	// position that Head has returned, and the others within Watch.
+	Selective bool
 	// Guard rejects a server that restarts with a different log. By default any log is accepted.
 	Guard *Guard
 	// Network opens the connections. By default the Log resolves a node's host and uses TCP.

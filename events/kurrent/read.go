@@ -173,7 +173,11 @@ func (l *Log) Head(ctx context.Context) (events.Position, error) {
 		return 0, err
 	}
 	defer l.calls.Done()
-	return l.head(ctx)
+	head, err := l.head(ctx)
+	if err == nil && l.opts.Selective {
+		l.feed.noteHead(head)
+	}
+	return head, err
 }
 
 func (l *Log) head(ctx context.Context) (events.Position, error) {

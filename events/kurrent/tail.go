@@ -24,7 +24,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 			return
 		}
 		defer l.calls.Done()
-		l.feed.start()
+		defer l.feed.serve(f)()
 		t := tail{l: l, f: f, at: after, reported: after, batch: make([]events.Record, 0, tailBatch)}
 		more, err := true, error(nil)
 		for more && err == nil {
@@ -37,6 +37,9 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 		}
 	}
 }
+
+// Received returns the number of events that the subscription which all tails share has received.
+func (l *Log) Received() uint64 { return l.feed.events.Load() }
 
 // tail is the state of one call of Tail.
 type tail struct {

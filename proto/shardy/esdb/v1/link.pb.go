@@ -192,8 +192,11 @@ func (x *FilteredReadRequest) GetTypes() []string {
 }
 
 type FollowRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // Log position, exclusive.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	After uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // Log position, exclusive.
+	// The prefixes of the wanted event types. An empty list matches every event. Older servers send
+	// every event.
+	Types         []string `protobuf:"bytes,2,rep,name=types,proto3" json:"types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -233,6 +236,13 @@ func (x *FollowRequest) GetAfter() uint64 {
 		return x.After
 	}
 	return 0
+}
+
+func (x *FollowRequest) GetTypes() []string {
+	if x != nil {
+		return x.Types
+	}
+	return nil
 }
 
 // FollowResponse holds the next events of the log. The first message of a call confirms it, and is
@@ -1158,9 +1168,10 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x13FilteredReadRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\tR\astreams\x12\x14\n" +
-	"\x05types\x18\x03 \x03(\tR\x05types\"%\n" +
+	"\x05types\x18\x03 \x03(\tR\x05types\";\n" +
 	"\rFollowRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\x04R\x05after\"F\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
+	"\x05types\x18\x02 \x03(\tR\x05types\"F\n" +
 	"\x0eFollowResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.shardy.esdb.v1.LinkRecordR\arecords\"\xac\x01\n" +
 	"\n" +
