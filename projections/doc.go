@@ -6,6 +6,8 @@
 // by how much. Nothing here may make a decision, write to the log, or provide a clock that a
 // decision could read.
 //
+// The exception is a [Standby], which may skip events by taking its state from another process.
+//
 // The runner passes batches of records to Apply, which stores its rows together with the new
 // position. The rows then serve lists and pages, or lead to commands for work that was found
 // unfinished.

@@ -31,6 +31,7 @@ var errEvicted = errors.New("projection fell too far behind the shared feed")
 // The window releases a record as soon as every subscription has read it.
 type feed struct {
 	log    Log
+	filter events.Filter // matches at least what the subscriptions want; set before loop runs
 	facts  factCache
 	wanted chan struct{} // capacity 1; signalled when a projection subscribes to a stopped feed
 
@@ -55,6 +56,20 @@ func shareable(f events.Filter) bool {
 		}
 	}
 	return len(f.Types) > 0 || len(f.Streams) == 0
+}
+
+// union returns a filter that matches every event that one of the shareable filters matches. A remote log need not
+// send the other events.
+func union(filters []events.Filter) (all events.Filter) {
+	for _, f := range filters {
+		if len(f.Types) == 0 {
+			return events.Filter{}
+		}
+		all.Types = append(all.Types, f.Types...)
+	}
+	slices.Sort(all.Types)
+	all.Types = slices.Compact(all.Types)
+	return all
 }
 
 // subscribe returns a subscription for a projection that has reached the end of the log. If the
@@ -99,7 +114,7 @@ func (f *feed) loop(ctx context.Context) {
 
 // follow publishes the log's records until an error occurs.
 func (f *feed) follow(ctx context.Context, after events.Position) error {
-	return logread.Tail(ctx, f.log, after, events.Filter{}, func(tick events.Tick) error {
+	return logread.Tail(ctx, f.log, after, f.filter, func(tick events.Tick) error {
 		if r := tick.Event; r != nil {
 			if r.IsGap() { // Only a projection's own tail can tell what the gap means for it.
 				return errEvicted

@@ -34,9 +34,10 @@ type projectionRun struct {
 	waiters       int           // the number of callers in waitFor
 	waiterArrived chan struct{} // capacity 1; signalled when a caller enters waitFor
 	rate          rateMeter
-	rebuilds      []chan error // one reply channel for each pending rebuild request
-	stop          context.CancelCauseFunc
+	rebuilds      []chan error            // one reply channel for each pending rebuild request
+	stop          context.CancelCauseFunc // ends the current attempt, or the rest of a Standby
 	src           source
+	neededAt      time.Time // when a Standby last stopped resting, or a caller of waitFor last had to wait
 }
 
 func newProjectionRun(p Projection, log Log, o Options) *projectionRun {
@@ -50,6 +51,9 @@ func newProjectionRun(p Projection, log Log, o Options) *projectionRun {
 func (r *projectionRun) loop(ctx context.Context) error {
 	failures := 0 // since the projection last advanced
 	for {
+		if s, ok := r.p.(Standby); ok {
+			r.rest(ctx, s)
+		}
 		before := r.p.Position()
 		err := r.attempt(ctx)
 		if skipper, ok := r.p.(Skipper); ok && errors.Is(err, events.ErrDropped) {
@@ -66,6 +70,8 @@ func (r *projectionRun) loop(ctx context.Context) error {
 			r.recordFailure(err)
 			r.answerRebuilds(err)
 			return err
+		case errors.Is(err, errUnneeded):
+			continue
 		case errors.Is(err, errRebuild), errors.Is(err, events.ErrDropped):
 			if !errors.Is(err, errRebuild) {
 				r.opts.Logger.Warn("projection is behind the horizon and will be rebuilt", "projection", r.p.Name())
@@ -231,6 +237,10 @@ func (r *projectionRun) watch(ctx context.Context, stop context.CancelCauseFunc)
 	defer every.Stop()
 	var lastSeen, lastHead events.Position
 	for first := true; ; first = false {
+		if r.mayRest() {
+			stop(errUnneeded)
+			return
+		}
 		r.mu.Lock()
 		src := r.src
 		r.mu.Unlock()
@@ -343,6 +353,10 @@ func (r *projectionRun) waitFor(ctx context.Context, pos events.Position) error 
 		r.mu.Unlock()
 	}()
 	for r.status.Position < pos {
+		r.neededAt = time.Now()
+		if r.status.Resting {
+			r.stop(nil)
+		}
 		advanced := r.advanced
 		r.mu.Unlock()
 		select {

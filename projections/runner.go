@@ -108,7 +108,8 @@ type Options struct {
 	// Coalesce is how long a small batch waits for more records, unless a caller is in WaitFor. A
 	// negative value disables all such waiting. Default: 2 ms.
 	Coalesce time.Duration
-	// Watch is how often the position of a tail is compared with the head of the log. Default: 5 s.
+	// Watch is how often the position of a tail is compared with the head of the log, and the shortest interval
+	// between two refreshes of a Standby. Default: 5 s.
 	Watch time.Duration
 	// MinBackoff and MaxBackoff bound the delay after a failure, which doubles with each retry.
 	// Default: 50 ms and 5 s.
@@ -184,11 +185,15 @@ func NewRunner(log Log, opts Options, ps ...Projection) (*Runner, error) {
 	}
 	if len(ps) > 1 {
 		r.feed = newFeed(log, feedRecords, feedBytes)
+		var shared []events.Filter
 		for _, run := range r.runs {
-			if shareable(run.p.Filter()) {
+			// The feed would keep reading the events of a Standby that rests.
+			if _, standby := run.p.(Standby); !standby && shareable(run.p.Filter()) {
 				run.feed = r.feed
+				shared = append(shared, run.p.Filter())
 			}
 		}
+		r.feed.filter = union(shared)
 	}
 	return r, nil
 }
@@ -255,6 +260,7 @@ type Status struct {
 	Position events.Position // the position up to which events have been applied
 	Head     events.Position // the head of the log at the watchdog's last check
 	Live     bool            // whether the projection has reached the end of the log and follows it
+	Resting  bool            // whether the projection is a Standby that does not follow the log now
 	Behind   time.Duration   // how long the projection has been behind Head; 0 if it is not
 	// Lag is the age of the oldest event that is known to be waiting for the projection, or 0 if there is
 	// none. Use it rather than Head minus Position, whose unit depends on the log.

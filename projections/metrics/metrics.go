@@ -7,8 +7,8 @@
 //
 // Counters start at zero with the process, as Prometheus expects, so startup does not have to read
 // the whole log. Current values, such as connected workers and waiting slots, are read from the
-// process at each scrape. Every process that follows a log counts all of its events, so do not sum
-// these counters across the members of a cluster.
+// process at each scrape. A process counts all events of its log or none, so do not sum these
+// counters across the members of a cluster.
 package metrics
 
 import (
@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/saved"
 	"github.com/shardy-network/orchestrator/projections"
 )
 
@@ -51,9 +52,10 @@ type Figure struct {
 
 // Metrics is the projection that serves /metrics.
 type Metrics struct {
-	series   *series
+	series   *series // nil unless counts is set
 	registry *prometheus.Registry
 	scrape   http.Handler
+	counts   bool // whether events are counted
 
 	mu    sync.Mutex // guards the fields below
 	at    events.Position
@@ -68,10 +70,19 @@ var (
 
 // New returns a projection that counts the events after start.
 func New(start events.Position, src Sources) *Metrics {
-	m := &Metrics{series: newSeries(), registry: prometheus.NewRegistry(), at: start, start: start, open: newSubmissions(maxSubmissions)}
+	m := NewWithoutCounters(start, src)
+	m.counts = true
+	m.series = newSeries()
+	m.registry.MustRegister(m.series.all()...)
+	return m
+}
+
+// NewWithoutCounters returns a projection that serves only the values of the process, for one that does not receive
+// the whole log. It omits the series that count events.
+func NewWithoutCounters(start events.Position, src Sources) *Metrics {
+	m := &Metrics{registry: prometheus.NewRegistry(), at: start, start: start, open: newSubmissions(maxSubmissions)}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		collectors.NewBuildInfoCollector(), newProcessCollector(src))
-	m.registry.MustRegister(m.series.all()...)
 	m.scrape = promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, EnableOpenMetrics: true})
 	return m
 }
@@ -88,8 +99,14 @@ func (m *Metrics) Batch() projections.Batch {
 	return projections.Batch{MinCoalesce: 500 * time.Millisecond}
 }
 
-// Filter matches all events.
-func (m *Metrics) Filter() events.Filter { return events.Filter{} }
+// Filter matches all events if they are counted. Otherwise it matches a few rare types, because a filter cannot match
+// nothing.
+func (m *Metrics) Filter() events.Filter {
+	if m.counts {
+		return events.Filter{}
+	}
+	return saved.WithAnchors()
+}
 
 // Position returns the log position up to which events have been counted.
 func (m *Metrics) Position() events.Position {
@@ -101,6 +118,9 @@ func (m *Metrics) Position() events.Position {
 // Apply counts a batch. It fails if a record of a known type cannot be decoded, because that means
 // that the log is corrupt.
 func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
+	if !m.counts {
+		batch = nil
+	}
 	facts := make([]events.Fact, len(batch))
 	for i := range batch {
 		if !decodedTypes[batch[i].Type] {
@@ -131,7 +151,9 @@ func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Po
 func (m *Metrics) Reset(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.series = m.series.reset(m.registry)
+	if m.counts {
+		m.series = m.series.reset(m.registry)
+	}
 	m.open = newSubmissions(maxSubmissions)
 	m.at = m.start
 	return nil

@@ -42,7 +42,12 @@ func collectProjection(out chan<- prometheus.Metric, s projections.Status) {
 	if s.Head > s.Position {
 		lag = float64(s.Head - s.Position)
 	}
+	resting := 0.0
+	if s.Resting {
+		resting = 1
+	}
 	for _, f := range []Figure{
+		{Name: "projection_resting", Help: "1 while a lean member relies on a full one instead of following the log for the projection.", Label: "projection", Value: resting},
 		{Name: "projection_position", Help: "Log position up to which the projection has applied all events.", Label: "projection", Value: float64(s.Position)},
 		{Name: "projection_lag", Help: "Difference between the head of the log and the projection's position. On EventStoreDB it counts bytes, not events.", Label: "projection", Value: lag},
 		{Name: "projection_lag_seconds", Help: "Age of the oldest event that the projection has yet to apply, in seconds.", Label: "projection", Value: s.Lag.Seconds()},
