@@ -12,6 +12,10 @@ import (
 // apply applies one fact.
 func (w *Work) apply(r *events.Record, fact events.Fact) {
 	if id, ok := entity(r.Stream, "job-"); ok {
+		w.applyRefutation(r, fact)
+		if w.global {
+			return
+		}
 		w.applyJob(id, r, fact)
 		w.applyCorrection(id, r, fact)
 		w.applySegmented(id, r, fact)
@@ -56,15 +60,19 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 		if f.Again {
 			w.jobs.remove(id)
 		}
-		for _, key := range f.Caught {
-			if worker := hex.EncodeToString(key); w.refuted.rows[worker].at != uint64(r.Pos) {
-				w.refuted.add(worker, uint64(r.Pos), struct{}{})
-			}
-		}
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.ContentDeleted:
 		w.jobs.remove(id)
 		w.chunks.remove(id)
 		w.segments.remove(id)
+	}
+}
+
+func (w *Work) applyRefutation(r *events.Record, fact events.Fact) {
+	f, _ := fact.(*eventv1.RefereeDecided)
+	for _, key := range f.GetCaught() {
+		if worker := hex.EncodeToString(key); w.refuted.rows[worker].at != uint64(r.Pos) {
+			w.refuted.add(worker, uint64(r.Pos), struct{}{})
+		}
 	}
 }
 

@@ -44,7 +44,8 @@ func (o Options) withDefaults() Options {
 // Work is the projection of open jobs, open pipelines and admitted modules. It is held in memory,
 // at about 100 bytes per job, and saved to a checkpoint file.
 type Work struct {
-	file *saved.Snapshot
+	file   *saved.Snapshot
+	global bool // whether it is the result of Global
 
 	mu           sync.RWMutex // guards the fields below
 	at           events.Position
@@ -117,8 +118,13 @@ func (w *Work) clear() {
 	w.firstChain = newTable[struct{}]()
 }
 
-// Name returns "open-work".
-func (w *Work) Name() string { return "open-work" }
+// Name returns "open-work", or "global" for the result of [Work.Global].
+func (w *Work) Name() string {
+	if w.global {
+		return "global"
+	}
+	return "open-work"
+}
 
 // Batch limits the projection to about four batches per second. A caller that needs it to be
 // current waits for it explicitly.
@@ -130,6 +136,9 @@ func (w *Work) Batch() projections.Batch {
 // that change none of the tracked sets, such as most of those of workers, only advance the checkpoint's
 // anchor.
 func (w *Work) Filter() events.Filter {
+	if w.global {
+		return globalFilter
+	}
 	return saved.WithAnchors(
 		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee", "ContentDeleted",
 		"Pipeline", "StageStarted", "JobsSettled", "ChunksReopened",
