@@ -37,6 +37,8 @@ type Cluster struct {
 	IsMember func(pool string, worker []byte) bool
 	// PaidBeforeRestore, if set, answers another member's [Host.PaidBeforeRestoreAt]. It fails if it cannot tell.
 	PaidBeforeRestore func(ctx context.Context, jobs []string) (paid []string, err error)
+	// Answer, if set, answers another member's [Host.QueryAt].
+	Answer func(ctx context.Context, q *clusterv1.Query) (*clusterv1.QueryAnswer, error)
 	// From is the log position after which observers are notified of the facts that other members
 	// write.
 	From events.Position

@@ -25,7 +25,7 @@ var observedTypes = []string{
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",
 	"TokenCreated", "TokenRevoked",
-	"Pool",
+	"Pool", "TenantChanged",
 }
 
 // retryDelay is the wait before the log is tailed again after an error.

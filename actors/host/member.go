@@ -44,7 +44,8 @@ type member struct {
 	outbox    *forward.Outbox
 	content   forward.SyncQueue
 	inbox     forward.Inbox
-	questions forward.Questions
+	questions forward.Questions[[]string]
+	queries   forward.Questions[*clusterv1.QueryAnswer]
 	tasks     *tracking.Tracker
 	rules     commonRules
 }
@@ -179,6 +180,10 @@ func (m *member) receiveClerk(ctx actor.Context) {
 		h.pool.Go(func() { m.answerFindPaid(from, msg) })
 	case *clusterv1.PaidFound:
 		m.questions.HandleAnswer(msg.Question, msg.Jobs)
+	case *clusterv1.Query:
+		h.pool.Go(func() { m.Send(from, m.answerQuery(msg)) })
+	case *clusterv1.QueryAnswer:
+		m.queries.HandleAnswer(msg.Question, msg)
 	}
 }
 

@@ -3,6 +3,8 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/internal/forward"
@@ -99,4 +101,34 @@ func (m *member) answerFindPaid(from string, question *clusterv1.FindPaid) {
 		return
 	}
 	m.Send(from, &clusterv1.PaidFound{Question: question.Question, Jobs: paid})
+}
+
+// queryTimeout limits the wait for the answer to a Query, and the work on it.
+const queryTimeout = 5 * time.Second
+
+// QueryAt returns the result of Cluster.Answer at another member. It fails if that member is unavailable, cannot
+// answer, or is of an earlier release.
+func (h *Host) QueryAt(ctx context.Context, address string, q *clusterv1.Query) (*clusterv1.QueryAnswer, error) {
+	answer, err := h.member.queries.Ask(ctx, queryTimeout, func(id uint64) {
+		h.member.Send(address, &clusterv1.Query{Question: id, Kind: q.Kind})
+	})
+	if answer.GetError() != "" {
+		return nil, fmt.Errorf("the cluster member cannot answer: %s", answer.Error)
+	}
+	return answer, err
+}
+
+func (m *member) answerQuery(q *clusterv1.Query) *clusterv1.QueryAnswer {
+	h := m.host
+	if h.cfg.Cluster.Answer == nil {
+		return &clusterv1.QueryAnswer{Question: q.Question, Error: "it does not follow the whole log"}
+	}
+	ctx, cancel := context.WithTimeout(h.ctx, queryTimeout)
+	defer cancel()
+	answer, err := h.cfg.Cluster.Answer(ctx, q)
+	if err != nil {
+		answer = &clusterv1.QueryAnswer{Error: strings.ToValidUTF8(err.Error(), "?")}
+	}
+	answer.Question = q.Question
+	return answer
 }

@@ -121,3 +121,6 @@ func (d *Deleter) Running() bool {
 	_, s, _ := d.gate.snapshot()
 	return s.Phase != deletion.Absent || d.postponed.Load()
 }
+
+// Leads reports whether new deletions fall to this member, which then needs Config.Holdings to be current.
+func (d *Deleter) Leads() bool { return d.leads() }

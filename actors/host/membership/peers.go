@@ -26,6 +26,7 @@ type peer struct {
 	outage     time.Duration
 	outageEnd  time.Time // the arrival of the first heartbeat after such an outage
 	workers    uint32    // its connected workers, according to its latest heartbeat
+	answers    bool      // whether it answers queries, according to its latest heartbeat
 	joinReadAt time.Time // when its MemberJoined was read
 	joinedAt   time.Time // when it joined, by the log's clock
 	factReadAt time.Time // when the latest fact about it was read
@@ -152,6 +153,7 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	}
 	p.outage = time.Duration(min(b.LogAwayMs, 1<<40)) * time.Millisecond
 	p.workers = b.Workers
+	p.answers = b.AnswersQueries
 	if slices.Contains(b.Hears, m.me.Node) {
 		p.mutualAt = now
 	}
@@ -166,6 +168,8 @@ type Peer struct {
 	// LogUnavailable is how long it had been unable to reach the log at its latest heartbeat, or
 	// zero.
 	LogUnavailable time.Duration
+	// AnswersQueries is whether it answers host.Host.QueryAt.
+	AnswersQueries bool
 }
 
 // Peers returns the known processes by node name.
@@ -180,6 +184,7 @@ func (m *Membership) Peers() map[string]Peer {
 			Workers:        p.workers,
 			Since:          p.joinedAt,
 			LogUnavailable: p.outage,
+			AnswersQueries: p.answers,
 		}
 	}
 	return peers
@@ -225,7 +230,7 @@ func (m *Membership) broadcastHeartbeat() {
 	c, now := m.cfg.Cluster, time.Now()
 	workers := c.Workers()
 	m.mu.Lock()
-	b := &clusterv1.Beat{Who: m.me.Wire(), Workers: workers, Addresses: c.Seat.Addresses}
+	b := &clusterv1.Beat{Who: m.me.Wire(), Workers: workers, Addresses: c.Seat.Addresses, AnswersQueries: !c.Seat.Lean}
 	if !m.outageStart.IsZero() {
 		b.LogAwayMs = uint64(now.Sub(m.outageStart).Milliseconds()) + 1
 	}

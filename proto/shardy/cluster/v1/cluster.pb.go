@@ -53,6 +53,8 @@ type Parcel struct {
 	//	*Parcel_VerdictsFound
 	//	*Parcel_FindPaid
 	//	*Parcel_PaidFound
+	//	*Parcel_Query
+	//	*Parcel_QueryAnswer
 	Message       isParcel_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -316,6 +318,24 @@ func (x *Parcel) GetPaidFound() *PaidFound {
 	return nil
 }
 
+func (x *Parcel) GetQuery() *Query {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_Query); ok {
+			return x.Query
+		}
+	}
+	return nil
+}
+
+func (x *Parcel) GetQueryAnswer() *QueryAnswer {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_QueryAnswer); ok {
+			return x.QueryAnswer
+		}
+	}
+	return nil
+}
+
 type isParcel_Message interface {
 	isParcel_Message()
 }
@@ -412,6 +432,14 @@ type Parcel_PaidFound struct {
 	PaidFound *PaidFound `protobuf:"bytes,25,opt,name=paid_found,json=paidFound,proto3,oneof"`
 }
 
+type Parcel_Query struct {
+	Query *Query `protobuf:"bytes,26,opt,name=query,proto3,oneof"`
+}
+
+type Parcel_QueryAnswer struct {
+	QueryAnswer *QueryAnswer `protobuf:"bytes,27,opt,name=query_answer,json=queryAnswer,proto3,oneof"`
+}
+
 func (*Parcel_Watch) isParcel_Message() {}
 
 func (*Parcel_Unwatch) isParcel_Message() {}
@@ -457,6 +485,10 @@ func (*Parcel_VerdictsFound) isParcel_Message() {}
 func (*Parcel_FindPaid) isParcel_Message() {}
 
 func (*Parcel_PaidFound) isParcel_Message() {}
+
+func (*Parcel_Query) isParcel_Message() {}
+
+func (*Parcel_QueryAnswer) isParcel_Message() {}
 
 // Watch asks for a Terminated message when the receiving actor stops. Parcel.from names the
 // watcher.
@@ -580,14 +612,15 @@ func (x *Terminated) GetUnknown() bool {
 
 // Beat is a member's heartbeat. It is sent every 500 ms and is never stored.
 type Beat struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Who           *v1.MemberId           `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
-	Hears         []string               `protobuf:"bytes,2,rep,name=hears,proto3" json:"hears,omitempty"`                             // Nodes whose heartbeats the sender has received recently.
-	LogAwayMs     uint64                 `protobuf:"varint,3,opt,name=log_away_ms,json=logAwayMs,proto3" json:"log_away_ms,omitempty"` // How long the sender has been unable to reach the event log. 0 if it can reach the log.
-	Workers       uint32                 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`                        // Number of workers connected to the sender.
-	Addresses     []string               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                     // The sender's multiaddrs, so that a receiver that does not know the sender can reply.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Who            *v1.MemberId           `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
+	Hears          []string               `protobuf:"bytes,2,rep,name=hears,proto3" json:"hears,omitempty"`                                          // Nodes whose heartbeats the sender has received recently.
+	LogAwayMs      uint64                 `protobuf:"varint,3,opt,name=log_away_ms,json=logAwayMs,proto3" json:"log_away_ms,omitempty"`              // How long the sender has been unable to reach the event log. 0 if it can reach the log.
+	Workers        uint32                 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`                                     // Number of workers connected to the sender.
+	Addresses      []string               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                                  // The sender's multiaddrs, so that a receiver that does not know the sender can reply.
+	AnswersQueries bool                   `protobuf:"varint,6,opt,name=answers_queries,json=answersQueries,proto3" json:"answers_queries,omitempty"` // Whether the sender answers a Query. Lean members and earlier releases do not.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Beat) Reset() {
@@ -653,6 +686,13 @@ func (x *Beat) GetAddresses() []string {
 		return x.Addresses
 	}
 	return nil
+}
+
+func (x *Beat) GetAnswersQueries() bool {
+	if x != nil {
+		return x.AnswersQueries
+	}
+	return false
 }
 
 // Order is a request to execute a command on an entity whose shard the receiver owns. The field
@@ -1665,6 +1705,489 @@ func (x *PaidFound) GetJobs() []string {
 	return nil
 }
 
+// Query asks a member that follows the whole log for something that it has derived from the log. It
+// is sent only to members whose Beat has answers_queries.
+type Query struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Question uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in QueryAnswer.
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*Query_State
+	//	*Query_Stored
+	//	*Query_Holds
+	//	*Query_User
+	Kind          isQuery_Kind `protobuf_oneof:"kind"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Query) Reset() {
+	*x = Query{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Query) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Query) ProtoMessage() {}
+
+func (x *Query) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Query.ProtoReflect.Descriptor instead.
+func (*Query) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Query) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *Query) GetKind() isQuery_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *Query) GetState() *StateQuery {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_State); ok {
+			return x.State
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetStored() *StoredQuery {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Stored); ok {
+			return x.Stored
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetHolds() *HoldsQuery {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Holds); ok {
+			return x.Holds
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetUser() *UserQuery {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_User); ok {
+			return x.User
+		}
+	}
+	return nil
+}
+
+type isQuery_Kind interface {
+	isQuery_Kind()
+}
+
+type Query_State struct {
+	State *StateQuery `protobuf:"bytes,2,opt,name=state,proto3,oneof"`
+}
+
+type Query_Stored struct {
+	Stored *StoredQuery `protobuf:"bytes,3,opt,name=stored,proto3,oneof"`
+}
+
+type Query_Holds struct {
+	Holds *HoldsQuery `protobuf:"bytes,4,opt,name=holds,proto3,oneof"`
+}
+
+type Query_User struct {
+	User *UserQuery `protobuf:"bytes,5,opt,name=user,proto3,oneof"`
+}
+
+func (*Query_State) isQuery_Kind() {}
+
+func (*Query_Stored) isQuery_Kind() {}
+
+func (*Query_Holds) isQuery_Kind() {}
+
+func (*Query_User) isQuery_Kind() {}
+
+// StateQuery asks for a part of a projection's state, in the form of its checkpoint.
+type StateQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Projection    string                 `protobuf:"bytes,1,opt,name=projection,proto3" json:"projection,omitempty"`
+	Export        uint64                 `protobuf:"varint,2,opt,name=export,proto3" json:"export,omitempty"` // StatePart.export of the earlier parts, or 0 for the first part of a recent state.
+	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // In bytes.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateQuery) Reset() {
+	*x = StateQuery{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateQuery) ProtoMessage() {}
+
+func (x *StateQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateQuery.ProtoReflect.Descriptor instead.
+func (*StateQuery) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *StateQuery) GetProjection() string {
+	if x != nil {
+		return x.Projection
+	}
+	return ""
+}
+
+func (x *StateQuery) GetExport() uint64 {
+	if x != nil {
+		return x.Export
+	}
+	return 0
+}
+
+func (x *StateQuery) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// StoredQuery asks for the stored bytes of a tenant.
+type StoredQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // Empty for all tenants.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredQuery) Reset() {
+	*x = StoredQuery{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredQuery) ProtoMessage() {}
+
+func (x *StoredQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredQuery.ProtoReflect.Descriptor instead.
+func (*StoredQuery) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *StoredQuery) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+// HoldsQuery asks which blobs count towards the stored bytes of a tenant.
+type HoldsQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Sha256        [][]byte               `protobuf:"bytes,2,rep,name=sha256,proto3" json:"sha256,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldsQuery) Reset() {
+	*x = HoldsQuery{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldsQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldsQuery) ProtoMessage() {}
+
+func (x *HoldsQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldsQuery.ProtoReflect.Descriptor instead.
+func (*HoldsQuery) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *HoldsQuery) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *HoldsQuery) GetSha256() [][]byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+// UserQuery asks for one of the tenants whose undeleted work holds a blob.
+type UserQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Tenants       []string               `protobuf:"bytes,2,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UserQuery) Reset() {
+	*x = UserQuery{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UserQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UserQuery) ProtoMessage() {}
+
+func (x *UserQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UserQuery.ProtoReflect.Descriptor instead.
+func (*UserQuery) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *UserQuery) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *UserQuery) GetTenants() []string {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// QueryAnswer is the reply to Query. Except for a state, it reflects everything that was in the log
+// when the query arrived.
+type QueryAnswer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // Why the member cannot answer. The following fields are then empty.
+	State         *StatePart             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	StoredBytes   map[string]uint64      `protobuf:"bytes,4,rep,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By tenant.
+	Held          []bool                 `protobuf:"varint,5,rep,packed,name=held,proto3" json:"held,omitempty"`                                                                                                     // For each blob of a HoldsQuery.
+	User          string                 `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`                                                                                                             // Empty if no such tenant exists.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryAnswer) Reset() {
+	*x = QueryAnswer{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryAnswer) ProtoMessage() {}
+
+func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
+func (*QueryAnswer) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *QueryAnswer) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *QueryAnswer) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *QueryAnswer) GetState() *StatePart {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *QueryAnswer) GetStoredBytes() map[string]uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return nil
+}
+
+func (x *QueryAnswer) GetHeld() []bool {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *QueryAnswer) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+// StatePart is a part of a projection's state.
+type StatePart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Export        uint64                 `protobuf:"varint,1,opt,name=export,proto3" json:"export,omitempty"` // Identifies the state at the member that sends it.
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`     // Of the whole state, in bytes.
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StatePart) Reset() {
+	*x = StatePart{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StatePart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StatePart) ProtoMessage() {}
+
+func (x *StatePart) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StatePart.ProtoReflect.Descriptor instead.
+func (*StatePart) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *StatePart) GetExport() uint64 {
+	if x != nil {
+		return x.Export
+	}
+	return 0
+}
+
+func (x *StatePart) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *StatePart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // Retire asks a member to hand over its shards and workers, and to stay out of the cluster until it
 // is restarted.
 type Retire struct {
@@ -1675,7 +2198,7 @@ type Retire struct {
 
 func (x *Retire) Reset() {
 	*x = Retire{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +2210,7 @@ func (x *Retire) String() string {
 func (*Retire) ProtoMessage() {}
 
 func (x *Retire) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +2223,7 @@ func (x *Retire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retire.ProtoReflect.Descriptor instead.
 func (*Retire) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 // Released announces that the sender has stopped writing to these shards.
@@ -1713,7 +2236,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +2248,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +2261,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Released) GetShards() []uint32 {
@@ -1762,7 +2285,7 @@ type Borrow struct {
 
 func (x *Borrow) Reset() {
 	*x = Borrow{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +2297,7 @@ func (x *Borrow) String() string {
 func (*Borrow) ProtoMessage() {}
 
 func (x *Borrow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +2310,7 @@ func (x *Borrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Borrow.ProtoReflect.Descriptor instead.
 func (*Borrow) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Borrow) GetWants() []*Want {
@@ -1829,7 +2352,7 @@ type WorkerClass struct {
 
 func (x *WorkerClass) Reset() {
 	*x = WorkerClass{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +2364,7 @@ func (x *WorkerClass) String() string {
 func (*WorkerClass) ProtoMessage() {}
 
 func (x *WorkerClass) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +2377,7 @@ func (x *WorkerClass) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerClass.ProtoReflect.Descriptor instead.
 func (*WorkerClass) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WorkerClass) GetWorker() *Loan {
@@ -1886,7 +2409,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2421,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2434,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Want) GetJob() string {
@@ -1967,7 +2490,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2502,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2515,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -2026,7 +2549,7 @@ type Lend struct {
 
 func (x *Lend) Reset() {
 	*x = Lend{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2561,7 @@ func (x *Lend) String() string {
 func (*Lend) ProtoMessage() {}
 
 func (x *Lend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2574,7 @@ func (x *Lend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lend.ProtoReflect.Descriptor instead.
 func (*Lend) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Lend) GetLoans() []*Loan {
@@ -2123,7 +2646,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2658,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2671,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Loan) GetId() uint64 {
@@ -2287,7 +2810,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2299,7 +2822,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2312,7 +2835,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GiveBack) GetLoans() []uint64 {
@@ -2342,7 +2865,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2354,7 +2877,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2367,7 +2890,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Task) GetJob() string {
@@ -2457,7 +2980,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2992,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +3005,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Deliver) GetTask() *Task {
@@ -2504,7 +3027,7 @@ type Recall struct {
 
 func (x *Recall) Reset() {
 	*x = Recall{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +3039,7 @@ func (x *Recall) String() string {
 func (*Recall) ProtoMessage() {}
 
 func (x *Recall) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +3052,7 @@ func (x *Recall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recall.ProtoReflect.Descriptor instead.
 func (*Recall) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Recall) GetWorker() []byte {
@@ -2564,7 +3087,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +3099,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +3112,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Restore) GetTasks() []*Task {
@@ -2611,7 +3134,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +3146,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +3159,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Restored) GetTokens() []uint64 {
@@ -2666,7 +3189,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +3201,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +3214,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Resume) GetWorker() []byte {
@@ -2727,7 +3250,7 @@ type Resumed struct {
 
 func (x *Resumed) Reset() {
 	*x = Resumed{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3262,7 @@ func (x *Resumed) String() string {
 func (*Resumed) ProtoMessage() {}
 
 func (x *Resumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3275,7 @@ func (x *Resumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumed.ProtoReflect.Descriptor instead.
 func (*Resumed) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Resumed) GetWorker() []byte {
@@ -2780,8 +3303,7 @@ var File_shardy_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd9\n" +
-	"\n" +
+	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\v\n" +
 	"\x06Parcel\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x120\n" +
@@ -2811,19 +3333,22 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x0everdicts_found\x18\x17 \x01(\v2 .shardy.cluster.v1.VerdictsFoundH\x00R\rverdictsFound\x12:\n" +
 	"\tfind_paid\x18\x18 \x01(\v2\x1b.shardy.cluster.v1.FindPaidH\x00R\bfindPaid\x12=\n" +
 	"\n" +
-	"paid_found\x18\x19 \x01(\v2\x1c.shardy.cluster.v1.PaidFoundH\x00R\tpaidFoundB\t\n" +
+	"paid_found\x18\x19 \x01(\v2\x1c.shardy.cluster.v1.PaidFoundH\x00R\tpaidFound\x120\n" +
+	"\x05query\x18\x1a \x01(\v2\x18.shardy.cluster.v1.QueryH\x00R\x05query\x12C\n" +
+	"\fquery_answer\x18\x1b \x01(\v2\x1e.shardy.cluster.v1.QueryAnswerH\x00R\vqueryAnswerB\t\n" +
 	"\amessage\"\a\n" +
 	"\x05Watch\"\t\n" +
 	"\aUnwatch\"&\n" +
 	"\n" +
 	"Terminated\x12\x18\n" +
-	"\aunknown\x18\x01 \x01(\bR\aunknown\"\xa1\x01\n" +
+	"\aunknown\x18\x01 \x01(\bR\aunknown\"\xca\x01\n" +
 	"\x04Beat\x12+\n" +
 	"\x03who\x18\x01 \x01(\v2\x19.shardy.event.v1.MemberIdR\x03who\x12\x14\n" +
 	"\x05hears\x18\x02 \x03(\tR\x05hears\x12\x1e\n" +
 	"\vlog_away_ms\x18\x03 \x01(\x04R\tlogAwayMs\x12\x18\n" +
 	"\aworkers\x18\x04 \x01(\rR\aworkers\x12\x1c\n" +
-	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xb2\x01\n" +
+	"\taddresses\x18\x05 \x03(\tR\taddresses\x12'\n" +
+	"\x0fanswers_queries\x18\x06 \x01(\bR\x0eanswersQueries\"\xb2\x01\n" +
 	"\x05Order\x12\x12\n" +
 	"\x04room\x18\x01 \x01(\tR\x04room\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
@@ -2896,7 +3421,44 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x04jobs\x18\x02 \x03(\tR\x04jobs\";\n" +
 	"\tPaidFound\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
-	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\b\n" +
+	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\x87\x02\n" +
+	"\x05Query\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x125\n" +
+	"\x05state\x18\x02 \x01(\v2\x1d.shardy.cluster.v1.StateQueryH\x00R\x05state\x128\n" +
+	"\x06stored\x18\x03 \x01(\v2\x1e.shardy.cluster.v1.StoredQueryH\x00R\x06stored\x125\n" +
+	"\x05holds\x18\x04 \x01(\v2\x1d.shardy.cluster.v1.HoldsQueryH\x00R\x05holds\x122\n" +
+	"\x04user\x18\x05 \x01(\v2\x1c.shardy.cluster.v1.UserQueryH\x00R\x04userB\x06\n" +
+	"\x04kind\"\\\n" +
+	"\n" +
+	"StateQuery\x12\x1e\n" +
+	"\n" +
+	"projection\x18\x01 \x01(\tR\n" +
+	"projection\x12\x16\n" +
+	"\x06export\x18\x02 \x01(\x04R\x06export\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"%\n" +
+	"\vStoredQuery\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"<\n" +
+	"\n" +
+	"HoldsQuery\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
+	"\x06sha256\x18\x02 \x03(\fR\x06sha256\"=\n" +
+	"\tUserQuery\x12\x16\n" +
+	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x18\n" +
+	"\atenants\x18\x02 \x03(\tR\atenants\"\xaf\x02\n" +
+	"\vQueryAnswer\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x122\n" +
+	"\x05state\x18\x03 \x01(\v2\x1c.shardy.cluster.v1.StatePartR\x05state\x12R\n" +
+	"\fstored_bytes\x18\x04 \x03(\v2/.shardy.cluster.v1.QueryAnswer.StoredBytesEntryR\vstoredBytes\x12\x12\n" +
+	"\x04held\x18\x05 \x03(\bR\x04held\x12\x12\n" +
+	"\x04user\x18\x06 \x01(\tR\x04user\x1a>\n" +
+	"\x10StoredBytesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"K\n" +
+	"\tStatePart\x12\x16\n" +
+	"\x06export\x18\x01 \x01(\x04R\x06export\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"\b\n" +
 	"\x06Retire\"\"\n" +
 	"\bReleased\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\rR\x06shards\"\xc6\x01\n" +
@@ -2994,7 +3556,7 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardy_cluster_v1_cluster_proto_rawDescData
 }
 
-var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
 	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
@@ -3015,33 +3577,41 @@ var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*VerdictsFound)(nil),        // 16: shardy.cluster.v1.VerdictsFound
 	(*FindPaid)(nil),             // 17: shardy.cluster.v1.FindPaid
 	(*PaidFound)(nil),            // 18: shardy.cluster.v1.PaidFound
-	(*Retire)(nil),               // 19: shardy.cluster.v1.Retire
-	(*Released)(nil),             // 20: shardy.cluster.v1.Released
-	(*Borrow)(nil),               // 21: shardy.cluster.v1.Borrow
-	(*WorkerClass)(nil),          // 22: shardy.cluster.v1.WorkerClass
-	(*Want)(nil),                 // 23: shardy.cluster.v1.Want
-	(*Party)(nil),                // 24: shardy.cluster.v1.Party
-	(*Lend)(nil),                 // 25: shardy.cluster.v1.Lend
-	(*Loan)(nil),                 // 26: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),             // 27: shardy.cluster.v1.GiveBack
-	(*Task)(nil),                 // 28: shardy.cluster.v1.Task
-	(*Deliver)(nil),              // 29: shardy.cluster.v1.Deliver
-	(*Recall)(nil),               // 30: shardy.cluster.v1.Recall
-	(*Restore)(nil),              // 31: shardy.cluster.v1.Restore
-	(*Restored)(nil),             // 32: shardy.cluster.v1.Restored
-	(*Resume)(nil),               // 33: shardy.cluster.v1.Resume
-	(*Resumed)(nil),              // 34: shardy.cluster.v1.Resumed
-	(*v1.MemberId)(nil),          // 35: shardy.event.v1.MemberId
-	(*v1.Command)(nil),           // 36: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil),    // 37: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),     // 38: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),           // 39: shardy.event.v1.Profile
-	(*v1.Proven)(nil),            // 40: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),      // 41: shardy.event.v1.RejectionReason
-	(*v1.WorkerQuarantined)(nil), // 42: shardy.event.v1.WorkerQuarantined
-	(v1.RejectReason)(0),         // 43: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),           // 44: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),         // 45: shardy.event.v1.JobPolicy
+	(*Query)(nil),                // 19: shardy.cluster.v1.Query
+	(*StateQuery)(nil),           // 20: shardy.cluster.v1.StateQuery
+	(*StoredQuery)(nil),          // 21: shardy.cluster.v1.StoredQuery
+	(*HoldsQuery)(nil),           // 22: shardy.cluster.v1.HoldsQuery
+	(*UserQuery)(nil),            // 23: shardy.cluster.v1.UserQuery
+	(*QueryAnswer)(nil),          // 24: shardy.cluster.v1.QueryAnswer
+	(*StatePart)(nil),            // 25: shardy.cluster.v1.StatePart
+	(*Retire)(nil),               // 26: shardy.cluster.v1.Retire
+	(*Released)(nil),             // 27: shardy.cluster.v1.Released
+	(*Borrow)(nil),               // 28: shardy.cluster.v1.Borrow
+	(*WorkerClass)(nil),          // 29: shardy.cluster.v1.WorkerClass
+	(*Want)(nil),                 // 30: shardy.cluster.v1.Want
+	(*Party)(nil),                // 31: shardy.cluster.v1.Party
+	(*Lend)(nil),                 // 32: shardy.cluster.v1.Lend
+	(*Loan)(nil),                 // 33: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),             // 34: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                 // 35: shardy.cluster.v1.Task
+	(*Deliver)(nil),              // 36: shardy.cluster.v1.Deliver
+	(*Recall)(nil),               // 37: shardy.cluster.v1.Recall
+	(*Restore)(nil),              // 38: shardy.cluster.v1.Restore
+	(*Restored)(nil),             // 39: shardy.cluster.v1.Restored
+	(*Resume)(nil),               // 40: shardy.cluster.v1.Resume
+	(*Resumed)(nil),              // 41: shardy.cluster.v1.Resumed
+	nil,                          // 42: shardy.cluster.v1.QueryAnswer.StoredBytesEntry
+	(*v1.MemberId)(nil),          // 43: shardy.event.v1.MemberId
+	(*v1.Command)(nil),           // 44: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),    // 45: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),     // 46: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),           // 47: shardy.event.v1.Profile
+	(*v1.Proven)(nil),            // 48: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),      // 49: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil), // 50: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),         // 51: shardy.event.v1.RejectReason
+	(*v1.JobSpec)(nil),           // 52: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),         // 53: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -3050,58 +3620,66 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	4,  // 3: shardy.cluster.v1.Parcel.beat:type_name -> shardy.cluster.v1.Beat
 	5,  // 4: shardy.cluster.v1.Parcel.order:type_name -> shardy.cluster.v1.Order
 	6,  // 5: shardy.cluster.v1.Parcel.answer:type_name -> shardy.cluster.v1.Answer
-	20, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
-	21, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
-	25, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
-	27, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
-	29, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
-	30, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
-	31, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
-	32, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
-	33, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
-	34, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
-	19, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
+	27, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
+	28, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
+	32, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
+	34, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
+	36, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
+	37, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
+	38, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
+	39, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
+	40, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
+	41, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
+	26, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
 	13, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
 	14, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
 	15, // 19: shardy.cluster.v1.Parcel.find_verdicts:type_name -> shardy.cluster.v1.FindVerdicts
 	16, // 20: shardy.cluster.v1.Parcel.verdicts_found:type_name -> shardy.cluster.v1.VerdictsFound
 	17, // 21: shardy.cluster.v1.Parcel.find_paid:type_name -> shardy.cluster.v1.FindPaid
 	18, // 22: shardy.cluster.v1.Parcel.paid_found:type_name -> shardy.cluster.v1.PaidFound
-	35, // 23: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	36, // 24: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
-	7,  // 25: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
-	8,  // 26: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
-	8,  // 27: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
-	9,  // 28: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
-	10, // 29: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
-	12, // 30: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	37, // 31: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	38, // 32: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
-	11, // 33: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
-	39, // 34: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	40, // 35: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	40, // 36: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	41, // 37: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	42, // 38: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
-	43, // 39: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	23, // 40: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	22, // 41: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	23, // 42: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
-	26, // 43: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
-	44, // 44: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	24, // 45: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	26, // 46: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	23, // 47: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
-	44, // 48: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	45, // 49: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	28, // 50: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	28, // 51: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	28, // 52: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	19, // 23: shardy.cluster.v1.Parcel.query:type_name -> shardy.cluster.v1.Query
+	24, // 24: shardy.cluster.v1.Parcel.query_answer:type_name -> shardy.cluster.v1.QueryAnswer
+	43, // 25: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	44, // 26: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	7,  // 27: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
+	8,  // 28: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
+	8,  // 29: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
+	9,  // 30: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
+	10, // 31: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
+	12, // 32: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
+	45, // 33: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	46, // 34: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	11, // 35: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
+	47, // 36: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	48, // 37: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	48, // 38: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	49, // 39: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	50, // 40: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	51, // 41: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	20, // 42: shardy.cluster.v1.Query.state:type_name -> shardy.cluster.v1.StateQuery
+	21, // 43: shardy.cluster.v1.Query.stored:type_name -> shardy.cluster.v1.StoredQuery
+	22, // 44: shardy.cluster.v1.Query.holds:type_name -> shardy.cluster.v1.HoldsQuery
+	23, // 45: shardy.cluster.v1.Query.user:type_name -> shardy.cluster.v1.UserQuery
+	25, // 46: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
+	42, // 47: shardy.cluster.v1.QueryAnswer.stored_bytes:type_name -> shardy.cluster.v1.QueryAnswer.StoredBytesEntry
+	30, // 48: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	29, // 49: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	30, // 50: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
+	33, // 51: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	52, // 52: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	31, // 53: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	33, // 54: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	30, // 55: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
+	52, // 56: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	53, // 57: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	35, // 58: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	35, // 59: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	35, // 60: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -3133,6 +3711,8 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Parcel_VerdictsFound)(nil),
 		(*Parcel_FindPaid)(nil),
 		(*Parcel_PaidFound)(nil),
+		(*Parcel_Query)(nil),
+		(*Parcel_QueryAnswer)(nil),
 	}
 	file_shardy_cluster_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{
 		(*Answer_Job)(nil),
@@ -3144,13 +3724,19 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Answer_ModuleRefused)(nil),
 		(*Answer_Standing)(nil),
 	}
+	file_shardy_cluster_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
+		(*Query_State)(nil),
+		(*Query_Stored)(nil),
+		(*Query_Holds)(nil),
+		(*Query_User)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_cluster_v1_cluster_proto_rawDesc), len(file_shardy_cluster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
