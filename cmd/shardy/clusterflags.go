@@ -23,7 +23,7 @@ func (f *clusterFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.file, "cluster", "", "join a cluster of processes that share --log, using the secrets in this file (see shardy cluster invite); requires --node, --data-dir and a --blob-url that all members can reach")
 	flags.StringVar(&f.listen, "cluster-listen", clusterListen, "host:port to listen on for other cluster members")
 	flags.StringVar(&f.announce, "cluster-announce", "", "host:port advertised to other cluster members (default: the --cluster-listen address)")
-	flags.BoolVar(&f.lean, "lean", false, "keep no read model or Merkle tree, leaving more CPU time for jobs; other cluster members serve lists, the dashboard and proofs for this process")
+	flags.BoolVar(&f.lean, "lean", false, "follow only a small part of the log and keep no read model or Merkle tree, leaving more CPU time for jobs; other cluster members serve lists, the dashboard and proofs for this process")
 	flags.StringVar(&f.url, "cluster-url", "", "URL of this process's API, advertised to clients and workers by the other members (default: derived from the listen addresses)")
 }
 

@@ -101,6 +101,8 @@ type Deps struct {
 	// Deleter deletes content. Blobs must then be the store of its gate. Optional: without it,
 	// DeletionService returns CodeUnimplemented.
 	Deleter *deleter.Deleter
+	// ContentUser takes the place of the method User of the deleter's index. Optional.
+	ContentUser func(ctx context.Context, sum [32]byte, tenants []string) (string, error)
 	// Quotas enforces the quotas of tenants and knows their usage. Its Settings must be Tenants. Optional: without it, no
 	// quota applies, and TenantService can only change settings.
 	Quotas *tenants.Quotas

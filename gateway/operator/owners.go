@@ -29,11 +29,24 @@ func (cs *contentStore) checkOwner(ctx context.Context, tenant string, sum []byt
 }
 
 // holdingsOf returns the deleter's index, or one in memory if there is no deleter.
-func holdingsOf(deps Deps) *holdings.Index {
-	if deps.Deleter != nil {
+func holdingsOf(deps Deps) ownership.Holdings {
+	switch {
+	case deps.Deleter == nil:
+		return holdings.New(deps.Log, indexedBlobs{Blobs: deps.Blobs})
+	case deps.ContentUser == nil:
 		return deps.Deleter.Holdings()
 	}
-	return holdings.New(deps.Log, indexedBlobs{Blobs: deps.Blobs})
+	return delegatedHoldings{Holdings: deps.Deleter.Holdings(), user: deps.ContentUser}
+}
+
+// delegatedHoldings applies Deps.ContentUser.
+type delegatedHoldings struct {
+	ownership.Holdings
+	user func(ctx context.Context, sum [32]byte, tenants []string) (string, error)
+}
+
+func (h delegatedHoldings) User(ctx context.Context, sum [32]byte, tenants []string) (string, error) {
+	return h.user(ctx, sum, tenants)
 }
 
 // indexedBlobs implements holdings.Blobs.

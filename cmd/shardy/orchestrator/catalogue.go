@@ -171,10 +171,10 @@ func (c catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 
 // Modules lists the admitted modules.
 func (c catalogue) Modules(ctx context.Context, p readmodel.Page) ([]*eventv1.ModuleAdmitted, string, error) {
-	if err := c.awaitProjection(ctx, c.views.open.Name()); err != nil {
+	if err := c.awaitProjection(ctx, c.views.global.Name()); err != nil {
 		return nil, "", err
 	}
-	rows, next, err := c.views.open.ListModules(p.After, p.Limit)
+	rows, next, err := c.views.global.ListModules(p.After, p.Limit)
 	if errors.Is(err, openwork.ErrPage) {
 		err = readmodel.ErrPage
 	}

@@ -262,6 +262,13 @@ func (p *clusterNode) peerGatewayURLs() []string { return server.GatewayURLs(p.m
 
 // openWorkAt lists the open jobs and pipelines as of the given log position or a later one.
 func (v *views) openWorkAt(ctx context.Context, at events.Position) (host.Open, error) {
+	if v.cfg.lean() {
+		// The projection may be resting. And unless Head has named a position, a tail learns late that the event there was
+		// filtered out (see kurrent.Options.Selective). A failure therefore only lengthens the wait.
+		if head, err := v.storage.log.Head(ctx); err == nil {
+			at = max(at, head)
+		}
+	}
 	if err := v.runner.WaitFor(ctx, v.open.Name(), at); err != nil {
 		return host.Open{}, err
 	}

@@ -22,8 +22,8 @@ type ClusterConfig struct {
 	// URL is the address of this process's API and worker gateway, as advertised to clients and
 	// workers. See PublicURL for the default.
 	URL string
-	// Lean disables the read model and the log's Merkle tree in this process. Other members serve
-	// lists, the dashboard and proofs on its behalf.
+	// Lean disables the read model and the log's Merkle tree in this process, which then follows only
+	// a small part of the log. Other members serve lists, the dashboard and proofs on its behalf.
 	Lean bool
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -29,6 +30,12 @@ var fullNodeCalls = []string{
 	op.SystemServiceGetStatusProcedure,
 }
 
+// holdingsCalls are the procedures for which a lean member would have to bring its holdings up to date. It serves them
+// only while there is no full node.
+var holdingsCalls = []string{
+	op.ModuleServiceListModulesProcedure, op.DeletionServiceDeleteContentProcedure, op.DeletionServiceListDeletionsProcedure,
+}
+
 // addForwardedCalls registers the calls of the API for which another member has the necessary data.
 func (o *Orchestrator) addForwardedCalls(routes routeTable) {
 	if o.cluster != nil && o.ledger.node == nil {
@@ -37,7 +44,7 @@ func (o *Orchestrator) addForwardedCalls(routes routeTable) {
 		}
 	}
 	if o.cfg.lean() {
-		for _, path := range fullNodeCalls {
+		for _, path := range slices.Concat(fullNodeCalls, holdingsCalls) {
 			routes[path] = o.cluster.forward(o.api, o.cluster.fullNodeURL)
 		}
 	}

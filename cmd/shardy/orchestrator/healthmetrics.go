@@ -102,6 +102,10 @@ func (o *Orchestrator) storeMetrics(stats host.Stats) []metrics.Figure {
 		gauge("ready", "1 while /readyz succeeds.", boolValue(check == nil && o.hostReady(stats) == nil && o.domainReady() == nil)),
 		gauge("blob_store_unavailable", "1 while the blob store cannot be used.",
 			boolValue(errors.Is(check, blobs.ErrUnavailable))))
+	if remote, ok := o.storage.log.(interface{ Received() uint64 }); ok {
+		all = append(all, counter("log_events_received", "Events that this process has received by following a remote log.",
+			float64(remote.Received())))
+	}
 	for kind, n := range map[string]uint64{"read": failures.Reads, "write": failures.Writes, "corrupt": failures.Corrupt} {
 		all = append(all, metrics.Figure{
 			Name:    "blob_errors_total",

@@ -17,7 +17,8 @@ func (s *stores) openLog(ctx context.Context) (events.Log, error) {
 	switch {
 	case s.cfg.LogURL != "":
 		s.guard = storage.NewGuard()
-		log, err := kurrent.Open(ctx, s.cfg.LogURL, kurrent.Options{Logger: s.cfg.Logger, Guard: s.guard})
+		opts := kurrent.Options{Logger: s.cfg.Logger, Guard: s.guard, Selective: s.cfg.lean()}
+		log, err := kurrent.Open(ctx, s.cfg.LogURL, opts)
 		if err != nil {
 			return nil, fmt.Errorf("event log: %w", err)
 		}

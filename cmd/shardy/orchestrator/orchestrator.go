@@ -200,7 +200,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Agreed:         o.views.agreedJobs,
 		Caught:         o.views.caughtWorkers,
 		FindVerdicts:   o.verdictFinder(),
-		Distrusted:     o.views.open.Distrusted,
+		Distrusted:     o.views.global.Distrusted,
 		Written:        o.views.runner.Written,
 		Gate:           o.gate,
 		AdmitChunks:    o.views.quotas.AdmitChunks,
@@ -220,6 +220,9 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
 
 			PaidBeforeRestore: o.ledger.paidBeforeRestore,
+		}
+		if !o.cfg.lean() {
+			cfg.Cluster.Answer = o.views.answer
 		}
 	}
 	o.host, err = host.New(cfg)
@@ -340,7 +343,9 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	if r := o.storage.restored; r != nil {
 		deps.Restore = r.Origin
 	}
-	if !o.cfg.lean() {
+	if o.cfg.lean() {
+		deps.ContentUser = o.leanHoldings().User
+	} else {
 		deps.Prover = o.views.prover()
 	}
 	if o.ledger.node != nil {
@@ -441,7 +446,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	if o.ledger.node != nil {
 		working.Go(func() { o.ledger.countCapacity(work, o.host) })
 	}
-	if !o.cfg.lean() {
+	if o.cfg.lean() {
+		working.Go(func() { o.followTenantChanges(work) })
+	} else {
 		stale := staleSessions{
 			cfg: &o.cfg, started: o.started, policy: &o.policy, model: o.views.model,
 			host: o.host, gateway: o.gateway, cluster: o.cluster,

@@ -30,10 +30,10 @@ func (o *Orchestrator) buildPools(ctx context.Context) error {
 		running.Wait()
 		return nil
 	})
-	if err := o.views.awaitOpenWork(ctx); err != nil {
+	if err := o.views.await(ctx, o.views.global.Name()); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
-	return o.pools.Load(ctx, o.views.open.Pools()...)
+	return o.pools.Load(ctx, o.views.global.Pools()...)
 }
 
 // enforcePolicy disconnects the uninvited or outdated workers that a new policy refuses. It must observe after
@@ -69,6 +69,8 @@ func (o *Orchestrator) servesModule(ctx context.Context, sum [32]byte) bool {
 		return false
 	case o.pools.Empty() || o.views.open.UsedWithoutPool(sum):
 		return true
+	case o.cfg.lean(): // The projection may have rested, and then needs longer than a list may wait.
+		return o.views.await(ctx, o.views.open.Name()) == nil && o.views.open.UsedWithoutPool(sum)
 	}
 	return catalogue{views: &o.views}.awaitProjection(ctx, o.views.open.Name()) == nil && o.views.open.UsedWithoutPool(sum)
 }

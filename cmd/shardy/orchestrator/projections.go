@@ -30,6 +30,7 @@ type views struct {
 
 	runner   *projections.Runner
 	open     *openwork.Work
+	global   *openwork.Work // for modules, pools and workers; it differs from open on a lean member, where that may rest
 	holdings *holdings.Index
 	tenants  *tenants.Directory
 	quotas   *tenants.Quotas
@@ -37,6 +38,8 @@ type views struct {
 	tree     *transparency.Tree // nil on a lean member
 
 	contributions *leaderboard.Index // nil on a lean member
+
+	openExports, usageExports exports // these change, and have their own locks
 }
 
 // buildProjections opens and starts the projections. It waits for the projection of open jobs and
@@ -85,6 +88,15 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	scanner := logread.Scanner{Log: log, Owns: rooms.Owns, Logger: o.cfg.Logger, For: "startup"}
 	if err := scanner.CatchUp(ctx, head, o.views.open, o.views.sharingFirstRead(retention, holdings)...); err != nil {
 		return fmt.Errorf("read the log: %w", err)
+	}
+	o.views.global = o.views.open
+	if o.cfg.lean() {
+		for i, p := range all {
+			all[i] = o.putOnStandby(p)
+		}
+		o.views.global = o.views.open.Global()
+		o.views.quotas.Storage = o.leanHoldings()
+		all = append(all, o.views.global)
 	}
 	return o.views.start(log, all, retention)
 }
@@ -175,8 +187,13 @@ func (v *views) openTree(ctx context.Context, _ events.Position) (_ projections.
 }
 
 // openMetrics creates the metrics projection, which counts the events after the log position head.
+// A lean member does not receive them all, and counts none.
 func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (projections.Projection, error) {
-	o.metrics = metrics.New(head, metrics.Sources{
+	open := metrics.New
+	if o.cfg.lean() {
+		open = metrics.NewWithoutCounters
+	}
+	o.metrics = open(head, metrics.Sources{
 		Projections: func() []projections.Status { return o.views.runner.Status() },
 		Figures:     o.processMetrics,
 	})

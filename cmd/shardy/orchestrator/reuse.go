@@ -22,7 +22,7 @@ func (o *Orchestrator) verdictFinder() func(context.Context, []job.ReuseKey, boo
 	}
 	return func(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error) {
 		if current {
-			if err := o.views.awaitOpenWork(ctx); err != nil {
+			if err := o.views.await(ctx, o.views.global.Name()); err != nil {
 				return nil, err
 			}
 		}
@@ -47,19 +47,19 @@ func (v *views) caughtWorkers(
 	ctx context.Context, after events.Position, current bool,
 ) ([][]byte, events.Position, error) {
 	if current {
-		if err := v.awaitOpenWork(ctx); err != nil {
+		if err := v.await(ctx, v.global.Name()); err != nil {
 			return nil, 0, err
 		}
 	}
-	workers, until := v.open.Caught(after)
+	workers, until := v.global.Caught(after)
 	return workers, until, nil
 }
 
-// awaitOpenWork waits until the projection of open work has reached the log's present head.
-func (v *views) awaitOpenWork(ctx context.Context) error {
+// await waits until a projection has reached the log's present head.
+func (v *views) await(ctx context.Context, projection string) error {
 	head, err := v.storage.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	return v.runner.WaitFor(ctx, v.open.Name(), head)
+	return v.runner.WaitFor(ctx, projection, head)
 }

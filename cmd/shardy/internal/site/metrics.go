@@ -13,9 +13,15 @@ import (
 // checks that the reference in the manual describes each of Shardy's metrics.
 func (s *Site) Metrics(addr string) map[string]float64 {
 	s.Helper()
+	return s.MetricsWith(http.DefaultClient, addr)
+}
+
+// MetricsWith is like Metrics, with a client that may carry a token.
+func (s *Site) MetricsWith(client *http.Client, addr string) map[string]float64 {
+	s.Helper()
 	reference, err := os.ReadFile("../../../../docs/reference/metrics.md")
 	s.Must(err)
-	res, err := http.Get("http://" + addr + "/metrics")
+	res, err := client.Get("http://" + addr + "/metrics")
 	s.Must(err)
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)

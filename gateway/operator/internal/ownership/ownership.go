@@ -24,7 +24,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
-	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -48,6 +47,13 @@ type Host interface {
 	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
 }
 
+// Holdings knows which content the work of tenants holds. A *holdings.Index implements it. Each answer MUST reflect
+// everything that was in the log when it was asked for.
+type Holdings interface {
+	User(ctx context.Context, sum [32]byte, tenants []string) (string, error)
+	OwnedBy(ctx context.Context, owners ...string) (func(sum [32]byte) (bool, error), error)
+}
+
 // Registry records and looks up owners. It is safe for concurrent use. Only a deletion ends ownership, so
 // positive answers are cached until the next one.
 type Registry struct {
@@ -56,7 +62,7 @@ type Registry struct {
 	recent *lru.Cache[holding, uint64] // the generation in which each holding was known to be true
 
 	generation func() uint64
-	holdings   *holdings.Index
+	holdings   Holdings
 }
 
 // holding records that an owner has some content.
@@ -70,7 +76,7 @@ const cacheSize = 1 << 16
 
 // New returns a registry. It does not read the log until the first lookup. generation MUST return another number
 // whenever a deletion has made progress.
-func New(log Log, host Host, index *holdings.Index, generation func() uint64) *Registry {
+func New(log Log, host Host, index Holdings, generation func() uint64) *Registry {
 	recent, _ := lru.New[holding, uint64](cacheSize) // New fails only for a size below one.
 	return &Registry{log: log, host: host, recent: recent, holdings: index, generation: generation}
 }
