@@ -32,6 +32,17 @@ func Facts(batch []events.Record) ([]events.Fact, error) {
 	return facts, nil
 }
 
+// FactsAfterHorizon is like Facts, for a projection whose state is stored in the base of a log, and whose filter lists
+// events.GapType. A gap shows that such a projection lacks events, so it is events.ErrDropped, and leads to a Reset.
+func FactsAfterHorizon(batch []events.Record) ([]events.Fact, error) {
+	for i := range batch {
+		if batch[i].IsGap() {
+			return nil, events.ErrDropped
+		}
+	}
+	return Facts(batch)
+}
+
 // StreamReader reads single streams. Projections use it to check that their stored position belongs
 // to this log.
 type StreamReader interface {

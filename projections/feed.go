@@ -114,7 +114,7 @@ func (f *feed) loop(ctx context.Context) {
 
 // follow publishes the log's records until an error occurs.
 func (f *feed) follow(ctx context.Context, after events.Position) error {
-	return logread.Tail(ctx, f.log, after, f.filter, func(tick events.Tick) error {
+	return logread.Tail(ctx, f.log, after, f.filter.WithGaps(), func(tick events.Tick) error {
 		if r := tick.Event; r != nil {
 			if r.IsGap() { // Only a projection's own tail can tell what the gap means for it.
 				return errEvicted

@@ -10,7 +10,7 @@ import (
 // returns nil if the state has no anchor yet. The caller must not hold the owner's lock.
 func (s *Snapshot) Export() ([]byte, error) {
 	anchor, body, err := s.encode()
-	if err != nil || anchor == (Anchor{}) {
+	if err != nil || anchor.Stream == "" {
 		return nil, err
 	}
 	data := slices.Concat(header{Format: s.cfg.Format, Anchor: anchor}.encode(), body)

@@ -126,7 +126,7 @@ func (x *Index) Filter() events.Filter {
 		"JobSubmitted", "JobRequeued", "ReplicaReturned", "TaskVerified", "JobDeadLettered", "JobCancelled",
 		"JobsSettled", "RecomputationEnded", "ProfileReported", "WorkerBanned", "WorkerReinstated",
 		"WorkerNameModerated",
-	)
+	).WithGaps()
 }
 
 // Position returns the log position up to which events have been applied.
@@ -141,7 +141,7 @@ func (x *Index) Reset(ctx context.Context) error { return x.load(ctx, x.file.Loa
 
 // Apply applies a batch. If a read of the log fails, the earlier records stay applied, and a retry skips them.
 func (x *Index) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
-	facts, err := projections.Facts(batch)
+	facts, err := projections.FactsAfterHorizon(batch)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,6 @@ func (w *Work) Import(ctx context.Context, exported []byte) error {
 	if anchor.Pos <= w.at {
 		return nil
 	}
-	w.clear()
 	if err := w.decode(body); err != nil {
 		w.clear() // The projection is rebuilt from the log, as after the loss of its checkpoint.
 		return fmt.Errorf("open work: %w", err)
@@ -43,8 +42,8 @@ var globalFilter = events.Filter{Types: []string{
 // Global returns a second projection that continues from the present state, but has no jobs and no pipelines. It
 // tracks the modules, the pools and the workers, whose facts are few. It has no checkpoint.
 func (w *Work) Global() *Work {
-	g := &Work{global: true}
-	g.file = saved.NewSnapshot(saved.Config{}, 0, g.encode)
+	g := &Work{global: true, log: w.log}
+	g.file = saved.NewSnapshot(saved.Config{Format: checkpointFormat, Base: BaseName, Log: w.log}, 0, g.encode)
 	g.clear()
 	w.mu.RLock()
 	defer w.mu.RUnlock()

@@ -45,6 +45,7 @@ func (o Options) withDefaults() Options {
 // at about 100 bytes per job, and saved to a checkpoint file.
 type Work struct {
 	file   *saved.Snapshot
+	log    projections.StreamReader
 	global bool // whether it is the result of Global
 
 	mu           sync.RWMutex // guards the fields below
@@ -75,7 +76,7 @@ var (
 // path disables checkpoints.
 func Open(ctx context.Context, path string, log projections.StreamReader, opts Options) (*Work, error) {
 	opts = opts.withDefaults()
-	w := new(Work)
+	w := &Work{log: log}
 	cfg := saved.Config{Path: path, Format: checkpointFormat, Base: BaseName, Log: log, Logger: opts.Logger}
 	w.file = saved.NewSnapshot(cfg, opts.SaveEvery, w.encode)
 	if path != "" {
@@ -137,7 +138,7 @@ func (w *Work) Batch() projections.Batch {
 // anchor.
 func (w *Work) Filter() events.Filter {
 	if w.global {
-		return globalFilter
+		return globalFilter.WithGaps()
 	}
 	return saved.WithAnchors(
 		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee", "ContentDeleted",
@@ -145,7 +146,7 @@ func (w *Work) Filter() events.Filter {
 		"Worker", "ProfileReported", "ChallengePassed", "ChallengeFailed", "AdmissionRejected", "TierChanged", "ReliabilityChanged",
 		"TrustChanged", "QuarantineEnded", "BenchmarkRequested", "ModuleAdmitted",
 		"PoolCreated", "CorrectionDelivered",
-	)
+	).WithGaps()
 }
 
 // Position returns the log position up to which events have been applied.
@@ -158,7 +159,7 @@ func (w *Work) Position() events.Position {
 // Apply applies a batch. It fails if a record of a known type cannot be decoded, because that means
 // that the log is corrupt.
 func (w *Work) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
-	facts, err := projections.Facts(batch)
+	facts, err := projections.FactsAfterHorizon(batch)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,6 @@ func (u *Usage) Import(ctx context.Context, exported []byte) error {
 	if anchor.Pos <= u.at {
 		return nil
 	}
-	u.clear()
 	if err := u.decode(body); err != nil {
 		u.clear() // The projection is rebuilt from the log, as after the loss of its checkpoint.
 		return fmt.Errorf("usage: %w", err)

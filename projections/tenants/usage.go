@@ -164,7 +164,7 @@ func (u *Usage) Filter() events.Filter {
 	return saved.WithAnchors(
 		"JobSubmitted", "JobRequeued", "ReplicaReturned", "RefereeDecided", "TaskVerified", "JobDeadLettered", "JobCancelled",
 		"VerdictReused", "TenantChanged",
-	)
+	).WithGaps()
 }
 
 // Position returns the log position up to which events have been applied.
@@ -183,7 +183,7 @@ func (u *Usage) Reset(ctx context.Context) error {
 
 // Apply applies a batch.
 func (u *Usage) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
-	facts, err := projections.Facts(batch)
+	facts, err := projections.FactsAfterHorizon(batch)
 	if err != nil {
 		return err
 	}
