@@ -277,11 +277,13 @@ var logLoops = map[string][]string{
 	"Tail": {"gateway/operator/events.go", "events/esdbserver/hub.go", "cmd/internal/storage/times.go"},
 	// These search, copy or verify the log in one pass. An index that continues from a position uses a Scanner.
 	"ReadAll": {
+		"actors/host/horizon",
 		"actors/host/recovery.go",
 		"cmd/shardy/cli/internal/auditcmd",
 		"cmd/internal/storage",
 		"mesh/settlement",
 		"projections/audit",
+		"projections/droppederasures.go",
 		"projections/erasures.go",
 		"projections/references.go",
 		"projections/survey.go",

@@ -74,7 +74,7 @@ func (c *currentStreams) Read(ctx context.Context, stream string, span events.Sp
 	at := c.at
 	return func(yield func(events.Record, error) bool) {
 		var first events.Position
-		for r, err := range c.log.Read(ctx, stream, events.Span{}) {
+		for r, err := range logread.Required(c.log, stream).Records(ctx, events.Span{}) {
 			if err != nil {
 				yield(r, err)
 				return
@@ -87,7 +87,7 @@ func (c *currentStreams) Read(ctx context.Context, stream string, span events.Sp
 			}
 		}
 		begun, yielded := false, 0
-		for r, err := range c.log.Read(ctx, stream, events.Span{}) {
+		for r, err := range logread.Required(c.log, stream).Records(ctx, events.Span{}) {
 			if err != nil {
 				yield(r, err)
 				return

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -21,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -42,7 +42,7 @@ type scene struct {
 }
 
 func run(t *testing.T, test func(*scene)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := &scene{World: audittest.New(t), t: t}
 		s.horizon = horizon.New(s.Log, quiet)
 		s.policy.Limit = horizon.Limit{Before: time.Now().AddDate(1, 0, 0), Position: math.MaxUint64, Leaves: math.MaxUint64}

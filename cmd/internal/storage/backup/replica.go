@@ -200,7 +200,7 @@ func (p *Replica) Read(ctx context.Context, stream string, span events.Span) ite
 		}
 		yielded := 0
 		for _, name := range names {
-			for r, err := range p.Log.Read(ctx, name, span) {
+			for r, err := range logread.Required(p.Log, name).Records(ctx, span) {
 				r.Stream = stream
 				yielded++
 				if !yield(r, err) || err != nil || yielded == span.Limit {

@@ -1,4 +1,4 @@
-package audit_test
+package horizon_test
 
 import (
 	"context"
