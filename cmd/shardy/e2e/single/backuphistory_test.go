@@ -64,6 +64,7 @@ func TestBackupHasTheDroppedHistory(t *testing.T) {
 	s.MustRun("restore", own, "--data-dir", s.Dir)
 	s.Start()
 	awaitPage(s, "/checkpoint", "/restore-")
+	primes = s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk()) // The deletion has erased it.
 	more := []*site.Task{{Low: 6_000_000, High: 6_001_000}}
 	s.Submit(primes, "after", more, nil)
 	s.AwaitVerified(more)
