@@ -232,3 +232,12 @@ func TestDropDuringAuditIsNoDivergence(t *testing.T) {
 		}
 	}
 }
+
+func replay(t *testing.T, log events.Log, opts audit.Options) audit.Report {
+	t.Helper()
+	r, err := audit.Replay(t.Context(), log, opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}

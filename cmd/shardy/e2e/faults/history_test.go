@@ -18,7 +18,7 @@ import (
 
 var historyKills = flag.Int("history-kills", 0, "kill the orchestrator this many times while it drops history")
 
-// TestHistoryIsDroppedThroughKills lets the jobs of one tenant expire and be dropped, while those of another are retained.
+// TestHistoryIsDroppedThroughKills deletes and drops the jobs of one tenant, while those of another are retained.
 func TestHistoryIsDroppedThroughKills(t *testing.T) {
 	t.Parallel()
 	backups := filepath.Join(t.TempDir(), "backups")
@@ -28,19 +28,16 @@ func TestHistoryIsDroppedThroughKills(t *testing.T) {
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 
 	first := site.SmallTasks(rng, 1)
-	s.Must(submitExpiring(t.Context(), s, primes, "first", first))
+	s.Must(submitBrief(t.Context(), s, primes, "first", first))
 	s.AwaitVerified(first)
-	var proof string
-	s.Poll("the first job has a proof", func() bool {
-		proof = fetch(s, "/proof/inclusion?revision=0&stream=job-"+first[0].ID)
-		return proof != ""
-	})
-	proofFile, checkpointFile := s.WriteFile("proof", []byte(proof)), s.WriteFile("checkpoint", []byte(fetch(s, "/checkpoint")))
 	var status struct {
 		Key string `json:"server_key"`
 	}
 	s.MustRun("status", "--json").JSON(t, &status)
-	s.MustRun("tenant", "set", "expiring", "--retention", "1s", "--reason", "test", "--yes")
+	s.Stop()
+	proof := s.MustRun("audit", "prove", "--data-dir", s.Dir, "--stream", "job-"+first[0].ID, "--revision", "0", "--key", status.Key).Out
+	s.Start()
+	proofFile, checkpointFile := s.WriteFile("proof", []byte(proof)), s.WriteFile("checkpoint", []byte(fetch(s, "/checkpoint")))
 
 	loading, stopLoad := context.WithCancel(t.Context())
 	var load sync.WaitGroup
@@ -49,28 +46,34 @@ func TestHistoryIsDroppedThroughKills(t *testing.T) {
 	load.Go(func() {
 		for i := uint64(0); ctxtime.Sleep(loading, 100*time.Millisecond) == nil; i++ {
 			// Errors are expected, because the orchestrator is often down.
-			_ = submitExpiring(loading, s, primes, fmt.Sprint("load-", i), []*site.Task{{Low: i, High: i + 10}, {Low: i, High: i + 11}})
+			_ = submitBrief(loading, s, primes, fmt.Sprint("load-", i), []*site.Task{{Low: i, High: i + 10}, {Low: i, High: i + 11}})
 		}
 	})
 	var retained []*site.Task
-	for i := range max(*historyKills, soaktest.Size(2, 2, 8)) {
+	started := time.Now()
+	for i := range max(*historyKills, soaktest.Size(2, 2, 10)) {
 		tasks := site.SmallTasks(rng, 3)
 		s.Submit(primes, fmt.Sprint("retained-", i), tasks, nil)
 		retained = append(retained, tasks...)
-		// The first round of drops begins three seconds after the start.
+		s.MustRun("tenant", "delete", "brief", "--cancel", "--reason", "test", "--yes")
+		// A checkpoint covers the deletion after five seconds. The next round of drops begins six seconds after the
+		// start, and takes some milliseconds.
+		delay := 6*time.Second + time.Duration(rng.IntN(80_000))*time.Microsecond
 		select {
-		case <-time.After(time.Duration(2800+rng.IntN(600)+3000*rng.IntN(2)) * time.Millisecond):
+		case <-time.After(time.Until(started.Add(delay))):
 		case <-s.Server.Done():
 			t.Fatal("the orchestrator exited unexpectedly")
 		}
 		s.Server.Kill()
 		s.Start()
+		started = time.Now()
 	}
 	stopLoad()
+	load.Wait()
 	s.AwaitVerified(retained)
 	s.Poll("the first job is dropped", func() bool { return s.Shardy("job", "describe", first[0].ID).Code != 0 })
 	for _, task := range retained {
-		if got := s.MustRun("job", "output", task.ID).Out; got != string(task.Answer()) {
+		if got := s.MustRun("job", "result", task.ID).Out; got != string(task.Answer()) {
 			t.Errorf("the retained job %s has the output %q", task.ID, got)
 		}
 	}
@@ -86,10 +89,10 @@ func TestHistoryIsDroppedThroughKills(t *testing.T) {
 	s.MustRun("audit", "verify", "--data-dir", restored, "--checkpoint", checkpointFile)
 }
 
-func submitExpiring(ctx context.Context, s *site.Site, module []byte, key string, tasks []*site.Task) error {
+func submitBrief(ctx context.Context, s *site.Site, module []byte, key string, tasks []*site.Task) error {
 	req := site.NewSubmitRequest(module, key, tasks, nil)
 	for _, job := range req.Jobs {
-		job.Spec.Tenant = "expiring"
+		job.Spec.Tenant = "brief"
 	}
 	res, err := s.Jobs.SubmitJobs(ctx, req)
 	if err != nil {
@@ -98,7 +101,7 @@ func submitExpiring(ctx context.Context, s *site.Site, module []byte, key string
 	return site.RecordIDs(tasks, res)
 }
 
-// fetch returns the content of one of the orchestrator's pages, or "" if it does not serve that page yet.
+// fetch returns the content of one of the orchestrator's pages.
 func fetch(s *site.Site, path string) string {
 	req, err := http.NewRequestWithContext(s.Context(), http.MethodGet, s.URL()+path, nil)
 	s.Must(err)
@@ -108,7 +111,7 @@ func fetch(s *site.Site, path string) string {
 	body, err := io.ReadAll(res.Body)
 	s.Must(err)
 	if res.StatusCode != http.StatusOK {
-		return ""
+		s.Fatalf("%s: %s", path, res.Status)
 	}
 	return string(body)
 }
