@@ -49,10 +49,7 @@ func (o *Orchestrator) putOnStandby(p projections.Projection) projections.Projec
 		s.refresh = func(ctx context.Context) error { return full.copyInto(ctx, o.views.quotas.Usage) }
 	case holdingsProjection:
 		s.needed = func() bool { return full.absent() || o.deleter.Leads() }
-		s.refresh = func(ctx context.Context) error { // An empty list only tests that the question is answered.
-			_, err := full.query(ctx, holdsQuery("", nil))
-			return err
-		}
+		s.refresh = func(context.Context) error { return nil } // The index is too large to copy.
 	default:
 		return p
 	}
