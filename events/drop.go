@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A log from which history was dropped has these two streams. Neither belongs to an entity.
+// A log from which history was dropped has these two streams. Neither belongs to an entity, and an append to either
+// fails with ErrInvalid.
 const (
 	// GapStream and GapType name the records that ReadAll, ReadAllBack and Tail yield in place of dropped ones. Read
 	// does not find them. Their revision is the number of the drop that wrote them.
@@ -122,7 +123,8 @@ func (d *Drop) Check() error {
 		if err := CheckStream(c.Stream); err != nil {
 			return err
 		}
-		if cut[c.Stream] || c.Keep == 0 || c.Whole && c.Stream == d.Announcement.Stream {
+		reserved := c.Stream == BaseStream || c.Stream == GapStream
+		if reserved || cut[c.Stream] || c.Keep == 0 || c.Whole && c.Stream == d.Announcement.Stream {
 			return fmt.Errorf("%w: stream %q cannot be cut in this way", ErrInvalid, c.Stream)
 		}
 		cut[c.Stream] = true

@@ -54,6 +54,9 @@ func checkPart(stream string, evs []Draft) (size, names int, err error) {
 	if err := CheckStream(stream); err != nil {
 		return 0, 0, err
 	}
+	if len(evs) > 0 && (stream == BaseStream || stream == GapStream) {
+		return 0, 0, fmt.Errorf("%w: only a drop of history writes to stream %s", ErrInvalid, stream)
+	}
 	for i := range evs {
 		d := &evs[i]
 		if d.ID == (ID{}) {

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+
+	"github.com/shardy-network/orchestrator/events"
 )
 
 // caller is the authenticated sender of a call.
@@ -207,7 +209,8 @@ func (s *Server) checkWriteRole(ctx context.Context, stream string) error {
 	if s.cfg.ReadOnly {
 		return denied("the server is read-only")
 	}
-	if of := strings.TrimPrefix(stream, metadataPrefix); of == configStream || isGroupStream(of) {
+	of := strings.TrimPrefix(stream, metadataPrefix)
+	if of == configStream || isGroupStream(of) || of == events.BaseStream || of == events.GapStream {
 		return denied("stream %s is reserved for the server", printable(stream))
 	}
 	if principal.role == RoleCluster {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 )
 
@@ -139,7 +140,8 @@ const (
 )
 
 func (v *readAccessCache) canRead(ctx context.Context, stream string) (bool, error) {
-	if v.principal.role == RoleCluster {
+	// A reader that did not see the gaps would take the remaining events for the whole history.
+	if v.principal.role == RoleCluster || stream == events.GapStream {
 		return true, nil
 	}
 	if now := time.Now(); v.known == nil || len(v.known) >= readAccessEntries || now.Sub(v.since) > readAccessTTL {

@@ -8,7 +8,7 @@
 // events.Tombstoner, events.Backward), the calls that need it fail.
 //
 // In a stream's metadata, $maxCount, $maxAge and $tb ("truncate before") limit the events that
-// reads return, but nothing is ever removed. $acl restricts the permissions of a user's role
+// reads return, but they remove nothing. $acl restricts the permissions of a user's role
 // (acl.go). There is one exception: a group (a persistent subscription) on the whole log receives
 // the events of all streams.
 //
@@ -54,6 +54,9 @@
 //   - An $acl lists users and the groups $all and $admins, and the role cluster counts as $admins. A malformed one
 //     denies access to everyone except $admins. Defaults come from $settings. Reads of the whole log omit the streams
 //     that the user may not read.
+//   - A caller with the role cluster may drop history (events.Dropper, drop.go). Reads of the whole log then have an event
+//     of the stream $shardy-gaps in place of each run of dropped ones, whatever the ACLs say. A read of one stream fails
+//     with Aborted if a drop overtakes it. A subscription to a stream that is dropped as a whole must be started again.
 //   - Listing the groups of a stream that has none fails with NotFound. Listing all groups returns an empty list if
 //     there are none.
 package esdbserver

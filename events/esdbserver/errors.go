@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 // refusal is an error with a gRPC status code and the trailers by which clients identify it.
@@ -115,6 +116,8 @@ func translate(stream string, err error) error {
 		return invalid("%v", err)
 	case errors.Is(err, events.ErrNotFound):
 		return refuse(codes.NotFound, "Event stream '"+stream+"' is not found.", "exception", "stream-not-found", "stream-name", printable(stream))
+	case errors.Is(err, events.ErrDropped):
+		return refuse(codes.Aborted, events.ErrDropped.Error(), "exception", linkwire.Dropped)
 	case errors.Is(err, events.ErrDenied):
 		return denied("the underlying log denied access")
 	case errors.Is(err, events.ErrUnavailable), errors.Is(err, events.ErrClosed):

@@ -57,7 +57,7 @@ type logLink struct {
 type sequencer interface {
 	// TryAppendAll is like AppendAll of events.Atomic, but returns as soon as the events have
 	// positions. It may decline by reporting false and writing nothing, and MUST do so if
-	// AppendAll would fail or one of the streams was ever deleted.
+	// AppendAll would fail or one of the streams is deleted.
 	TryAppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, bool)
 	// Synced returns when all events that had a position before the call are durable.
 	Synced(ctx context.Context) error

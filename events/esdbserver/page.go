@@ -73,6 +73,10 @@ func (s *Server) pageAll(ctx context.Context, p *page, after events.Position) (e
 // reached the end. A missing stream counts as empty.
 func (s *Server) pageStream(ctx context.Context, p *page, stream string, from uint64) (atEnd bool, err error) {
 	p.reset()
-	atEnd, err = p.fill(logread.Optional(s.log, stream).Records(ctx, events.Span{From: from, Limit: pageRecords}))
-	return atEnd && len(p.records) < pageRecords, err
+	limit := pageRecords
+	if stream == events.BaseStream {
+		limit = 1 // A log copies all requested records of the base at once, and one of them fills a page.
+	}
+	atEnd, err = p.fill(logread.Optional(s.log, stream).Records(ctx, events.Span{From: from, Limit: limit}))
+	return atEnd && len(p.records) < limit, err
 }

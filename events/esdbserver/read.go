@@ -25,6 +25,7 @@ type reader struct {
 	remaining     uint64          // the number of events that may still be sent
 	sendPositions bool            // whether the client understands messages with a stream's first and last position
 	access        readAccessCache // used when reading the whole log
+	witness       *events.Record  // when reading one stream, a record that was read before the current page
 }
 
 // read handles the Read method. It reads one stream or the whole log, forwards or backwards, either
@@ -55,8 +56,10 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	default:
 		return invalid("the request names neither a stream nor $all")
 	}
-	if err := s.authorizeRead(ss.Context(), stream); err != nil {
-		return err
+	if !readsHorizon(o) {
+		if err := s.authorizeRead(ss.Context(), stream); err != nil {
+			return err
+		}
 	}
 	switch o.GetAmount().(type) {
 	case *esdbv1.ReadOptions_Subscription:
@@ -113,9 +116,11 @@ func (r *reader) all() error {
 			return err
 		}
 		for _, e := range p.records {
-			if e.Pos > head {
+			coversHead := e.IsGap() && after < head
+			if e.Pos > head && !coversHead {
 				return nil // The event was appended after the read began.
 			}
+			after = e.Pos
 			if err := r.sendCounted(e); err != nil {
 				return err
 			}
@@ -178,10 +183,12 @@ func (r *reader) allBack(before events.Position) error {
 // stream reads one stream once.
 func (r *reader) stream(stream string) error {
 	ctx := r.ss.Context()
-	last, ok, err := r.s.streams.lastRevision(ctx, stream)
+	newest, ok, err := logread.Optional(r.s.log, stream).Last(ctx)
 	if err != nil {
 		return err
 	}
+	last := newest.Rev
+	r.witness = &newest
 	var w visibleRange
 	if ok {
 		if w, err = r.s.streams.visibleRange(ctx, stream); err != nil {
@@ -223,6 +230,9 @@ func (r *reader) streamForward(ctx context.Context, stream string, w visibleRang
 	var p page
 	for r.remaining > 0 && from <= last {
 		atEnd, err := r.s.pageStream(ctx, &p, stream, from)
+		if err == nil {
+			err = r.checkPage(ctx, &p)
+		}
 		if err != nil {
 			return err
 		}
@@ -245,6 +255,20 @@ func (r *reader) streamForward(ctx context.Context, stream string, w visibleRang
 	return nil
 }
 
+// checkPage returns events.ErrDropped if a drop may have separated a page of a stream from what was read before it.
+func (r *reader) checkPage(ctx context.Context, p *page) error {
+	witness := r.witness
+	if n := len(p.records); n > 0 && r.back {
+		r.witness = p.records[0]
+	} else if n > 0 {
+		r.witness = p.records[n-1]
+	}
+	if slices.ContainsFunc(p.records, func(e *events.Record) bool { return e.Pos == witness.Pos && e.ID == witness.ID }) {
+		return nil
+	}
+	return logread.CheckKept(ctx, r.s.log, witness)
+}
+
 // streamBackward reads a stream backwards from a revision. The log can read backwards only from the
 // end of a stream, so each page is read forwards and sent in reverse.
 func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRange, from uint64) error {
@@ -255,6 +279,9 @@ func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRan
 			low = max(low, from-min(from, r.remaining-1))
 		}
 		begins, err := r.readRange(ctx, &p, stream, low, from)
+		if err == nil {
+			err = r.checkPage(ctx, &p)
+		}
 		if err != nil {
 			return err
 		}

@@ -35,8 +35,9 @@ type Server struct {
 	grpc *grpc.Server
 	hub  *hub
 
-	calls   openCalls
-	erasing sync.Mutex // held during an erasure
+	calls    openCalls
+	dropping chan struct{} // holds a token while a drop is received and made
+	erasing  sync.Mutex    // held during an erasure
 
 	streams *streamStore
 	groups  *groups
@@ -68,6 +69,7 @@ func New(log events.Log, cfg Config) (*Server, error) {
 	s.calls.open = map[*openCall]struct{}{}
 	s.hub = newHub(s.shutdown, log, &s.work)
 	s.groups = &groups{s: s}
+	s.dropping = make(chan struct{}, 1)
 	opts := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(cfg.MaxMessageBytes),
 		grpc.MaxConcurrentStreams(uint32(min(cfg.MaxStreamsPerConn, 1<<30))),
@@ -151,6 +153,8 @@ var longLived = map[string]bool{
 	"/" + groupsService + "/Read":         true,
 	"/" + linkService + "/Append":         true,
 	"/" + linkService + "/Follow":         true,
+	"/" + linkService + "/Drop":           true,
+	"/" + linkService + "/Erase":          true,
 }
 
 // deadline applies CallTimeout to a call before any of its messages is read.

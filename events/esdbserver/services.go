@@ -58,6 +58,7 @@ var services = []*grpc.ServiceDesc{
 		Streams: []grpc.StreamDesc{
 			streaming("Append", true, true, (*Server).linkAppends),
 			streaming("Erase", true, false, (*Server).erase),
+			streaming("Drop", true, false, (*Server).drop),
 			serverStreaming("ReadFiltered", (*Server).readFiltered),
 			serverStreaming("Follow", (*Server).linkFollow),
 		},
@@ -138,6 +139,9 @@ func (s *Server) supportedMethods(context.Context, *esdbv1.Empty) (*esdbv1.Suppo
 		if _, ok := s.log.(events.Stager); ok {
 			link := strings.ToLower(linkService)
 			a.Methods = append(a.Methods, m(link, "append", "chains"), m(link, "staged"), m(link, "readfiltered"), m(link, "follow"))
+			if _, ok := s.log.(events.Dropper); ok {
+				a.Methods = append(a.Methods, m(link, "drop"))
+			}
 		}
 	}
 	return a, nil

@@ -94,6 +94,10 @@ func testDropper(t *testing.T, l events.Log) {
 	live := mustAppend(t, l, "live", events.Absent, Draft("K"))
 	mustAppend(t, l, "long", events.At(0), Draft("L"), Draft("L"))
 	wantStream(events.BaseStream, "")
+	for _, reserved := range []string{events.BaseStream, events.GapStream} {
+		_, err := l.Append(ctx, reserved, events.Any, Draft(events.GapType))
+		wantErr(t, "an append to "+reserved, err, events.ErrInvalid)
+	}
 
 	cuts := []events.Cut{{Stream: "old", Keep: 2, Whole: true}, {Stream: "long", Keep: 2}, {Stream: "copied", Keep: 7}}
 	for what, c := range map[string]struct {

@@ -91,7 +91,7 @@ func (l linkedLog) openChainLink(ctx context.Context) (*logLink, uint64, error) 
 	if offered == nil {
 		// The link is older than this call, so it is either connected to the server that answers or
 		// broken.
-		features, _, err := linkFeatures(ctx, cc.ClientConn)
+		features, _, err := linkFeatures(ctx, cc.ClientConn, "append")
 		if err != nil {
 			return nil, 0, err
 		}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 func unavailable(format string, args ...any) error {
@@ -93,6 +94,12 @@ func translateError(err error, trailer metadata.MD, stream string) error {
 		return fmt.Errorf("%w: %q", events.ErrDeleted, stream)
 	case "stream-not-found":
 		return fmt.Errorf("%w: %q", events.ErrNotFound, stream)
+	case linkwire.Dropped:
+		return events.ErrDropped
+	case linkwire.DropConflict:
+		return fmt.Errorf("%w: %s", events.ErrConflict, strings.TrimPrefix(s.Message(), events.ErrConflict.Error()+": "))
+	case linkwire.DropFailed:
+		return errors.New("on the log server: " + s.Message())
 	case "not-authenticated":
 		return fmt.Errorf("%w (%s)", errUnauthenticated, s.Message())
 	case "access-denied":

@@ -10,10 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
-	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // logOf returns a log that has these events in the stream job-1.
@@ -143,26 +141,15 @@ func TestContractWithAGuard(t *testing.T) {
 	})
 }
 
-// dropUpTo makes a drop whose horizon is at a position.
-func dropUpTo(t *testing.T, log *memlog.Log, pos events.Position, cuts ...events.Cut) {
-	t.Helper()
-	d := eventstest.DropOf(t, log, 1, cuts...)
-	base, err := logread.EncodeBase(&eventv1.HistoryBase{Number: 1, Position: uint64(pos)}, nil)
-	d.Base = base
-	if err := errors.Join(err, log.Drop(t.Context(), d)); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestGuardAcceptsADroppedEvent(t *testing.T) {
 	t.Parallel()
 	first := eventstest.Draft("A")
 	right, older := logOf(t, first), logOf(t, first)
 	s := serve(t, right, esdbserver.Config{})
 	l := s.open(kurrent.Options{Guard: kurrent.NewGuard("job-"), Patience: 200 * time.Millisecond})
-	newest := mustAppend(t, l, "job-3", events.Absent, eventstest.Draft("A"))
-	dropUpTo(t, older, newest.Pos-1, events.Cut{Stream: "job-1", Keep: 1, Whole: true})
-	dropUpTo(t, right, newest.Pos, events.Cut{Stream: "job-3", Keep: 1, Whole: true})
+	mustAppend(t, l, "job-3", events.Absent, eventstest.Draft("A"))
+	dropAll(t, older, nil, events.Cut{Stream: "job-1", Keep: 1, Whole: true})
+	dropAll(t, right, nil, events.Cut{Stream: "job-3", Keep: 1, Whole: true})
 
 	s.replace(older)
 	expectRefusal(t, l)

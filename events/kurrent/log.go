@@ -72,7 +72,7 @@ var (
 // never contain the password.
 //
 // On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager],
-// [events.Eraser], [events.Forgetter] and [events.Chainer].
+// [events.Eraser], [events.Forgetter], [events.Chainer] and [events.Dropper].
 func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err

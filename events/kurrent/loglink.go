@@ -31,6 +31,7 @@ const (
 	linkMethod   = "/shardy.log.v1.Link/Append"
 	blobMethod   = "/shardy.log.v1.Link/Staged"
 	diskMethod   = "/shardy.log.v1.Link/Disk"
+	dropMethod   = "/shardy.log.v1.Link/Drop"
 	eraseMethod  = "/shardy.log.v1.Link/Erase"
 	filterMethod = "/shardy.log.v1.Link/ReadFiltered"
 	followMethod = "/shardy.log.v1.Link/Follow"
@@ -49,6 +50,7 @@ var (
 	_ events.Stager   = linkedLog{}
 	_ events.Chainer  = linkedLog{}
 
+	_ events.Dropper   = linkedLog{}
 	_ events.Eraser    = linkedLog{}
 	_ events.Forgetter = linkedLog{}
 )
@@ -61,18 +63,18 @@ func (l *Log) offersLink(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, offered, err := linkFeatures(ctx, cc.ClientConn)
+	_, offered, err := linkFeatures(ctx, cc.ClientConn, "append")
 	return offered, err
 }
 
-// linkFeatures asks the server whether it has linkMethod, and with which features.
-func linkFeatures(ctx context.Context, cc *grpc.ClientConn) (features []string, offered bool, err error) {
+// linkFeatures asks the server whether the log link has a method, and with which features.
+func linkFeatures(ctx context.Context, cc *grpc.ClientConn, method string) (features []string, offered bool, err error) {
 	all, err := serverfeatures.NewServerFeaturesClient(cc).GetSupportedMethods(ctx, &shared.Empty{})
 	if err = translateError(err, nil, ""); errors.Is(err, events.ErrUnavailable) {
 		return nil, false, err
 	}
 	for _, m := range all.GetMethods() {
-		if m.GetServiceName() == linkFeature && m.GetMethodName() == "append" {
+		if m.GetServiceName() == linkFeature && m.GetMethodName() == method {
 			return m.GetFeatures(), true, nil
 		}
 	}

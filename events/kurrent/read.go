@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -200,7 +201,7 @@ func (l *Log) readPageWithRetry(ctx context.Context, q *query) ([]events.Record,
 	return rs, more, l.callerError(ctx, err)
 }
 
-// Read yields the events of a stream.
+// Read yields the events of a stream. It fails with events.ErrDropped if a drop overtakes it.
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -209,10 +210,14 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 		}
 		defer l.calls.Done()
 		q := &query{stream: stream, rev: span.From, back: span.Back, fromEnd: span.Back, limit: max(span.Limit, 0)}
+		var previous *events.Record
 		for more := true; more; {
 			var rs []events.Record
 			var err error
-			rs, more, err = l.readStreamPage(ctx, q)
+			rs, more, err = l.readNextPage(ctx, q, previous)
+			if n := len(rs); n > 0 {
+				previous = &rs[n-1]
+			}
 			if !l.yieldAll(ctx, rs, yield) {
 				return
 			}
@@ -279,6 +284,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 				q.after = rs[len(rs)-1].Pos
 			}
 			q.after = max(q.after, q.seen)
+			head = endOfGap(rs, head)
 			if !l.yieldAll(ctx, keepMatching(rs, head, &f), yield) {
 				return
 			}
@@ -291,6 +297,15 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 			yield(events.Record{}, err)
 		}
 	}
+}
+
+// endOfGap returns the position of the gap among rs that has replaced the record at pos. Without one, it returns pos.
+func endOfGap(rs []events.Record, pos events.Position) events.Position {
+	i := slices.IndexFunc(rs, func(r events.Record) bool { return r.Pos >= pos })
+	if i >= 0 && rs[i].IsGap() {
+		return rs[i].Pos
+	}
+	return pos
 }
 
 // keepMatching filters rs in place, keeping the records up to head that match f.

@@ -26,7 +26,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 		defer l.calls.Done()
 		defer l.feed.serve(f)()
 		t := tail{l: l, f: f, at: after, reported: after, batch: make([]events.Record, 0, tailBatch)}
-		more, err := true, error(nil)
+		more, err := true, t.findHorizon(ctx)
 		for more && err == nil {
 			if more, err = t.step(ctx, yield); more && err == nil {
 				err = l.doneErr(ctx)
@@ -47,13 +47,32 @@ type tail struct {
 	f          events.Filter
 	at         events.Position // every event up to here has been yielded or filtered out
 	reported   events.Position // the last position yielded to the caller
+	horizon    events.Position // of the log when the tail began
 	live       bool
 	batch      []events.Record
 	stuckSince time.Time // when reads of history stopped making progress; zero while they progress
 }
 
+// findHorizon sets t.horizon. It waits through an outage for as long as the feed does.
+func (t *tail) findHorizon(ctx context.Context) (err error) {
+	for began := time.Now(); ; _ = ctxtime.Sleep(ctx, retryPause) {
+		t.horizon, err = t.l.horizon(ctx)
+		if end := t.l.doneErr(ctx); end != nil {
+			return end
+		}
+		if !errors.Is(err, events.ErrUnavailable) || time.Since(began) >= t.l.opts.CallTimeout {
+			return err
+		}
+	}
+}
+
 // step yields the next events from the feed or from history, or waits for new ones.
 func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (more bool, err error) {
+	// The feed may still have events that were dropped before the tail began. The tail would yield a part of a
+	// dropped stream, and its reader could not tell that from the numbers of the gaps.
+	if t.at < t.horizon {
+		return t.readHistory(ctx, yield)
+	}
 	rs, g := t.l.feed.read(t.at, t.batch[:0])
 	switch {
 	case g.err != nil && len(rs) == 0:

@@ -126,3 +126,19 @@ func (d Drops) Check(r *events.Record) error {
 	}
 	return nil
 }
+
+// CheckKept returns events.ErrDropped if a drop has removed a record that Read has yielded.
+//
+// A reader that takes a stream in pages calls it after each page, with a record that it had read before. The page could
+// otherwise leave out a truncated part, or belong to a stream that has begun again.
+func CheckKept(ctx context.Context, log StreamReader, r *events.Record) error {
+	now, found, err := Deletable(log, r.Stream).At(ctx, r.Rev)
+	if err != nil || found && now.ID == r.ID && now.Pos == r.Pos {
+		return err
+	}
+	base, err := Horizon(ctx, log)
+	if err == nil && base != nil && uint64(r.Pos) <= base.Position {
+		return events.ErrDropped
+	}
+	return err
+}

@@ -35,7 +35,7 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 
 // TryAppendAll is like AppendAll, but returns as soon as the events have positions. They are durable
 // when a later call of Synced succeeds. It writes nothing and reports false if AppendAll would fail,
-// if it repeats an append that is not durable yet, or if one of the streams was ever deleted.
+// if it repeats an append that is not durable yet, or if one of the streams is deleted.
 func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]events.Appended, bool) {
 	if events.CheckParts(batches) != nil {
 		return nil, false
@@ -46,9 +46,9 @@ func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]even
 	}
 	defer l.seq.unlockAndWake()
 	// The log server gives expectations another meaning for a deleted stream, so such an append is
-	// left to the caller's slower path.
+	// left to the caller's slower path. A stream that only lacks its beginning has the usual meaning.
 	for i := range parts {
-		if h, err := l.seq.head(parts[i].Stream); err != nil || h.hidden > 0 {
+		if h, err := l.seq.head(parts[i].Stream); err != nil || h.hidden > 0 && !h.exists() {
 			return nil, false
 		}
 	}

@@ -34,13 +34,23 @@ func TestTryAppendAll(t *testing.T) {
 	if _, ok := l.TryAppendAll(ctx, events.Batch{Stream: "fence", Want: events.At(0)}, part(events.At(0))); ok {
 		t.Error("an append whose condition fails was accepted")
 	}
+	if _, err := l.Append(ctx, "long", events.Absent, eventstest.Draft("E"), eventstest.Draft("E")); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Drop(ctx, eventstest.DropOf(t, l, 1, events.Cut{Stream: "long", Keep: 1})); err != nil {
+		t.Fatal(err)
+	}
+	truncated := events.Batch{Stream: "long", Want: events.At(1), Events: []events.Draft{eventstest.Draft("E")}}
+	if _, ok := l.TryAppendAll(ctx, truncated); !ok {
+		t.Error("an append to a truncated stream was declined")
+	}
 	if err := l.Delete(ctx, "s", events.Any); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := l.TryAppendAll(ctx, part(events.At(0))); ok {
 		t.Error("an append to a deleted stream was accepted")
 	}
-	if head, err := l.Head(ctx); err != nil || head != 1 {
+	if head, err := l.Head(ctx); err != nil || head != 5 {
 		t.Errorf("head %d, %v", head, err)
 	}
 }

@@ -45,13 +45,19 @@ type history struct {
 }
 
 // openHorizon checks that history can be dropped from the log, if the configuration asks for that.
-func (o *Orchestrator) openHorizon(context.Context) error {
+func (o *Orchestrator) openHorizon(ctx context.Context) error {
 	if o.cfg.History.Keep == 0 {
 		return nil
 	}
 	log, ok := o.storage.log.(horizon.Log)
 	if !ok {
-		return fmt.Errorf("%w: --keep-history requires the local log", ErrConfig)
+		return fmt.Errorf("%w: --keep-history requires the local log or `shardy log serve` without --plain; it cannot drop "+
+			"history from EventStoreDB or KurrentDB. Remove the flag, or move the deployment with `shardy log copy`", ErrConfig)
+	}
+	if remote, ok := log.(interface{ CheckDrop(context.Context) error }); ok {
+		if err := remote.CheckDrop(ctx); err != nil {
+			return fmt.Errorf("--keep-history: %w", err)
+		}
 	}
 	o.history.horizon = horizon.New(log, o.cfg.Logger)
 	return nil

@@ -571,6 +571,212 @@ func (*EraseResponse) Descriptor() ([]byte, []int) {
 	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
 }
 
+// DropRequest is a message of the Drop call. The messages of one call are merged, and may take 256 MiB together. The
+// fields have the meaning of those of the Go type events.Drop.
+type DropRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // Set only in the last message, so that the server refuses an incomplete drop.
+	Announcement  *LinkPart              `protobuf:"bytes,2,opt,name=announcement,proto3" json:"announcement,omitempty"`
+	Cuts          []*DropCut             `protobuf:"bytes,3,rep,name=cuts,proto3" json:"cuts,omitempty"`
+	Gaps          []*DropGap             `protobuf:"bytes,4,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	Base          [][]byte               `protobuf:"bytes,5,rep,name=base,proto3" json:"base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropRequest) Reset() {
+	*x = DropRequest{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropRequest) ProtoMessage() {}
+
+func (x *DropRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropRequest.ProtoReflect.Descriptor instead.
+func (*DropRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DropRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *DropRequest) GetAnnouncement() *LinkPart {
+	if x != nil {
+		return x.Announcement
+	}
+	return nil
+}
+
+func (x *DropRequest) GetCuts() []*DropCut {
+	if x != nil {
+		return x.Cuts
+	}
+	return nil
+}
+
+func (x *DropRequest) GetGaps() []*DropGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *DropRequest) GetBase() [][]byte {
+	if x != nil {
+		return x.Base
+	}
+	return nil
+}
+
+type DropCut struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Keep          uint64                 `protobuf:"varint,2,opt,name=keep,proto3" json:"keep,omitempty"`
+	Whole         bool                   `protobuf:"varint,3,opt,name=whole,proto3" json:"whole,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropCut) Reset() {
+	*x = DropCut{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropCut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropCut) ProtoMessage() {}
+
+func (x *DropCut) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropCut.ProtoReflect.Descriptor instead.
+func (*DropCut) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DropCut) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *DropCut) GetKeep() uint64 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *DropCut) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
+type DropGap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
+	Last          uint64                 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	TimeUs        int64                  `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropGap) Reset() {
+	*x = DropGap{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropGap) ProtoMessage() {}
+
+func (x *DropGap) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropGap.ProtoReflect.Descriptor instead.
+func (*DropGap) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DropGap) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *DropGap) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *DropGap) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *DropGap) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // DiskResponse describes the file system of the log. All fields are in bytes, and are 0 if it is not measured.
 type DiskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -584,7 +790,7 @@ type DiskResponse struct {
 
 func (x *DiskResponse) Reset() {
 	*x = DiskResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +802,7 @@ func (x *DiskResponse) String() string {
 func (*DiskResponse) ProtoMessage() {}
 
 func (x *DiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +815,7 @@ func (x *DiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskResponse.ProtoReflect.Descriptor instead.
 func (*DiskResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DiskResponse) GetSize() int64 {
@@ -658,7 +864,7 @@ type LinkAppend struct {
 
 func (x *LinkAppend) Reset() {
 	*x = LinkAppend{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +876,7 @@ func (x *LinkAppend) String() string {
 func (*LinkAppend) ProtoMessage() {}
 
 func (x *LinkAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +889,7 @@ func (x *LinkAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAppend.ProtoReflect.Descriptor instead.
 func (*LinkAppend) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LinkAppend) GetNumber() uint64 {
@@ -734,7 +940,7 @@ type LinkPart struct {
 
 func (x *LinkPart) Reset() {
 	*x = LinkPart{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +952,7 @@ func (x *LinkPart) String() string {
 func (*LinkPart) ProtoMessage() {}
 
 func (x *LinkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +965,7 @@ func (x *LinkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPart.ProtoReflect.Descriptor instead.
 func (*LinkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LinkPart) GetStream() string {
@@ -796,7 +1002,7 @@ type LinkEvent struct {
 
 func (x *LinkEvent) Reset() {
 	*x = LinkEvent{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +1014,7 @@ func (x *LinkEvent) String() string {
 func (*LinkEvent) ProtoMessage() {}
 
 func (x *LinkEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +1027,7 @@ func (x *LinkEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkEvent.ProtoReflect.Descriptor instead.
 func (*LinkEvent) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LinkEvent) GetId() []byte {
@@ -868,7 +1074,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1086,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1099,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LinkResponse) GetAnswers() []*LinkAnswer {
@@ -915,7 +1121,7 @@ type LinkAnswer struct {
 
 func (x *LinkAnswer) Reset() {
 	*x = LinkAnswer{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1133,7 @@ func (x *LinkAnswer) String() string {
 func (*LinkAnswer) ProtoMessage() {}
 
 func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1146,7 @@ func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAnswer.ProtoReflect.Descriptor instead.
 func (*LinkAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LinkAnswer) GetNumber() uint64 {
@@ -975,7 +1181,7 @@ type LinkPlace struct {
 
 func (x *LinkPlace) Reset() {
 	*x = LinkPlace{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1193,7 @@ func (x *LinkPlace) String() string {
 func (*LinkPlace) ProtoMessage() {}
 
 func (x *LinkPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1206,7 @@ func (x *LinkPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPlace.ProtoReflect.Descriptor instead.
 func (*LinkPlace) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LinkPlace) GetRevision() uint64 {
@@ -1030,7 +1236,7 @@ type LinkRefusal struct {
 
 func (x *LinkRefusal) Reset() {
 	*x = LinkRefusal{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1248,7 @@ func (x *LinkRefusal) String() string {
 func (*LinkRefusal) ProtoMessage() {}
 
 func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1261,7 @@ func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRefusal.ProtoReflect.Descriptor instead.
 func (*LinkRefusal) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LinkRefusal) GetCode() int32 {
@@ -1105,7 +1311,7 @@ type LinkConflict struct {
 
 func (x *LinkConflict) Reset() {
 	*x = LinkConflict{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1323,7 @@ func (x *LinkConflict) String() string {
 func (*LinkConflict) ProtoMessage() {}
 
 func (x *LinkConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1336,7 @@ func (x *LinkConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkConflict.ProtoReflect.Descriptor instead.
 func (*LinkConflict) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{18}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LinkConflict) GetStream() string {
@@ -1192,7 +1398,22 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x06hashes\x18\x01 \x01(\fR\x06hashes\x12!\n" +
 	"\ffence_stream\x18\x02 \x01(\tR\vfenceStream\x12%\n" +
 	"\x0efence_revision\x18\x03 \x01(\x04R\rfenceRevision\"\x0f\n" +
-	"\rEraseResponse\"j\n" +
+	"\rEraseResponse\"\xd1\x01\n" +
+	"\vDropRequest\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12<\n" +
+	"\fannouncement\x18\x02 \x01(\v2\x18.shardy.esdb.v1.LinkPartR\fannouncement\x12+\n" +
+	"\x04cuts\x18\x03 \x03(\v2\x17.shardy.esdb.v1.DropCutR\x04cuts\x12+\n" +
+	"\x04gaps\x18\x04 \x03(\v2\x17.shardy.esdb.v1.DropGapR\x04gaps\x12\x12\n" +
+	"\x04base\x18\x05 \x03(\fR\x04base\"K\n" +
+	"\aDropCut\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x12\n" +
+	"\x04keep\x18\x02 \x01(\x04R\x04keep\x12\x14\n" +
+	"\x05whole\x18\x03 \x01(\bR\x05whole\"`\n" +
+	"\aDropGap\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x17\n" +
+	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"j\n" +
 	"\fDiskResponse\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
 	"\x04free\x18\x02 \x01(\x03R\x04free\x12\x18\n" +
@@ -1249,7 +1470,7 @@ func file_shardy_esdb_v1_link_proto_rawDescGZIP() []byte {
 	return file_shardy_esdb_v1_link_proto_rawDescData
 }
 
-var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*LinkRequest)(nil),         // 0: shardy.esdb.v1.LinkRequest
 	(*LinkBlob)(nil),            // 1: shardy.esdb.v1.LinkBlob
@@ -1261,34 +1482,40 @@ var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*StagedResponse)(nil),      // 7: shardy.esdb.v1.StagedResponse
 	(*EraseRequest)(nil),        // 8: shardy.esdb.v1.EraseRequest
 	(*EraseResponse)(nil),       // 9: shardy.esdb.v1.EraseResponse
-	(*DiskResponse)(nil),        // 10: shardy.esdb.v1.DiskResponse
-	(*LinkAppend)(nil),          // 11: shardy.esdb.v1.LinkAppend
-	(*LinkPart)(nil),            // 12: shardy.esdb.v1.LinkPart
-	(*LinkEvent)(nil),           // 13: shardy.esdb.v1.LinkEvent
-	(*LinkResponse)(nil),        // 14: shardy.esdb.v1.LinkResponse
-	(*LinkAnswer)(nil),          // 15: shardy.esdb.v1.LinkAnswer
-	(*LinkPlace)(nil),           // 16: shardy.esdb.v1.LinkPlace
-	(*LinkRefusal)(nil),         // 17: shardy.esdb.v1.LinkRefusal
-	(*LinkConflict)(nil),        // 18: shardy.esdb.v1.LinkConflict
+	(*DropRequest)(nil),         // 10: shardy.esdb.v1.DropRequest
+	(*DropCut)(nil),             // 11: shardy.esdb.v1.DropCut
+	(*DropGap)(nil),             // 12: shardy.esdb.v1.DropGap
+	(*DiskResponse)(nil),        // 13: shardy.esdb.v1.DiskResponse
+	(*LinkAppend)(nil),          // 14: shardy.esdb.v1.LinkAppend
+	(*LinkPart)(nil),            // 15: shardy.esdb.v1.LinkPart
+	(*LinkEvent)(nil),           // 16: shardy.esdb.v1.LinkEvent
+	(*LinkResponse)(nil),        // 17: shardy.esdb.v1.LinkResponse
+	(*LinkAnswer)(nil),          // 18: shardy.esdb.v1.LinkAnswer
+	(*LinkPlace)(nil),           // 19: shardy.esdb.v1.LinkPlace
+	(*LinkRefusal)(nil),         // 20: shardy.esdb.v1.LinkRefusal
+	(*LinkConflict)(nil),        // 21: shardy.esdb.v1.LinkConflict
 }
 var file_shardy_esdb_v1_link_proto_depIdxs = []int32{
-	11, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
+	14, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
 	1,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
 	5,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
-	13, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
+	16, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
 	1,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
 	7,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
-	12, // 6: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
-	13, // 7: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
-	15, // 8: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
-	16, // 9: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
-	17, // 10: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
-	18, // 11: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 6: shardy.esdb.v1.DropRequest.announcement:type_name -> shardy.esdb.v1.LinkPart
+	11, // 7: shardy.esdb.v1.DropRequest.cuts:type_name -> shardy.esdb.v1.DropCut
+	12, // 8: shardy.esdb.v1.DropRequest.gaps:type_name -> shardy.esdb.v1.DropGap
+	15, // 9: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
+	16, // 10: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
+	18, // 11: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
+	19, // 12: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
+	20, // 13: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
+	21, // 14: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_shardy_esdb_v1_link_proto_init() }
@@ -1302,7 +1529,7 @@ func file_shardy_esdb_v1_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_esdb_v1_link_proto_rawDesc), len(file_shardy_esdb_v1_link_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
