@@ -44,6 +44,12 @@ func (sw *standingWatch) check() {
 	}
 }
 
+// ReviewStandings checks the standing of every connected worker. Call it if the gateway may have missed facts about
+// workers. It does not block.
+func (g *Gateway) ReviewStandings() {
+	g.workers.eachSession(func(s *session) { g.trySpawn(s.standing.check) })
+}
+
 // scheduleLocked replaces the pending call of check, if any. The caller holds the session's lock.
 func (sw *standingWatch) scheduleLocked(after time.Duration) {
 	sw.stopLocked()

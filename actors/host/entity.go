@@ -175,6 +175,8 @@ func (e *entityActor) load(each func(events.Record)) error {
 		e.expect = events.Absent
 		e.loaded = true
 		return nil
+	case errors.Is(err, events.ErrDropped) && each == nil:
+		return e.load(nil)
 	case err != nil:
 		return fmt.Errorf("load %s: %w", e.stream, err)
 	}

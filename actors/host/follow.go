@@ -41,6 +41,10 @@ type follower struct {
 	Notify func(entity actors.Address, facts []events.Fact)
 	// Written, if set, is called first with the position of each such fact, and also of each job submission.
 	Written func(entity actors.Address, pos events.Position)
+	// Missed, if set, is called when the follower meets a gap, unless it has met one of the same or a later drop.
+	Missed func()
+
+	drops logread.Drops // the latest drop for which Missed was called
 }
 
 // Run follows the log after the given position until ctx is done.
@@ -49,10 +53,14 @@ func (f *follower) Run(ctx context.Context, after events.Position) {
 	if f.Written != nil {
 		filter.Types = append(slices.Clone(observedTypes), typeJobSubmitted)
 	}
-	logread.Follower{Log: f.Log, Filter: filter, Pause: retryDelay, Handle: f.handle}.Run(ctx, after)
+	logread.Follower{Log: f.Log, Filter: filter.WithGaps(), Pause: retryDelay, Handle: f.handle}.Run(ctx, after)
 }
 
 func (f *follower) handle(tick events.Tick) {
+	if r := tick.Event; r != nil && f.Missed != nil && f.drops.Check(r) != nil {
+		f.drops = logread.Drops(r.Rev)
+		f.Missed()
+	}
 	if tick.Event == nil || !rooms.Owns(tick.Event.Stream) {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // Each drop records a fact and rewrites the base, so the rounds are a fraction of the period apart, within these limits.
@@ -37,10 +38,20 @@ func (h *Horizon) Run(ctx context.Context, keep time.Duration, policy func(conte
 func (h *Horizon) round(ctx context.Context, p Policy) error {
 	for {
 		moved, err := h.Step(ctx, p)
+		if err != nil && h.isOutdated(ctx) {
+			h.logger.Debug("another process has dropped history meanwhile", "error", err)
+			return nil
+		}
 		if moved == nil || err != nil {
 			return err
 		}
 		h.logger.Debug("dropped history", "jobs", len(moved.Jobs), "other_streams", len(moved.Streams),
 			"before", time.UnixMicro(moved.BeforeUs), "events_in_total", moved.Dropped)
 	}
+}
+
+// isOutdated reports whether the log has a drop that the last step did not know.
+func (h *Horizon) isOutdated(ctx context.Context) bool {
+	base, err := logread.Horizon(ctx, h.log)
+	return err == nil && base.GetNumber() != h.base.GetNumber()
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiformats/go-multiaddr"
@@ -46,6 +47,7 @@ type clusterNode struct {
 	joined       *eventv1.MemberJoined // this process's entry in the member list; join adds the API's URL
 	retiring     chan struct{}         // signalled when an operator drains this process
 	lost         chan struct{}         // signalled when a member is gone, possibly leaving worker sessions open
+	joining      atomic.Bool           // set when all parts of the orchestrator are built
 
 	mu        sync.Mutex
 	state     cluster.State // latest member list; guarded by mu
@@ -191,6 +193,7 @@ func (o *Orchestrator) join(ctx context.Context) error {
 	if o.cluster == nil {
 		return nil
 	}
+	o.cluster.joining.Store(true)
 	o.cluster.joined.ApiUrl = o.cfg.Cluster.PublicURL(o.Addr(), o.cfg.TLSCert != "")
 	if err := o.member.Join(ctx); err != nil {
 		return err

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/safetext"
 )
 
@@ -74,21 +74,20 @@ func (o *Orchestrator) startHorizon(ctx context.Context, working *sync.WaitGroup
 func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error) {
 	v := &o.views
 	p := horizon.Policy{
-		Limit:        horizon.Limit{Position: math.MaxUint64, Leaves: v.tree.PublishedSize()},
 		Needed:       o.backups.reads.Needed,
-		Signed:       v.tree.SignedSizes,
+		Signed:       o.signedSizes,
 		AwaitErasure: v.holdings.AwaitErasure,
 		Postponed:    v.holdings.Postponed,
-	}
-	if err := v.tree.Err(); err != nil {
-		return p, fmt.Errorf("the Merkle tree is not signing: %w", err)
 	}
 	if o.host.Rules() < horizon.Rules {
 		return p, errors.New("the cluster has members of an earlier release")
 	}
-	for _, s := range v.runner.Status() {
-		p.Position = min(p.Position, s.Position)
+	progress, err := o.commonProgress(ctx, 0, 0)
+	if err != nil {
+		return p, err
 	}
+	p.Position = events.Position(progress.Position)
+	p.Leaves = progress.GetPublishedSize()
 	if err := o.keepUnpaid(ctx, &p); err != nil {
 		return p, err
 	}

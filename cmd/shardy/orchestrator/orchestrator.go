@@ -214,6 +214,8 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 			Door:     clusterGateway{o},
 			Held:     clusterGateway{o}.held,
 			From:     begin,
+			Missed:   o.reviewStandings,
+			Progress: o.answerProgress,
 			Heard:    o.member.Hear,
 			Broke:    o.member.Broke,
 			Retire:   o.cluster.retire,

@@ -55,6 +55,8 @@ type Parcel struct {
 	//	*Parcel_PaidFound
 	//	*Parcel_Query
 	//	*Parcel_QueryAnswer
+	//	*Parcel_FindProgress
+	//	*Parcel_ProgressFound
 	Message       isParcel_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -336,6 +338,24 @@ func (x *Parcel) GetQueryAnswer() *QueryAnswer {
 	return nil
 }
 
+func (x *Parcel) GetFindProgress() *FindProgress {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_FindProgress); ok {
+			return x.FindProgress
+		}
+	}
+	return nil
+}
+
+func (x *Parcel) GetProgressFound() *ProgressFound {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_ProgressFound); ok {
+			return x.ProgressFound
+		}
+	}
+	return nil
+}
+
 type isParcel_Message interface {
 	isParcel_Message()
 }
@@ -440,6 +460,14 @@ type Parcel_QueryAnswer struct {
 	QueryAnswer *QueryAnswer `protobuf:"bytes,27,opt,name=query_answer,json=queryAnswer,proto3,oneof"`
 }
 
+type Parcel_FindProgress struct {
+	FindProgress *FindProgress `protobuf:"bytes,28,opt,name=find_progress,json=findProgress,proto3,oneof"`
+}
+
+type Parcel_ProgressFound struct {
+	ProgressFound *ProgressFound `protobuf:"bytes,29,opt,name=progress_found,json=progressFound,proto3,oneof"`
+}
+
 func (*Parcel_Watch) isParcel_Message() {}
 
 func (*Parcel_Unwatch) isParcel_Message() {}
@@ -489,6 +517,10 @@ func (*Parcel_PaidFound) isParcel_Message() {}
 func (*Parcel_Query) isParcel_Message() {}
 
 func (*Parcel_QueryAnswer) isParcel_Message() {}
+
+func (*Parcel_FindProgress) isParcel_Message() {}
+
+func (*Parcel_ProgressFound) isParcel_Message() {}
 
 // Watch asks for a Terminated message when the receiving actor stops. Parcel.from names the
 // watcher.
@@ -3299,11 +3331,151 @@ func (x *Resumed) GetTasks() []*Task {
 	return nil
 }
 
+// FindProgress asks a member which part of the history it no longer needs. It is sent before history is dropped, and
+// needs rules version 8.
+type FindProgress struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Question uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in ProgressFound.
+	// The range of tree sizes for ProgressFound.signed. It is empty if last_size is 0.
+	FirstSize     uint64 `protobuf:"varint,2,opt,name=first_size,json=firstSize,proto3" json:"first_size,omitempty"`
+	LastSize      uint64 `protobuf:"varint,3,opt,name=last_size,json=lastSize,proto3" json:"last_size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindProgress) Reset() {
+	*x = FindProgress{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindProgress) ProtoMessage() {}
+
+func (x *FindProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindProgress.ProtoReflect.Descriptor instead.
+func (*FindProgress) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *FindProgress) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *FindProgress) GetFirstSize() uint64 {
+	if x != nil {
+		return x.FirstSize
+	}
+	return 0
+}
+
+func (x *FindProgress) GetLastSize() uint64 {
+	if x != nil {
+		return x.LastSize
+	}
+	return 0
+}
+
+// ProgressFound is the reply to FindProgress.
+type ProgressFound struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`                                             // Why no history should be dropped now. The following fields are then empty.
+	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`                                      // The log position that the member's projections and backups have reached.
+	PublishedSize *uint64                `protobuf:"varint,4,opt,name=published_size,json=publishedSize,proto3,oneof" json:"published_size,omitempty"` // The size of its latest checkpoint. Unset for a member without a tree.
+	Signed        []uint64               `protobuf:"varint,5,rep,packed,name=signed,proto3" json:"signed,omitempty"`                                   // The sizes in the range at which it has published a checkpoint, in ascending order.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressFound) Reset() {
+	*x = ProgressFound{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressFound) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressFound) ProtoMessage() {}
+
+func (x *ProgressFound) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressFound.ProtoReflect.Descriptor instead.
+func (*ProgressFound) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ProgressFound) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *ProgressFound) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *ProgressFound) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *ProgressFound) GetPublishedSize() uint64 {
+	if x != nil && x.PublishedSize != nil {
+		return *x.PublishedSize
+	}
+	return 0
+}
+
+func (x *ProgressFound) GetSigned() []uint64 {
+	if x != nil {
+		return x.Signed
+	}
+	return nil
+}
+
 var File_shardy_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\v\n" +
+	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xe3\f\n" +
 	"\x06Parcel\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x120\n" +
@@ -3335,7 +3507,9 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"paid_found\x18\x19 \x01(\v2\x1c.shardy.cluster.v1.PaidFoundH\x00R\tpaidFound\x120\n" +
 	"\x05query\x18\x1a \x01(\v2\x18.shardy.cluster.v1.QueryH\x00R\x05query\x12C\n" +
-	"\fquery_answer\x18\x1b \x01(\v2\x1e.shardy.cluster.v1.QueryAnswerH\x00R\vqueryAnswerB\t\n" +
+	"\fquery_answer\x18\x1b \x01(\v2\x1e.shardy.cluster.v1.QueryAnswerH\x00R\vqueryAnswer\x12F\n" +
+	"\rfind_progress\x18\x1c \x01(\v2\x1f.shardy.cluster.v1.FindProgressH\x00R\ffindProgress\x12I\n" +
+	"\x0eprogress_found\x18\x1d \x01(\v2 .shardy.cluster.v1.ProgressFoundH\x00R\rprogressFoundB\t\n" +
 	"\amessage\"\a\n" +
 	"\x05Watch\"\t\n" +
 	"\aUnwatch\"&\n" +
@@ -3542,7 +3716,19 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\aResumed\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12-\n" +
-	"\x05tasks\x18\x03 \x03(\v2\x17.shardy.cluster.v1.TaskR\x05tasksBJZHgithub.com/shardy-network/orchestrator/proto/shardy/cluster/v1;clusterv1b\x06proto3"
+	"\x05tasks\x18\x03 \x03(\v2\x17.shardy.cluster.v1.TaskR\x05tasks\"f\n" +
+	"\fFindProgress\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x1d\n" +
+	"\n" +
+	"first_size\x18\x02 \x01(\x04R\tfirstSize\x12\x1b\n" +
+	"\tlast_size\x18\x03 \x01(\x04R\blastSize\"\xb4\x01\n" +
+	"\rProgressFound\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1a\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\x12*\n" +
+	"\x0epublished_size\x18\x04 \x01(\x04H\x00R\rpublishedSize\x88\x01\x01\x12\x16\n" +
+	"\x06signed\x18\x05 \x03(\x04R\x06signedB\x11\n" +
+	"\x0f_published_sizeBJZHgithub.com/shardy-network/orchestrator/proto/shardy/cluster/v1;clusterv1b\x06proto3"
 
 var (
 	file_shardy_cluster_v1_cluster_proto_rawDescOnce sync.Once
@@ -3556,7 +3742,7 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardy_cluster_v1_cluster_proto_rawDescData
 }
 
-var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
 	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
@@ -3600,18 +3786,20 @@ var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Restored)(nil),             // 39: shardy.cluster.v1.Restored
 	(*Resume)(nil),               // 40: shardy.cluster.v1.Resume
 	(*Resumed)(nil),              // 41: shardy.cluster.v1.Resumed
-	nil,                          // 42: shardy.cluster.v1.QueryAnswer.StoredBytesEntry
-	(*v1.MemberId)(nil),          // 43: shardy.event.v1.MemberId
-	(*v1.Command)(nil),           // 44: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil),    // 45: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),     // 46: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),           // 47: shardy.event.v1.Profile
-	(*v1.Proven)(nil),            // 48: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),      // 49: shardy.event.v1.RejectionReason
-	(*v1.WorkerQuarantined)(nil), // 50: shardy.event.v1.WorkerQuarantined
-	(v1.RejectReason)(0),         // 51: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),           // 52: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),         // 53: shardy.event.v1.JobPolicy
+	(*FindProgress)(nil),         // 42: shardy.cluster.v1.FindProgress
+	(*ProgressFound)(nil),        // 43: shardy.cluster.v1.ProgressFound
+	nil,                          // 44: shardy.cluster.v1.QueryAnswer.StoredBytesEntry
+	(*v1.MemberId)(nil),          // 45: shardy.event.v1.MemberId
+	(*v1.Command)(nil),           // 46: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),    // 47: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),     // 48: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),           // 49: shardy.event.v1.Profile
+	(*v1.Proven)(nil),            // 50: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),      // 51: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil), // 52: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),         // 53: shardy.event.v1.RejectReason
+	(*v1.JobSpec)(nil),           // 54: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),         // 55: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -3639,47 +3827,49 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	18, // 22: shardy.cluster.v1.Parcel.paid_found:type_name -> shardy.cluster.v1.PaidFound
 	19, // 23: shardy.cluster.v1.Parcel.query:type_name -> shardy.cluster.v1.Query
 	24, // 24: shardy.cluster.v1.Parcel.query_answer:type_name -> shardy.cluster.v1.QueryAnswer
-	43, // 25: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	44, // 26: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
-	7,  // 27: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
-	8,  // 28: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
-	8,  // 29: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
-	9,  // 30: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
-	10, // 31: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
-	12, // 32: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	45, // 33: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	46, // 34: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
-	11, // 35: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
-	47, // 36: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	48, // 37: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	48, // 38: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	49, // 39: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	50, // 40: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
-	51, // 41: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	20, // 42: shardy.cluster.v1.Query.state:type_name -> shardy.cluster.v1.StateQuery
-	21, // 43: shardy.cluster.v1.Query.stored:type_name -> shardy.cluster.v1.StoredQuery
-	22, // 44: shardy.cluster.v1.Query.holds:type_name -> shardy.cluster.v1.HoldsQuery
-	23, // 45: shardy.cluster.v1.Query.user:type_name -> shardy.cluster.v1.UserQuery
-	25, // 46: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
-	42, // 47: shardy.cluster.v1.QueryAnswer.stored_bytes:type_name -> shardy.cluster.v1.QueryAnswer.StoredBytesEntry
-	30, // 48: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	29, // 49: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	30, // 50: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
-	33, // 51: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
-	52, // 52: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	31, // 53: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	33, // 54: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	30, // 55: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
-	52, // 56: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	53, // 57: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	35, // 58: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	35, // 59: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	35, // 60: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	42, // 25: shardy.cluster.v1.Parcel.find_progress:type_name -> shardy.cluster.v1.FindProgress
+	43, // 26: shardy.cluster.v1.Parcel.progress_found:type_name -> shardy.cluster.v1.ProgressFound
+	45, // 27: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	46, // 28: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	7,  // 29: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
+	8,  // 30: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
+	8,  // 31: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
+	9,  // 32: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
+	10, // 33: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
+	12, // 34: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
+	47, // 35: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	48, // 36: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	11, // 37: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
+	49, // 38: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	50, // 39: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	50, // 40: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	51, // 41: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	52, // 42: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	53, // 43: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	20, // 44: shardy.cluster.v1.Query.state:type_name -> shardy.cluster.v1.StateQuery
+	21, // 45: shardy.cluster.v1.Query.stored:type_name -> shardy.cluster.v1.StoredQuery
+	22, // 46: shardy.cluster.v1.Query.holds:type_name -> shardy.cluster.v1.HoldsQuery
+	23, // 47: shardy.cluster.v1.Query.user:type_name -> shardy.cluster.v1.UserQuery
+	25, // 48: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
+	44, // 49: shardy.cluster.v1.QueryAnswer.stored_bytes:type_name -> shardy.cluster.v1.QueryAnswer.StoredBytesEntry
+	30, // 50: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	29, // 51: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	30, // 52: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
+	33, // 53: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	54, // 54: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	31, // 55: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	33, // 56: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	30, // 57: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
+	54, // 58: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	55, // 59: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	35, // 60: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	35, // 61: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	35, // 62: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -3713,6 +3903,8 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Parcel_PaidFound)(nil),
 		(*Parcel_Query)(nil),
 		(*Parcel_QueryAnswer)(nil),
+		(*Parcel_FindProgress)(nil),
+		(*Parcel_ProgressFound)(nil),
 	}
 	file_shardy_cluster_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{
 		(*Answer_Job)(nil),
@@ -3730,13 +3922,14 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Query_Holds)(nil),
 		(*Query_User)(nil),
 	}
+	file_shardy_cluster_v1_cluster_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_cluster_v1_cluster_proto_rawDesc), len(file_shardy_cluster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
