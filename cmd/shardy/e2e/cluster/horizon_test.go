@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/hex"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/logread"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 var dropHistory = []string{"--keep-history", "1s", "--discard-history"}
@@ -22,7 +24,8 @@ func TestMemberReturnsFromBehindTheHorizon(t *testing.T) {
 	first, second := c.addNode(dropHistory...), c.addNode(dropHistory...)
 	c.start()
 	c.startWorkers(2)
-	log, err := kurrent.Open(t.Context(), "esdb://"+c.logAddr+"?tls=false", kurrent.Options{})
+	logURL := "esdb://" + c.logAddr + "?tls=false"
+	log, err := kurrent.Open(t.Context(), logURL, kurrent.Options{})
 	c.Must(err)
 	defer log.Close()
 	rng := site.Rand(t)
@@ -77,7 +80,9 @@ func TestMemberReturnsFromBehindTheHorizon(t *testing.T) {
 		t.Errorf("a dropped pipeline is still listed:\n%s", out)
 	}
 	c.MustRun("audit", "explain", retained[0].ID)
-	c.MustRun("audit", "verify")
+	info, err := c.System.GetStatus(t.Context(), &operatorv1.GetStatusRequest{})
+	c.Must(err)
+	c.MustRun("audit", "verify", "--log", logURL, "--tiles", filepath.Join(c.Dir, second.name, "tree"), "--key", hex.EncodeToString(info.ServerKey))
 	for r, err := range log.ReadAll(t.Context(), 0, events.Filter{Streams: []string{"pipeline-"}}) {
 		t.Fatalf("the log still has %s: %v", r.Stream, err)
 	}
@@ -89,7 +94,7 @@ func TestHorizonIsRefusedOnAPlainLog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, true)
 	x := c.addNode(dropHistory...)
-	r := site.Command(t, nil, append([]string{"serve", "--listen", x.addr, "--data-dir", filepath.Join(c.Dir, x.name)}, x.flags...)...)
+	r := site.Command(t, nil, c.nodeArgs(x)...)
 	if r.Code == 0 || !strings.Contains(r.ErrOut, "cannot drop history from EventStoreDB") {
 		t.Errorf("exit %d\n%s", r.Code, r.ErrOut)
 	}

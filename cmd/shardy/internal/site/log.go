@@ -86,6 +86,9 @@ func (s *Site) ReadHistory() *History {
 	}
 	for r, err := range log.ReadAll(s.Context(), 0, events.Filter{}) {
 		s.Must(err)
+		if r.IsGap() {
+			continue
+		}
 		f, err := events.Decode(r)
 		s.Must(err)
 		h.add(r, f)
