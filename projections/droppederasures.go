@@ -185,8 +185,10 @@ func (u *unneededContent) addReferences(ctx context.Context) error {
 			u.sources[module] = append(u.sources[module], [32]byte(used[1].Sha256))
 		}
 		refs, _ := ContentOf(*r) // A record of a newer release is reported by those who need all its references.
+		// The facts of a chain may be the last that name the output of a dropped segment.
+		ofChain := strings.HasPrefix(r.Type, "Segments")
 		for _, ref := range refs {
-			if ref.Kind != OptionalContent {
+			if ref.Kind != OptionalContent || ofChain {
 				u.sums[ref.Sum] = struct{}{}
 			}
 		}

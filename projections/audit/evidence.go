@@ -103,6 +103,8 @@ type jobEvidence struct {
 	// the job is in its first round.
 	firstRound bool
 	chain      *segment.Chain // nil until verifySegments needs it
+	// chainReleased is set if the job runs in segments, has no pipeline, and was deleted before the horizon.
+	chainReleased bool
 }
 
 // lastAttempt is the latest attempt of one slot.

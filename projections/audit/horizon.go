@@ -123,7 +123,7 @@ func (x *evidenceVerifier) wasDropped(ctx context.Context, r *events.Record, pip
 		return false, err
 	}
 	if pipeline != x.lastPipeline.id {
-		released, err := x.isReleased(ctx, pipeline)
+		released, err := x.isReleased(ctx, pipelinePrefix, pipeline)
 		if err != nil {
 			return false, err
 		}
@@ -136,12 +136,13 @@ func (x *evidenceVerifier) wasDropped(ctx context.Context, r *events.Record, pip
 	return x.lastPipeline.released, nil
 }
 
-// isReleased reports whether a pipeline was deleted before the horizon. Until then, its jobs must stay in the log.
-func (x *evidenceVerifier) isReleased(ctx context.Context, pipeline string) (bool, error) {
-	if events.CheckEntityID(pipeline) != nil {
+// isReleased reports whether a pipeline or a job was deleted before the horizon. Until then, its jobs or its segments
+// must stay in the log.
+func (x *evidenceVerifier) isReleased(ctx context.Context, prefix, id string) (bool, error) {
+	if events.CheckEntityID(id) != nil {
 		return false, nil
 	}
-	for r, err := range logread.Deletable(x.log, pipelinePrefix+pipeline).Records(ctx, events.Span{}) {
+	for r, err := range logread.Deletable(x.log, prefix+id).Records(ctx, events.Span{}) {
 		if err != nil || r.Type == typeContentDeleted {
 			return err == nil && x.extent.precedes(r.Pos), err
 		}

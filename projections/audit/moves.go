@@ -42,6 +42,7 @@ type unit struct {
 	released bool   // It is deleted or finished.
 	claims   int
 	pipeline string   // of a job
+	chain    string   // the job for which a segment ran
 	slots    []string // the streams of a job's slots
 	// starts has the first revision, and the later ones before which the stream can be truncated.
 	starts []streamStart
@@ -148,6 +149,7 @@ func (c *moveChecker) addToUnit(r *events.Record) {
 		fact, _ := events.Decode(*r)
 		submitted, _ := fact.(*eventv1.JobSubmitted)
 		u.pipeline = submitted.GetSpec().GetPipeline()
+		u.chain = submitted.GetSpec().GetSegment().GetJob()
 	}
 }
 
@@ -199,6 +201,9 @@ func (c *moveChecker) dropFault(stream string, u *unit, size uint64) string {
 		}
 		if p := c.units[pipelinePrefix+u.pipeline]; p != nil && !p.released {
 			return "whose pipeline was not deleted"
+		}
+		if whole := c.units[partitionKey(jobPrefix+u.chain)]; u.chain != "" && whole != nil && !whole.released {
+			return "a segment of a job that was not deleted"
 		}
 	case actors.DeletionType:
 		if !u.released {

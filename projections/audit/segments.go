@@ -32,13 +32,24 @@ func (x *evidenceVerifier) verifySegments(
 			}
 			*e.chain = e.chain.Apply(earlier)
 		}
+		if e.spec.Pipeline == "" && x.extent.precedes(r.Pos) {
+			released, err := x.isReleased(ctx, jobPrefix, id)
+			if err != nil {
+				return err
+			}
+			e.chainReleased = released
+		}
 	}
 	c := *e.chain
 	for _, s := range f.Segments {
 		if s.End == segment.Undecided { // It adds nothing to the chain, and its job need not exist.
 			continue
 		}
-		if err := x.verifySegment(ctx, r, c, s); err != nil {
+		dropped, err := x.segmentWasDropped(ctx, r, c, s, e.chainReleased)
+		if err == nil && !dropped {
+			err = x.verifySegment(ctx, r, c, s)
+		}
+		if err != nil {
 			return err
 		}
 		c.Segments = append(c.Segments, s)
@@ -48,9 +59,6 @@ func (x *evidenceVerifier) verifySegments(
 }
 
 func (x *evidenceVerifier) verifySegment(ctx context.Context, r *events.Record, c segment.Chain, s *eventv1.Segment) error {
-	if dropped, err := x.segmentWasDropped(ctx, r, c, s); dropped || err != nil {
-		return err
-	}
 	x.sum.Segments++
 	wrong, err := x.segmentFault(ctx, c, s)
 	if err == nil && wrong != "" {
@@ -59,13 +67,15 @@ func (x *evidenceVerifier) verifySegment(ctx context.Context, r *events.Record, 
 	return err
 }
 
-// segmentWasDropped is like wasDropped. A segment stays as long as the job for which it ran, but a chain can also take
-// over the segments of a job that it replaces.
-func (x *evidenceVerifier) segmentWasDropped(ctx context.Context, r *events.Record, c segment.Chain, s *eventv1.Segment) (bool, error) {
+// segmentWasDropped is like wasDropped. A segment stays until the job for which it ran is released, but a chain can
+// also take over the segments of a job that it replaces.
+func (x *evidenceVerifier) segmentWasDropped(
+	ctx context.Context, r *events.Record, c segment.Chain, s *eventv1.Segment, released bool,
+) (bool, error) {
 	if c.Spec.Pipeline != "" {
 		return x.wasDropped(ctx, r, c.Spec.Pipeline, s.Job)
 	}
-	if c.Spec.Replaces == "" || s.Job == c.NextJob() {
+	if !released && (c.Spec.Replaces == "" || s.Job == c.NextJob()) {
 		return false, nil
 	}
 	lacks, err := x.lacksJob(ctx, r, s.Job)

@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/projections"
@@ -446,4 +447,41 @@ func (l hiddenStream) Read(ctx context.Context, stream string, span events.Span)
 		stream += "0"
 	}
 	return l.Log.Read(ctx, stream, span)
+}
+
+// A repeated request derives the same segment IDs, so the job in segments must be the last of them to go.
+func TestJobInSegmentsOutlastsItsSegments(t *testing.T) {
+	runFleet(t, 3, func(t *testing.T, f *fleet) {
+		b := f.backUp()
+		id := f.submitChain("input", 3)
+		time.Sleep(settleTime)
+		second := segment.Chain{Job: id, Serial: 1}.NextJob()
+		b.drop(f.Holdings(), allPaid)
+		r, err := audit.Replay(t.Context(), hiddenStream{Log: f.log, name: "job-" + second}, audit.Options{})
+		if err != nil || !slices.ContainsFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == audit.Segment }) {
+			t.Errorf("without a segment of a retained job, the audit finds %v: %v", r.Found, err)
+		}
+
+		f.deleteTenant("ann")
+		time.Sleep(settleTime)
+		b.drop(f.Holdings(), func(job string) bool { return job == second })
+		if f.job(id).Deleted == nil {
+			t.Fatal("the job was dropped before its unpaid segment")
+		}
+		if r := b.wantCleanAudits(f.content()); r.Evidence.DroppedJobs != 2 || r.Evidence.Segments != 1 {
+			t.Errorf("the audit has found %d segments, and %d dropped ones", r.Evidence.Segments, r.Evidence.DroppedJobs)
+		}
+		b.wantErasures(nil)
+		if got, want := f.answers(holdings.New(f.log, f.store), nil), f.answers(b.reference, nil); got != want {
+			t.Errorf("the rebuilt index answers\n%s, want\n%s", got, want)
+		}
+
+		b.drop(f.Holdings(), allPaid)
+		f.put("module")
+		f.submitChain("input", 3)
+		time.Sleep(settleTime)
+		if r := b.wantCleanAudits(f.content()); f.job(id).Verdict == nil || r.Evidence.Segments != 3 {
+			t.Errorf("the repeated job has %d segments, and the verdict %v", r.Evidence.Segments, f.job(id).Verdict)
+		}
+	})
 }

@@ -4,7 +4,9 @@
 // needs it any more:
 //
 //   - A job, with its slots, when it is deleted, paid and erased. Its pipeline and the pipelines that have reused its
-//     verdict must be deleted too. A segment is dropped after the job of its chunk.
+//     verdict must be deleted too. In a pipeline, a segment is dropped after the job of its chunk. Any other job in
+//     segments is dropped after them, because a repeated request would derive the same IDs. They stay as long as it is
+//     retained.
 //   - A pipeline, when its deletion is complete, and its jobs and those whose verdicts it has reused are dropped. A
 //     repeated request would derive the same IDs.
 //   - An upload, when all its claims are released.

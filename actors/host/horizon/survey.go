@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/leaderboard"
@@ -45,7 +46,9 @@ type survey struct {
 	sinceMark int
 	lastMove  uint64 // the revision of the last HorizonMoved fact up to end
 	// pipelines has the pipelines that are not dropped, as of end.
-	pipelines   map[string]*pipeline
+	pipelines map[string]*pipeline
+	// chains has the jobs in segments that belong to no pipeline and are not dropped, as of end.
+	chains      map[string]*chain
 	projections []basedProjection // at end, or at start while end precedes it
 }
 
@@ -60,6 +63,11 @@ type pipeline struct {
 	// jobs counts the pipeline's jobs and its reuses of verdicts, as far as those jobs are not dropped. A job sends its
 	// corrections to the pipelines that have reused it, and they must not reach a new pipeline with the same ID.
 	jobs uint64
+}
+
+type chain struct {
+	deleted  bool
+	reusedBy []string // the pipeline of each reuse of its verdict
 }
 
 // A basedProjection is one whose state at the horizon is stored in the log's base.
@@ -88,6 +96,7 @@ func newSurvey(ctx context.Context, log Log, base *eventv1.HistoryBase, logger *
 		beforeUs:    base.GetBeforeUs(),
 		marks:       []mark{{}},
 		pipelines:   map[string]*pipeline{},
+		chains:      map[string]*chain{},
 		projections: []basedProjection{open, usage, contributions},
 	}, nil
 }
@@ -156,7 +165,9 @@ func (s *survey) take(r *events.Record) error {
 	if r.Type == typeHorizonMoved {
 		s.lastMove = r.Rev
 	}
-	return s.notePipeline(r)
+	err := s.notePipeline(r)
+	s.noteChain(r)
+	return err
 }
 
 // notePipeline counts the jobs of pipelines, and notes their deletion.
@@ -187,6 +198,31 @@ func (s *survey) notePipeline(r *events.Record) (err error) {
 func (s *survey) retains(id string) bool {
 	p := s.pipelines[id]
 	return p != nil && !p.deleted
+}
+
+// noteChain follows the jobs in segments. notePipeline must have decoded the record.
+func (s *survey) noteChain(r *events.Record) {
+	id, ofJob := strings.CutPrefix(r.Stream, actors.JobType+"-")
+	if !ofJob {
+		return
+	}
+	if f, ok := r.Shared.(*eventv1.JobSubmitted); ok && segment.Chained(f.Spec) && f.Spec.Pipeline == "" {
+		s.chains[strings.Clone(id)] = new(chain)
+	}
+	c := s.chains[id]
+	if c == nil {
+		return
+	}
+	if f, ok := r.Shared.(*eventv1.VerdictReused); ok {
+		c.reusedBy = append(c.reusedBy, f.Pipeline)
+	}
+	c.deleted = c.deleted || r.Type == typeContentDeleted
+}
+
+// retainsChain is like retains for a job in segments. It also counts a retained pipeline that has reused the verdict.
+func (s *survey) retainsChain(id string) bool {
+	c := s.chains[id]
+	return c != nil && (!c.deleted || slices.ContainsFunc(c.reusedBy, s.retains))
 }
 
 // project applies the leaves up to the end of the survey to the projections.
@@ -242,8 +278,11 @@ func (s *survey) noteDrop(number uint64, chosen *selection, gaps []events.Gap) {
 				p.jobs--
 			}
 		}
-		if u.at.Room == actors.PipelineType {
+		switch u.at.Room {
+		case actors.PipelineType:
 			delete(s.pipelines, u.at.ID)
+		case actors.JobType:
+			delete(s.chains, u.at.ID)
 		}
 	}
 	// A mark at the end of a gap goes too. A read from it would miss the gap, which could then not be extended.

@@ -7,7 +7,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
@@ -205,18 +207,42 @@ func (c *chooser) examineJob(ctx context.Context, id string) (*unit, verdict, er
 	if err != nil || state.Deleted == nil {
 		return nil, keep, err
 	}
-	isReused := slices.ContainsFunc(state.Reuses, func(r *eventv1.VerdictReused) bool { return survey.retains(r.Pipeline) })
-	if !c.isOld(u) || survey.retains(u.pipeline) || isReused {
+	if !c.isOld(u) || survey.retains(u.pipeline) || slices.ContainsFunc(u.reusedBy, survey.retains) {
 		return nil, dropLater, nil
 	}
-	if whole := state.Spec.GetSegment().GetJob(); whole != "" {
-		// A segment follows the job of its chunk, so it need not know why that job stays.
-		stays, err := logread.Optional(log, actors.JobAddress(whole).Stream()).Exists(ctx)
-		if err != nil || stays {
-			return nil, dropLater, err
-		}
+	waits, err := c.waitsForChain(ctx, &state)
+	if err != nil || waits {
+		return nil, dropLater, err
 	}
 	return u, dropNow, nil
+}
+
+// waitsForChain reports whether a segment must wait for the job for which it ran, or that job for its segments.
+//
+// A repeated request derives the same segment IDs, so the stream that the request names must be the last to go. That
+// is the pipeline, if there is one.
+func (c *chooser) waitsForChain(ctx context.Context, s *job.State) (bool, error) {
+	exists := func(id string) (bool, error) {
+		return logread.Optional(c.horizon.log, actors.JobAddress(id).Stream()).Exists(ctx)
+	}
+	whole := s.Spec.GetSegment().GetJob()
+	inPipeline := s.Spec.GetPipeline() != ""
+	switch {
+	case whole != "" && inPipeline: // The segment follows the job of its chunk, so it need not know why that job stays.
+		return exists(whole)
+	case whole != "":
+		return c.horizon.survey.retainsChain(whole), nil
+	case inPipeline || !segment.Chained(s.Spec):
+		return false, nil
+	}
+	chain := s.Chain()
+	for serial := range chain.Serial + 1 {
+		chain.Serial = serial
+		if found, err := exists(chain.NextJob()); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
 }
 
 // examineUpload looks at an upload of which a claim was released.
