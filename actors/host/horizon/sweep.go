@@ -52,8 +52,9 @@ type sweep struct {
 	// The sweep reads candidates again while after precedes reached. The time that takes sets nextRecheck.
 	reached     events.Position
 	nextRecheck time.Time
-	// pipelines has the deleted pipelines that wait for their jobs to be dropped.
-	pipelines map[string]bool
+	// pipelines has the deleted pipelines that wait for their jobs to be dropped, each with the position after which its
+	// candidate is found again.
+	pipelines map[string]events.Position
 }
 
 // A verdict says what happens to a candidate.
@@ -91,8 +92,12 @@ func (s *sweep) choose(ctx context.Context, h *Horizon, p *Policy) (*selection, 
 			sweep: s, horizon: h, policy: p,
 			follows: map[actors.Address]events.Position{}, truncations: map[actors.Address]*unit{},
 		}
+		began, rechecks := time.Now(), s.after < s.reached
 		if err := c.run(ctx); err != nil {
 			return nil, err
+		}
+		if rechecks {
+			s.nextRecheck = s.nextRecheck.Add(recheckShare * time.Since(began))
 		}
 		if !c.isEmpty() {
 			return &c.selection, c.addAnnouncements(ctx)
@@ -144,7 +149,6 @@ func (c *chooser) addCandidates(ctx context.Context) error {
 	if c.after >= end {
 		return nil
 	}
-	began := time.Now()
 	for r, err := range c.horizon.log.ReadAll(ctx, c.after, candidates) {
 		if err != nil || c.isFull() {
 			return err
@@ -154,11 +158,6 @@ func (c *chooser) addCandidates(ctx context.Context) error {
 		}
 		if err := c.examine(ctx, &r); err != nil {
 			return err
-		}
-		if c.after < c.reached {
-			now := time.Now()
-			c.nextRecheck = c.nextRecheck.Add(recheckShare * now.Sub(began))
-			began = now
 		}
 		c.after = r.Pos
 	}
@@ -180,9 +179,9 @@ func (c *chooser) examine(ctx context.Context, r *events.Record) error {
 		return c.truncate(ctx, at, r)
 	case at.Room == actors.PipelineType:
 		if c.pipelines == nil {
-			c.pipelines = map[string]bool{}
+			c.pipelines = map[string]events.Position{}
 		}
-		c.pipelines[at.ID] = true
+		c.pipelines[at.ID] = c.after
 	case at.Room == actors.JobType:
 		u, v, err = c.examineJob(ctx, at.ID)
 	case at.Room == actors.ContentType:
@@ -324,9 +323,10 @@ func (c *chooser) addAnnouncements(ctx context.Context) error {
 	return err
 }
 
-// addPipelines adds the deleted pipelines whose jobs are all dropped.
+// addPipelines adds the deleted pipelines whose jobs are all dropped. One that must still wait becomes an ordinary
+// candidate again. It could otherwise fill every selection, only to be taken out of it.
 func (c *chooser) addPipelines(ctx context.Context) error {
-	for id := range c.pipelines {
+	for id, after := range c.pipelines {
 		p := c.horizon.survey.pipelines[id]
 		if p == nil {
 			delete(c.pipelines, id)
@@ -335,6 +335,7 @@ func (c *chooser) addPipelines(ctx context.Context) error {
 		if p.jobs > 0 || c.isFull() {
 			continue
 		}
+		delete(c.pipelines, id)
 		var deleted *eventv1.ContentDeleted
 		u, err := readWhole(ctx, c.horizon.log, actors.PipelineAddress(id), func(fact events.Fact) error {
 			if f, ok := fact.(*eventv1.ContentDeleted); ok {
@@ -349,9 +350,12 @@ func (c *chooser) addPipelines(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if complete && c.isOld(u) {
-			c.add(u)
+		if !complete || !c.isOld(u) {
+			c.wait(after)
+			continue
 		}
+		c.add(u)
+		c.follows[u.at] = after
 	}
 	return nil
 }
