@@ -3,10 +3,12 @@ package horizon_test
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -39,5 +41,60 @@ func TestWaitingPipelineDoesNotHoldUpOtherWork(t *testing.T) {
 		s.want(gone, other)
 		s.policy.AwaitErasure = nil
 		s.want(gone, huge)
+	})
+}
+
+// A gapCounter counts the gaps that reads of the whole log yield.
+type gapCounter struct {
+	horizon.Log
+	gaps int
+}
+
+func (l *gapCounter) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		for r, err := range l.Log.ReadAll(ctx, after, f) {
+			if r.IsGap() {
+				l.gaps++
+			}
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+// A checkpoint at every leaf makes the gaps as large as those of a long history.
+func TestDropDoesNotReadAllEarlierGaps(t *testing.T) {
+	run(t, func(s *scene) {
+		s.policy.Signed = func(_ context.Context, first, last uint64) (sizes []uint64, _ error) {
+			for size := first; size <= last; size++ {
+				sizes = append(sizes, size)
+			}
+			return sizes, nil
+		}
+		const fullGaps, leavesPerGap = 12, 2048
+		oldest := s.verified(nil)
+		long := s.pipeline("long")
+		for range fullGaps * leavesPerGap / 128 {
+			s.record(long, slices.Repeat([]events.Fact{new(eventv1.JobsSettled)}, 128)...)
+		}
+		s.delete(long)
+		log := &gapCounter{Log: s.Log}
+		s.horizon = horizon.New(log, quiet)
+		s.want(gone, long)
+
+		wantCheapDrop := func(name string, at actors.Address) {
+			s.delete(at)
+			log.gaps = 0
+			s.want(gone, at)
+			if log.gaps > fullGaps/2 {
+				t.Errorf("the drop of %s has read %d gaps", name, log.gaps)
+			}
+		}
+		wantCheapDrop("a new job", s.verified(nil))
+		s.horizon = horizon.New(log, quiet)
+		s.settle()
+		wantCheapDrop("a new job after a restart", s.verified(nil))
+		wantCheapDrop("the oldest job", oldest)
 	})
 }

@@ -23,6 +23,7 @@ type signedFunc = func(ctx context.Context, first, last uint64) ([]uint64, error
 // A gapList has the gaps of one drop.
 type gapList struct {
 	gaps   []events.Gap
+	marks  []mark   // the beginnings of the large ones
 	leaves uint64   // the number of records that they newly cover
 	signed []uint64 // the sizes of the checkpoints that end with one of those
 }
@@ -69,8 +70,8 @@ func (s *survey) readFromMark(ctx context.Context, b *gapBuilder) error {
 		if err != nil {
 			return err
 		}
-		if b.results == nil && (len(b.dropped) == 0 || r.Pos > b.dropped[0] || s.markBefore(b.dropped[0]).pos > r.Pos) {
-			return nil
+		if !b.changed && (len(b.dropped) == 0 || r.Pos > b.dropped[0] || s.markBefore(b.dropped[0]).pos > r.Pos) {
+			break
 		}
 	}
 	return b.endRun()
@@ -155,6 +156,9 @@ func (b *gapBuilder) endRun() (err error) {
 		message.Results = b.results
 		b.run.Data, err = proto.Marshal(message)
 		b.gaps = append(b.gaps, b.run)
+		if len(b.run.Data) >= markedGapBytes {
+			b.marks = append(b.marks, mark{pos: b.run.After, leaves: uint64(b.tree.First)})
+		}
 	}
 	b.tree = transparency.Gap{}
 	b.results = nil

@@ -181,7 +181,7 @@ func (h *Horizon) drop(
 		return fmt.Errorf("drop %d: %w", base.Number, err)
 	}
 	h.base = base
-	h.survey.noteDrop(base.Number, chosen, gaps.gaps)
+	h.survey.noteDrop(base.Number, chosen, gaps)
 	return nil
 }
 

@@ -26,6 +26,9 @@ const (
 	// recordsPerMark is the distance between marks. A mark takes 16 bytes, and finding the leaf of a position reads
 	// half as many records on average.
 	recordsPerMark = 512
+	// markedGapBytes is the size from which a gap has a mark at its beginning. Where no record is retained, a drop would
+	// otherwise read all earlier gaps. Of two adjacent gaps, one has at least half of maxGapSubtrees, or 32 KiB.
+	markedGapBytes = 16 << 10
 	// surveyBatch is the number of records that are passed to the projections at once.
 	surveyBatch = 1024
 )
@@ -147,6 +150,9 @@ func (s *survey) take(r *events.Record) error {
 	if err := s.drops.Check(r); err != nil {
 		return err
 	}
+	if r.IsGap() && len(r.Data) >= markedGapBytes {
+		s.addMark(s.end)
+	}
 	s.end.pos = r.Pos
 	if r.IsGap() {
 		gap, _, err := transparency.ParseGap(r.Data)
@@ -159,7 +165,7 @@ func (s *survey) take(r *events.Record) error {
 	s.end.leaves++
 	s.sinceMark++
 	if s.sinceMark >= recordsPerMark {
-		s.marks = append(s.marks, s.end)
+		s.addMark(s.end)
 		s.sinceMark = 0
 	}
 	if r.Type == typeHorizonMoved {
@@ -265,12 +271,22 @@ func (s *survey) states() (states []logread.State, _ error) {
 
 // markBefore returns the last mark that precedes a position.
 func (s *survey) markBefore(pos events.Position) mark {
-	i, _ := slices.BinarySearchFunc(s.marks, pos, func(m mark, pos events.Position) int { return cmp.Compare(m.pos, pos) })
+	i, _ := s.findMark(pos)
 	return s.marks[i-1]
 }
 
+func (s *survey) findMark(pos events.Position) (index int, found bool) {
+	return slices.BinarySearchFunc(s.marks, pos, func(m mark, pos events.Position) int { return cmp.Compare(m.pos, pos) })
+}
+
+func (s *survey) addMark(m mark) {
+	if i, found := s.findMark(m.pos); !found {
+		s.marks = slices.Insert(s.marks, i, m)
+	}
+}
+
 // noteDrop forgets what a drop has removed.
-func (s *survey) noteDrop(number uint64, chosen *selection, gaps []events.Gap) {
+func (s *survey) noteDrop(number uint64, chosen *selection, list *gapList) {
 	s.drops = logread.Drops(number)
 	for _, u := range chosen.units {
 		for _, id := range append([]string{u.pipeline}, u.reusedBy...) {
@@ -286,10 +302,14 @@ func (s *survey) noteDrop(number uint64, chosen *selection, gaps []events.Gap) {
 		}
 	}
 	// A mark at the end of a gap goes too. A read from it would miss the gap, which could then not be extended.
+	gaps := list.gaps
 	s.marks = slices.DeleteFunc(s.marks, func(m mark) bool {
 		for len(gaps) > 0 && gaps[0].Last < m.pos {
 			gaps = gaps[1:]
 		}
 		return len(gaps) > 0 && m.pos > gaps[0].After
 	})
+	for _, m := range list.marks {
+		s.addMark(m)
+	}
 }
