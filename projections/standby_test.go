@@ -134,7 +134,7 @@ func TestRunnerAsksOnlyForTheTypesThatItsProjectionsFollow(t *testing.T) {
 		for f := range l.running.Range {
 			types = append(types, f.(*events.Filter).Types)
 		}
-		if len(types) != 1 || !slices.Equal(types[0], []string{"A", "B"}) || !slices.Equal(a.entries(), want) {
+		if len(types) != 1 || !slices.Equal(types[0], []string{"A", "B", events.GapType}) || !slices.Equal(a.entries(), want) {
 			t.Errorf("the tails have the types %q, and a has received %q", types, a.entries())
 		}
 	})
