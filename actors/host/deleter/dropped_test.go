@@ -105,7 +105,8 @@ func (w *world) answers(x *holdings.Index, sums [][32]byte) string {
 	awaiting, awaitingErr := x.AwaitErasure(ctx, sums)
 	unneeded, unneededErr := x.Unneeded(ctx, time.Now().UnixMicro(), 1000)
 	w.must(errors.Join(storedErr, oldestErr, awaitingErr, unneededErr))
-	text := fmt.Sprintln(stored, oldest, awaiting, unneeded)
+	var text strings.Builder
+	fmt.Fprintln(&text, stored, oldest, awaiting, unneeded)
 	for _, tenant := range []string{"ann", "bob"} {
 		held, heldErr := x.Holds(ctx, tenant, sums)
 		// With a number, the plan also has what earlier deletions have left.
@@ -113,9 +114,9 @@ func (w *world) answers(x *holdings.Index, sums [][32]byte) string {
 		plan, err := x.Plan(ctx, r)
 		w.must(errors.Join(err, heldErr))
 		slices.SortFunc(plan.Erase, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
-		text += fmt.Sprintf("%v %v %v %v %x %v\n", held, plan.Pipelines, plan.Jobs, plan.Claims, plan.Erase, plan.Totals)
+		fmt.Fprintf(&text, "%v %v %v %v %x %v\n", held, plan.Pipelines, plan.Jobs, plan.Claims, plan.Erase, plan.Totals)
 	}
-	return text
+	return text.String()
 }
 
 func (m *member) admitModule(source, module string) {
