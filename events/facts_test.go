@@ -123,7 +123,8 @@ func TestEveryFactIsRegistered(t *testing.T) {
 		}
 		return true
 	})
-	stored := map[string]bool{"Envelope": true, "ChunkManifest": true, "TableRows": true} // deliberately neither facts nor commands
+	// These are deliberately neither facts nor commands.
+	stored := map[string]bool{"Envelope": true, "ChunkManifest": true, "TableRows": true, "HistoryGap": true, "HistoryBase": true}
 	protoregistry.GlobalFiles.RangeFilesByPackage("shardy.event.v1", func(fd protoreflect.FileDescriptor) bool {
 		for i := range fd.Messages().Len() {
 			m := fd.Messages().Get(i)

@@ -37,6 +37,7 @@ var wantOutput = map[string][]string{
 	"docs/how-to/backup.md":       {"restored:", "verdict:   clean"},
 	"docs/how-to/cluster.md":      {"664,579 primes", "late writes:"},
 	"docs/how-to/dead-letters.md": {"out of fuel at the limit of 10000000", "1000 walks match", ": replaced by "},
+	"docs/how-to/history.md":      {"kept for at least 7 days"},
 	"docs/how-to/deletion.md":     {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
 	"docs/how-to/event-log.md":    {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
 	"docs/how-to/ledger.md":       {"against genesis", "verdict:       good"},

@@ -36,12 +36,13 @@ func horizonTime(base *eventv1.HistoryBase) string {
 	return time.UnixMicro(base.BeforeUs).Add(time.Second).UTC().Format("2006-01-02 15:04:05 UTC")
 }
 
+// whereDropped speaks only of the latest drop, because the operator may have had another destination for earlier ones.
 func whereDropped(base *eventv1.HistoryBase, withBackup bool) string {
 	switch {
 	case !withBackup:
 		return ""
 	case base.Backup == "":
-		return " and discarded"
+		return ", and the latest of them were discarded"
 	}
-	return ", and are in the backup at " + base.Backup
+	return ", and the latest of them are in the backup at " + base.Backup
 }

@@ -118,7 +118,7 @@ func (pg *overviewPages) overview(ctx context.Context, q *pageRequest) (any, err
 func (pg *overviewPages) addHistory(ctx context.Context, q *pageRequest, v *overviewView, since time.Time) error {
 	base, _ := logread.Horizon(ctx, pg.log) // The overview must also work while the log is unavailable.
 	if base != nil {
-		v.History = "History is kept for at least " + phrase.Period(time.Duration(base.KeepMs)*time.Millisecond) + "; " +
+		v.History = "At the latest drop, history was kept for at least " + phrase.Period(time.Duration(base.KeepMs)*time.Millisecond) + "; " +
 			logread.DescribeHorizon(base, q.Viewer.seesBackups())
 	}
 	totals, err := pg.model.Totals(ctx)

@@ -59,16 +59,16 @@ func (h *Horizon) String() string {
 	if days := int64(h.keep() / (24 * time.Hour)); days > 0 && h.keep()%(24*time.Hour) == 0 {
 		period = phrase.Count(days, "day")
 	}
-	return fmt.Sprintf("complete from leaf %d, after %s; %s dropped; the operator keeps %s; %s",
+	return fmt.Sprintf("complete from leaf %d, after %s; %s dropped; the latest drop kept %s; %s",
 		h.Size, h.Before.Format(time.RFC3339), phrase.Count(h.Dropped, "earlier event"), period, h.Whereabouts())
 }
 
-// Whereabouts says where the dropped events are.
+// Whereabouts says where the events of the latest drop are. Earlier drops may have had another destination.
 func (h *Horizon) Whereabouts() string {
 	if h.Backup == "" {
-		return "the dropped events were discarded without a backup"
+		return "the latest dropped events were discarded without a backup"
 	}
-	return fmt.Sprintf("the backup at %q has the dropped events", h.Backup)
+	return fmt.Sprintf("the backup at %q has the latest dropped events", h.Backup)
 }
 
 // A horizonCheck compares the gaps of a log with the facts that announce them. Gaps and the log's base are not leaves,

@@ -99,6 +99,9 @@ func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error
 	if err != nil {
 		return p, fmt.Errorf("no verified backup has the events: %w", err)
 	}
+	if held == 0 && o.cfg.Backup.Every == 0 {
+		return p, errors.New("there is no backup yet, and --backup-every is 0; run `shardy backup now`")
+	}
 	p.Leaves = min(p.Leaves, held)
 	return p, nil
 }

@@ -16,9 +16,13 @@ func (o *Orchestrator) historyStatus(ctx context.Context) (*operatorv1.History, 
 	if err != nil || base == nil && o.cfg.History.Keep == 0 {
 		return nil, err
 	}
+	keepMs := uint64(o.cfg.History.Keep.Milliseconds())
+	if o.cluster != nil { // Another member may be the one that drops.
+		keepMs = cmp.Or(keepMs, base.GetKeepMs())
+	}
 	return &operatorv1.History{
 		BeforeUs:      base.GetBeforeUs(),
-		KeepMs:        cmp.Or(uint64(o.cfg.History.Keep.Milliseconds()), base.GetKeepMs()),
+		KeepMs:        keepMs,
 		DroppedEvents: base.GetDropped(),
 		Backup:        base.GetBackup(),
 		Discarded:     base != nil && base.Backup == "",

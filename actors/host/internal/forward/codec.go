@@ -50,6 +50,7 @@ var undeclaredErrors = map[string]error{
 	"events.ErrDenied":      events.ErrDenied,
 	"events.ErrClosed":      events.ErrClosed,
 	"events.ErrUnsupported": events.ErrUnsupported,
+	"events.ErrDropped":     events.ErrDropped,
 	"events.ErrCorrupt":     events.ErrCorrupt,
 	"events.ErrUnknownType": events.ErrUnknownType,
 	"events.ErrMalformed":   events.ErrMalformed,

@@ -188,7 +188,7 @@ func (p *Replica) Read(ctx context.Context, stream string, span events.Span) ite
 	return func(yield func(events.Record, error) bool) {
 		if !p.allUses {
 			yield(events.Record{}, refuse("the backup has %d streams with the name %s, because it was used again after a drop. "+
-				"Restore a backup from the time in question (--backup), and examine that", p.restarts[stream]+1, stream))
+				"Restore a backup from the time in question with `shardy restore --backup N`, and examine that", p.restarts[stream]+1, stream))
 			return
 		}
 		var names []string

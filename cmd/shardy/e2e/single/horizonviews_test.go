@@ -37,7 +37,7 @@ func TestDroppedWorkIsExplained(t *testing.T) {
 	s.MustRun("pipeline", "delete", first.ID, "--yes")
 	s.Poll("the pipeline has left the list", func() bool { return !strings.Contains(s.MustRun("pipeline", "list", "--json").Out, first.ID) })
 
-	const dropped = "were dropped from the log and discarded"
+	const dropped = "were dropped from the log, and the latest of them were discarded"
 	for _, args := range [][]string{
 		{"pipeline", "describe", first.ID},
 		{"pipeline", "describe", first.ID[:12]},
@@ -50,8 +50,8 @@ func TestDroppedWorkIsExplained(t *testing.T) {
 		want(strings.Join(args, " "), r.ErrOut, dropped)
 	}
 	want("the pipeline's page", page("/pipelines/"+first.ID), dropped)
-	want("the status", s.MustRun("status").Out, "were dropped and discarded")
-	want("the overview", page("/"), "were dropped and discarded")
+	want("the status", s.MustRun("status").Out, "were dropped, and the latest of them were discarded")
+	want("the overview", page("/"), "were dropped, and the latest of them were discarded")
 	want("the list of events", page("/events?order=oldest"), "dropped here")
 	want("the log", s.MustRun("event", "read").Out, `HistoryGap  {"dropped_events":`)
 	m := s.Metrics(s.Addr)

@@ -25,6 +25,9 @@ func FormatHistory(h *operatorv1.History) string {
 	if h == nil {
 		return ""
 	}
+	if h.KeepMs == 0 {
+		return "no longer dropped, because --keep-history is not set; " + logread.DescribeHorizon(horizonOf(h))
+	}
 	keep := time.Duration(h.KeepMs) * time.Millisecond
 	return "kept for at least " + phrase.Period(keep) + "; " + cmp.Or(logread.DescribeHorizon(horizonOf(h)), "nothing was dropped yet")
 }
