@@ -14,6 +14,9 @@ func backupFact(f events.Fact) Sentence {
 		return sentence("%s: %s events, %s written", Action("backup to "+f.Destination+" completed", f.By, ""), Thousands(f.Events), Size(f.Bytes))
 	case *eventv1.DeploymentRestored:
 		return sentence("%s: %s events were kept", Action("restored from a backup", f.By, f.Reason), Thousands(f.Size))
+	case *eventv1.HorizonMoved:
+		return sentence("history dropped: %s jobs and %s other streams; %s events in total",
+			Thousands(uint64(len(f.Jobs))), Thousands(uint64(len(f.Streams))), Thousands(f.Dropped))
 	}
 	return nil
 }
