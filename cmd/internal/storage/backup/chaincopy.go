@@ -194,7 +194,8 @@ func (r *run) copyChain(ctx context.Context) error {
 			return err
 		}
 		// A replacement is committed at once, because its beginning is worth less than the chain that it replaces.
-		if !replacing && r.next.bytes() >= r.writer.limits.commitBytes {
+		// Repacked content must be in a complete backup, because a later run may discard an unfinished manifest.
+		if !replacing && !r.next.Erased && r.next.bytes() >= r.writer.limits.commitBytes {
 			r.chain = *r.next.Chain.continued()
 			if err := r.commit(ctx); err != nil {
 				return err
