@@ -34,6 +34,7 @@ var fullNodeCalls = []string{
 // only while there is no full node.
 var holdingsCalls = []string{
 	op.ModuleServiceListModulesProcedure, op.DeletionServiceDeleteContentProcedure, op.DeletionServiceListDeletionsProcedure,
+	op.DeletionServiceGetDeletionProcedure,
 }
 
 // addForwardedCalls registers the calls of the API for which another member has the necessary data.

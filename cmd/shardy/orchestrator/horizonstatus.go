@@ -39,9 +39,12 @@ func (h *history) lastFailure() string {
 }
 
 // historyMetrics omits the figures of the horizon if the log cannot be read.
-func (o *Orchestrator) historyMetrics(ctx context.Context) []metrics.Figure {
+func (o *Orchestrator) historyMetrics(ctx context.Context, logUnavailable bool) []metrics.Figure {
 	failing := gauge("horizon_failing", "1 while this process's latest attempt to drop history has failed.",
 		boolValue(o.history.lastFailure() != ""))
+	if logUnavailable {
+		return []metrics.Figure{failing}
+	}
 	h, err := o.historyStatus(ctx)
 	if err != nil {
 		return []metrics.Figure{failing}

@@ -75,7 +75,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 	}
 	// The stores come last, because one that hangs uses up the time of the scrape.
 	return slices.Concat(all, o.cluster.metrics(stats), o.ledger.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx),
-		o.views.tenantMetrics(ctx), o.historyMetrics(ctx), o.storeMetrics(stats))
+		o.views.tenantMetrics(ctx), o.historyMetrics(ctx, o.logUnavailable(stats)), o.storeMetrics(stats))
 }
 
 func gauge(name, help string, v float64) metrics.Figure {
