@@ -51,6 +51,9 @@ type feed struct {
 	head      events.Position         // the greatest position that noteHead has received
 	received  events.Position         // the position that the current subscription has reached
 	missed    events.Position         // the position of the last event that closeGap has stored for it
+	// checkpoint is the subscription's latest. Some servers name the position of the next event in the one that they
+	// send at the end of the log, so the window advances to a checkpoint only when a later one has arrived.
+	checkpoint events.Position
 }
 
 func newFeed(l *Log) *feed {
@@ -249,6 +252,7 @@ func (f *feed) resume(ctx context.Context, cancel context.CancelCauseFunc) (sub 
 	f.cancel = cancel
 	f.received = f.window.End()
 	f.missed = 0
+	f.checkpoint = 0
 	return subscription{after: f.window.End(), types: f.types}, nil
 }
 
@@ -281,7 +285,10 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 		}
 		at := events.Position(c.GetCommitPosition())
 		f.update(func() {
-			f.window.Advance(at)
+			if at > f.checkpoint {
+				f.window.Advance(f.checkpoint)
+				f.checkpoint = at
+			}
 			f.received = max(f.received, at)
 		})
 		return nil

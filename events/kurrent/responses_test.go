@@ -124,3 +124,22 @@ func TestReadResponses(t *testing.T) {
 		t.Errorf("checkpoint out of range: got %v, and the feed is at %d", err, f.window.End())
 	}
 }
+
+func TestAnEventAtTheLatestCheckpointIsNotSkipped(t *testing.T) {
+	f := newFeed(&Log{opts: Options{}.withDefaults()})
+	f.window.Reset(5)
+	f.started = true
+	for _, at := range []uint64{7, 9} {
+		checkpoint := &streams.ReadResp_Checkpoint{CommitPosition: at}
+		if err := f.handleResponse(&streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: checkpoint}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if end := f.window.End(); end != 7 {
+		t.Errorf("the feed is at %d, want the earlier checkpoint", end)
+	}
+	f.store(events.Record{Pos: 9})
+	if got, _ := f.read(7, make([]events.Record, 0, 2)); len(got) != 1 {
+		t.Errorf("a tail gets %d events, want the one at the checkpoint", len(got))
+	}
+}
