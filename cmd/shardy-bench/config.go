@@ -45,6 +45,7 @@ type config struct {
 	ringers    bool
 	fleet      fleetConfig
 	content    contentConfig
+	history    historyConfig
 	apart      bool
 	lean       int
 	tokens     bool
@@ -63,7 +64,7 @@ type config struct {
 }
 
 var modes = []string{
-	"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "startup", "fleet", "content", "table",
+	"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "startup", "fleet", "content", "history", "table",
 }
 
 var errFlag = errors.New("invalid flag")
@@ -76,7 +77,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.Float64Var(&c.rate, "rate", 200, "mean jobs per second, with Poisson arrivals (modes open and reassign)")
 	f.DurationVar(&c.warm, "warm", 2*time.Second, "warm-up time before the measurement")
 	f.DurationVar(&c.dur, "dur", 8*time.Second, "duration of the measurement; in mode fleet, the time for which the pipeline has work for all workers")
-	f.DurationVar(&c.drain, "drain", 10*time.Second, "how long to wait for the last verdicts")
+	f.DurationVar(&c.drain, "drain", 10*time.Second, "how long to wait for the last verdicts; in mode history, for the last payments and drops, by default 15m")
 	f.BoolVar(&c.uniform, "uniform", false, "submit jobs at fixed intervals instead of with Poisson arrivals (mode open)")
 	f.StringVar(&c.variant, "variant", "", "label for the result (default: derived from the flags)")
 	f.BoolVar(&c.keep, "keep", false, "keep the run's data directory")
@@ -90,7 +91,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.IntVar(&c.mesh, "mesh", 0, "1 runs a ledger on which the server is the only validator and pays for every verified job; 0 runs none")
 	f.Float64Var(&c.share, "share", 0, "fraction of the CPUs that settlement may use with -mesh 1; 0 selects the server's default")
 	f.IntVar(&c.agents, "agents", 4, "number of connections per worker process")
-	f.StringVar(&c.profile, "profile", "", "directory for server profiles: CPU and allocations during the measurement, or the heap in mode idle")
+	f.StringVar(&c.profile, "profile", "", "directory for server profiles: CPU and allocations during the measurement, or the heap in mode idle and at the end of mode history")
 	f.StringVar(&c.compare, "compare", "", "path of a baseline benchmark to alternate with (under all loads of mode table unless -mode is set), or \"mesh\", \"allowance\" or \"cluster\" (three nodes) to alternate runs without and with that feature, or \"stalled\" to alternate runs of mode fleet without and with its stalled workers")
 	f.IntVar(&c.pairs, "pairs", 2, "number of pairs of runs for -compare")
 	f.IntVar(&c.n, "n", 15_000, "number of connections (mode idle), dropped connections (mode reassign) or rounds (mode takeover)")
@@ -104,6 +105,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.BoolVar(&c.apart, "apart", false, "connect each worker process to only one node, so that every job needs a worker of another node")
 	c.fleet.flags(f)
 	c.content.flags(f)
+	c.history.flags(f)
 
 	f.BoolVar(&c.ringers, "ringers", false, "internal; set for child processes")
 	f.StringVar(&c.role, "role", "", "internal; set for child processes")
@@ -129,7 +131,12 @@ func parse(args []string, out io.Writer) (config, error) {
 	if f.NArg() > 0 {
 		return c, fmt.Errorf("%w: unexpected argument %q", errFlag, f.Arg(0))
 	}
-	f.Visit(func(given *flag.Flag) { c.modeGiven = c.modeGiven || given.Name == "mode" })
+	given := map[string]bool{}
+	f.Visit(func(set *flag.Flag) { given[set.Name] = true })
+	c.modeGiven = given["mode"]
+	if c.mode == "history" && !given["drain"] {
+		c.drain = 15 * time.Minute
+	}
 	if !c.modeGiven && c.compare != "" && features[c.compare] == nil {
 		c.mode = "table"
 	}
@@ -153,14 +160,18 @@ func (c *config) validate() error {
 		"tokens": c.tokens && c.role == "" && (c.nodes == 1 || c.mode != "sat" && c.mode != "open"),
 		"folder": c.serverDir != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
 		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover", "fleet"}, c.mode)),
-		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
+		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && (c.nodes > 1 || c.mode == "history"), "procs": c.procs < 1,
 		"compare": c.compare != "" && c.compare != "stalled" && !slices.Contains([]string{"sat", "open", "table"}, c.mode) ||
 			c.compare == "stalled" && (c.mode != "fleet" || c.fleet.stalled == 0) ||
 			c.compare == "cluster" && (c.nodes > 1 || c.mesh > 0 || c.past > 0 || c.serverDir != "") ||
 			c.mode == "table" && (c.compare == "" || features[c.compare] != nil),
-		"shared-mb": c.content.megabytes < 1 || c.content.megabytes > 250,
-		"uplink":    c.content.uplink < 0,
-		"workers":   c.mode == "content" && c.role == "" && c.fleet.workers > 500, // Each holds 16 MiB.
+		"shared-mb":    c.content.megabytes < 1 || c.content.megabytes > 250,
+		"jobs":         c.history.jobs < 100 || c.history.jobs%tenths != 0,
+		"retention":    c.history.retention < time.Second,
+		"keep-history": c.history.keep != 0 && c.history.keep < time.Second,
+		"session":      c.history.session < time.Second,
+		"uplink":       c.content.uplink < 0,
+		"workers":      c.mode == "content" && c.role == "" && c.fleet.workers > 500, // Each holds 16 MiB.
 	} {
 		if bad {
 			return fmt.Errorf("%w: -%s", errFlag, name)
@@ -170,7 +181,7 @@ func (c *config) validate() error {
 }
 
 // hasTokens reports whether the servers require the tokens of benchTokens.
-func (c *config) hasTokens() bool { return c.tokens || c.mode == "startup" }
+func (c *config) hasTokens() bool { return c.tokens || c.mode == "startup" || c.mode == "history" }
 
 // clusterSize returns the largest number of nodes in any run.
 func (c *config) clusterSize() int {

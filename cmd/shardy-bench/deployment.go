@@ -108,7 +108,8 @@ func (d *deployment) startServer(ctx context.Context) error {
 	var err error
 	d.server, err = spawn(roleServer, filepath.Join(d.dir, "server.log"), "-role", roleServer, "-mode", d.cfg.mode, "-mirror", d.cfg.content.mirror,
 		"-addr", d.addr, "-dir", d.data(), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance),
-		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-mesh", strconv.Itoa(d.cfg.mesh), "-share", strconv.FormatFloat(d.cfg.share, 'f', -1, 64))
+		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-mesh", strconv.Itoa(d.cfg.mesh), "-share", strconv.FormatFloat(d.cfg.share, 'f', -1, 64),
+		"-keep-history", d.cfg.history.keep.String())
 	if err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (d *deployment) startWorker(addr string, hold time.Duration) error {
 	id := len(d.workers)
 	w, err := spawn(roleWorker+strconv.Itoa(id), filepath.Join(d.dir, "worker"+strconv.Itoa(id)+".log"), "-role", roleWorker,
 		"-id", strconv.Itoa(id), "-addr", addr, "-dir", d.dir, "-run", d.run, "-agents", strconv.Itoa(d.cfg.agents),
-		"-hold", hold.String(), "-attest="+strconv.FormatBool(d.cfg.attest))
+		"-mode", d.cfg.mode, "-session", d.cfg.history.session.String(), "-hold", hold.String(), "-attest="+strconv.FormatBool(d.cfg.attest))
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,13 @@
 //
 // Mode content counts the bytes that the server sends until up to 500 workers have the same shared data.
 //
+// Mode history passes -jobs jobs through a server with tokens, quotas and a -retention period, which discards events
+// after -keep-history. The jobs are the 64-byte chunks of three overlapping pipelines, and one single job for each
+// pipeline. A new key visits for every 500 jobs, and the regular workers reconnect. The run fails unless all jobs are
+// verified, all pipelines are dropped and, with -mesh 1, all jobs are paid. It prints the figures of each tenth to
+// standard error, and restarts the server after the first and the last. Sizes on disk exclude the reserve. For the
+// rate without a horizon, repeat the run with -keep-history 0.
+//
 // The -compare flag compares a run with the "ceiling", an external baseline benchmark that accepts
 // the same load flags and prints the same JSON fields.
 package main

@@ -61,7 +61,7 @@ func (c *fleetConfig) flags(f *flag.FlagSet) {
 	f.IntVar(&c.redundancy, "redundancy", replicas, "number of replicas: 2, or 1 with -max-wrong-per-million (mode fleet)")
 	f.UintVar(&c.bound, "max-wrong-per-million", 0, "bound on wrong chunks that the pipeline requests; 0 requests none (mode fleet)")
 	f.DurationVar(&c.longTask, "long-task", 0, "duration of the tasks of a second pipeline, which has half of the work; 0 runs none (mode fleet)")
-	f.IntVar(&c.chunks, "chunks", 0, "number of chunks; 0 derives it from -dur (mode fleet, without -long-task)")
+	f.IntVar(&c.chunks, "chunks", 0, "number of chunks; 0 derives it from -dur (mode fleet, without -long-task); in mode history, of each pipeline, by default up to 10,000")
 	f.DurationVar(&c.segment, "segment", 0, "duration of a segment on the median worker; 0 runs whole chunks (mode fleet, with -admit or -stay, without -liars)")
 	c.attack.flags(f)
 	c.crowd.flags(f)

@@ -66,8 +66,9 @@ func countdownResult(input []byte, scale uint64) agent.Result {
 	}
 }
 
-// workload describes a pipeline of mode fleet.
+// workload describes a pipeline of mode fleet or history.
 type workload struct {
+	first   int // the number of the first chunk's payload
 	chunks  int
 	size    int           // of each chunk, in bytes
 	task    time.Duration // the time that the median worker needs for a chunk
@@ -77,6 +78,7 @@ type workload struct {
 	bound       uint32 // the requested wrong chunks per million, or 0
 	fuelScale   uint64
 	maxFailures uint32
+	reuse       bool // the server looks for earlier verdicts
 }
 
 // chunkFuel returns the fuel that one chunk uses.
@@ -89,7 +91,7 @@ func (w workload) chunkFuel() uint64 {
 // fill writes the first len(p) bytes of a chunk, at least headSize, to p.
 func (w workload) fill(chunk int, p []byte) {
 	binary.LittleEndian.PutUint64(p, uint64(w.task.Milliseconds())*medianFuelPerMs/iterationFuel)
-	fillPayload(uint64(chunk), p[8:])
+	fillPayload(uint64(w.first+chunk), p[8:])
 }
 
 // pipelineClient runs a workload through the API of one orchestrator.
@@ -116,16 +118,21 @@ func newPipelineClient(ctx context.Context, c *client, addr string, w workload) 
 	if err != nil {
 		return nil, fmt.Errorf("validate module: %w", err)
 	}
+	return c.pipeline(addr, w, &eventv1.JobSpec{
+		Module:      admitted.GetModule().GetName(),
+		FuelLimit:   fuelHeadroom * w.chunkFuel(),
+		SegmentFuel: uint64(w.segment.Milliseconds()) * medianFuelPerMs * w.fuelScale,
+	}), nil
+}
+
+// pipeline returns a client for a workload whose jobs follow a template.
+func (c *client) pipeline(addr string, w workload, template *eventv1.JobSpec) *pipelineClient {
 	return &pipelineClient{
 		workload:  w,
 		pipelines: operatorv1connect.NewPipelineServiceClient(c.web, "http://"+addr, noCompression),
 		inputs:    operatorv1connect.NewPipelineInputServiceClient(c.web, "http://"+addr, noCompression),
-		template: &eventv1.JobSpec{
-			Module:      admitted.GetModule().GetName(),
-			FuelLimit:   fuelHeadroom * w.chunkFuel(),
-			SegmentFuel: uint64(w.segment.Milliseconds()) * medianFuelPerMs * w.fuelScale,
-		},
-	}, nil
+		template:  template,
+	}
 }
 
 // maxPartChunks is the most chunks that are uploaded in one call.
@@ -147,7 +154,7 @@ func (c *pipelineClient) submit(ctx context.Context) (string, error) {
 	stage := &eventv1.StageSpec{Template: c.template, Policy: &eventv1.JobPolicy{Redundancy: uint32(c.redundancy), MaxWrongPerMillion: c.bound}}
 	inputs, more := c.part(0)
 	res, err := c.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Inputs: inputs, Spec: &eventv1.PipelineSpec{
-		Name: "fleet", Stages: []*eventv1.StageSpec{stage}, MoreChunks: more, NoReuse: true, MaxFailures: c.maxFailures,
+		Name: "fleet", Stages: []*eventv1.StageSpec{stage}, MoreChunks: more, NoReuse: !c.reuse, MaxFailures: c.maxFailures,
 	}})
 	if err != nil {
 		return "", fmt.Errorf("submit the pipeline: %w", err)

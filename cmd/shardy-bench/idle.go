@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	runtimemetrics "runtime/metrics"
 	"strconv"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ import (
 // heap is the server's memory use as reported by the Go runtime.
 type heap struct {
 	Heap, Stack uint64 // bytes in use
+	Live        uint64 // bytes that the latest garbage collection found in use
 	Goroutines  int
 }
 
@@ -29,7 +31,10 @@ type heap struct {
 func readHeap() string {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	text, _ := json.Marshal(heap{m.HeapInuse, m.StackInuse, runtime.NumGoroutine()}) // Encoding integers cannot fail.
+	live := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	runtimemetrics.Read(live)
+	own := heap{Heap: m.HeapInuse, Stack: m.StackInuse, Live: live[0].Value.Uint64(), Goroutines: runtime.NumGoroutine()}
+	text, _ := json.Marshal(own) // Encoding integers cannot fail.
 	return string(text)
 }
 

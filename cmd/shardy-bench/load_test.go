@@ -127,6 +127,9 @@ func TestFlags(t *testing.T) {
 		{"-mode", "table", "-compare", "mesh"},
 		{"-pairs", "0"},
 		{"-open", "0"},
+		{"-mode", "history", "-jobs", "105"},
+		{"-mode", "history", "-keep-history", "1ms"},
+		{"-mode", "history", "-past", "1"},
 	} {
 		if _, err := parse(bad, t.Output()); !errors.Is(err, errFlag) {
 			t.Errorf("%v: %v", bad, err)

@@ -64,6 +64,9 @@ func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	if cfg.mode == "table" {
 		return table(ctx, cfg, out, errs)
 	}
+	if cfg.mode == "history" {
+		return runHistory(ctx, cfg, out, errs)
+	}
 	if cfg.compare == "stalled" {
 		return compareStalled(ctx, cfg, out)
 	}

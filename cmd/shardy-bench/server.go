@@ -50,6 +50,9 @@ func serve(ctx context.Context, cfg config) error {
 	if cfg.hasTokens() {
 		serverCfg.Tokens = benchTokens()
 	}
+	if cfg.mode == "history" && cfg.history.keep > 0 {
+		serverCfg.History = orchestrator.HistoryConfig{Keep: cfg.history.keep, Discard: true}
+	}
 	serverCfg.Door.Mirrors = strings.Fields(cfg.content.mirror)
 	if cfg.node != "" {
 		if err := configureMember(&serverCfg, cfg); err != nil {

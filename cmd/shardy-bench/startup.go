@@ -17,7 +17,8 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// These are the secrets of the tokens of mode startup and of -tokens. The servers listen only on the loopback interface.
+// These are the secrets of the tokens of modes startup and history, and of -tokens. The servers listen only on the
+// loopback interface.
 const (
 	adminSecret  = "shardy-bench-admin-0123456789abcdef0123456789"
 	clientSecret = "shardy-bench-client-0123456789abcdef0123456789"
@@ -66,7 +67,7 @@ func measureStartup(ctx context.Context, cfg config) (f metrics, err error) {
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	d.client.spec.Tenant = benchTenant
-	if err := d.limitTenant(ctx); err != nil {
+	if err := d.limitTenant(ctx, 30*24*time.Hour); err != nil {
 		return nil, err
 	}
 	// This input has no claim, so only the index of content shows that the client may name it later.
@@ -96,7 +97,7 @@ func measureStartup(ctx context.Context, cfg config) (f metrics, err error) {
 	return f, nil
 }
 
-func (d *deployment) limitTenant(ctx context.Context) error {
+func (d *deployment) limitTenant(ctx context.Context, retention time.Duration) error {
 	const ample = uint64(1) << 50
 	tenants := operatorv1connect.NewTenantServiceClient(d.client.web, "http://"+d.addr)
 	_, err := tenants.ChangeTenant(ctx, &operatorv1.ChangeTenantRequest{
@@ -106,7 +107,7 @@ func (d *deployment) limitTenant(ctx context.Context) error {
 			MaxStoredBytes: new(ample),
 			MaxOpenJobs:    new(ample),
 			MaxFuelPerDay:  new(ample),
-			RetentionMs:    new(uint64(30 * 24 * time.Hour / time.Millisecond)),
+			RetentionMs:    new(uint64(retention.Milliseconds())),
 		},
 	})
 	return err

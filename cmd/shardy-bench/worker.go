@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"sync"
@@ -63,14 +64,35 @@ func work(ctx context.Context, cfg config) error {
 	var alive sync.WaitGroup
 	alive.Go(func() { collector.Pace(ctx, collector.WorkerFloor) }) // Pace garbage collection like `shardy worker`.
 	for i := range cfg.agents {
-		a, err := newAgent(cfg, i, owner, agentSize{runners: 32, prefetch: 8}, func() {})
-		if err != nil {
-			return err
-		}
-		alive.Go(func() { _ = a.Run(ctx) })
+		alive.Go(func() {
+			for ctx.Err() == nil {
+				if err := runSession(ctx, cfg, i, owner); err != nil {
+					slog.Error("the worker has stopped", "error", err)
+					return
+				}
+			}
+		})
 	}
 	serveAs("", func(string) string { return "ok" })
 	cancel()
 	alive.Wait()
 	return nil
+}
+
+// runSession runs a worker until ctx is done, or in mode history for about -session.
+func runSession(ctx context.Context, cfg config, index int, owner ed25519.PrivateKey) error {
+	a, err := newAgent(cfg, index, owner, agentSize{runners: 32, prefetch: 8}, func() {})
+	if err != nil {
+		return err
+	}
+	if cfg.mode == "history" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, cfg.history.session/2+rand.N(cfg.history.session))
+		defer cancel()
+	}
+	err = a.Run(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
 }
