@@ -248,7 +248,13 @@ func (b *Book) Changed(final bool) []*eventv1.Allowance {
 	return changed
 }
 
+// forgotten stands for recorded balances that the log may lack.
+var forgotten = balances{-1, -1, -1}
+
 func (p *bookEntry) needsRecording(now balances) bool {
+	if p.recorded == forgotten {
+		return true
+	}
 	for i := range now {
 		if now[i] < p.recorded[i] || now[i]-p.recorded[i] > p.Accounts[i].Cap/16 {
 			return true
@@ -262,7 +268,7 @@ func (p *bookEntry) needsRecording(now balances) bool {
 func (b *Book) Forgotten(accounts []*eventv1.Allowance) {
 	for _, x := range accounts {
 		if p := b.entries[nameOfRecord(x)]; p != nil {
-			p.recorded = balances{-1, -1, -1}
+			p.recorded = forgotten
 		}
 	}
 }

@@ -34,7 +34,11 @@ type State struct {
 	Accounts   []*eventv1.Allowance
 }
 
-// EntityType defines the allowance entity. There is one for each node.
+// BalancesSuffix turns the ID of a node's entity into that of the entity which has its balances. The keys must stay for
+// audits, but old balances can be dropped. Earlier releases have recorded both in the node's own entity.
+const BalancesSuffix = ".balances"
+
+// EntityType defines the allowance entity. There are two for each node; see [BalancesSuffix].
 var EntityType = actors.EntityType[State]{
 	Name:        actors.AllowanceType,
 	Declaration: declaration,

@@ -6,12 +6,15 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -35,6 +38,50 @@ func (f *fixture) submitWithAllowance(n int) string {
 		f.t.Fatal(err)
 	}
 	return id
+}
+
+func (f *fixture) allowanceAt(at actors.Address) allowance.State {
+	f.t.Helper()
+	state, _, err := f.host.Inspect(f.t.Context(), at)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return state.(allowance.State)
+}
+
+// Earlier releases have recorded the balances with the keys. Every start lists them all, so that older facts can go.
+func TestBalancesAreCarriedOver(t *testing.T) {
+	t.Parallel()
+	log := memlog.New()
+	spent := &eventv1.Allowance{Tenant: "idle", MaxWrongPerMillion: 100_000, Balances: []int64{0, 1, 2}}
+	for start := range 2 {
+		f := newFixture(t, log, withAllowance)
+		f.onDeliver = func(task actors.Task) { f.finish(task, "right") }
+		f.host.Start(t.Context(), Open{})
+		a := f.host.checks.Allowances
+		if start == 0 {
+			note := &eventv1.Command_NoteAllowance{NoteAllowance: &eventv1.NoteAllowance{Accounts: []*eventv1.Allowance{spent}}}
+			if _, err := f.host.Do(t.Context(), a.Address(), &eventv1.Command{Kind: note}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.addWorkers(2)
+		f.submitWithAllowance(start)
+		<-f.decided
+		f.close()
+		listed := 0
+		err := logread.Required(log, a.BalancesAddress().Stream()).CatchUp(t.Context(), 0, func(e logread.Entry) error {
+			for _, account := range e.Fact.(*eventv1.AllowanceNoted).Accounts {
+				if proto.Equal(account, spent) {
+					listed++
+				}
+			}
+			return nil
+		})
+		if err != nil || listed != start+1 {
+			t.Fatalf("after %d starts, the account is listed %d times: %v", start+1, listed, err)
+		}
+	}
 }
 
 // When all workers return the same wrong result, the accepted ones stay within the allowance, also
@@ -64,11 +111,9 @@ func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
 			}
 		}
 		f.close()
-		state, _, err := f.host.Inspect(t.Context(), f.host.checks.Allowances.Address())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return state.(allowance.State)
+		left = f.allowanceAt(f.host.checks.Allowances.Address())
+		left.Accounts = f.allowanceAt(f.host.checks.Allowances.BalancesAddress()).Accounts
+		return left
 	}
 	first, second := run(), run()
 	if wrong == 0 || wrong > jobs*2/10*2 { // Twice the mean is five standard deviations.

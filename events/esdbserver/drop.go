@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/internal/linkwire"
+	"github.com/shardy-network/orchestrator/events/logread"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -77,6 +78,38 @@ func (s *Server) receiveDrop(ctx context.Context, ss *dropStream) (events.Drop, 
 	}
 	announcement.Want = want
 	return x.Drop, s.checkWriteRole(ctx, announcement.Stream)
+}
+
+// maxPageBytes is the size from which readStreams sends the records that it has collected.
+const maxPageBytes = 256 << 10
+
+type streamsStream = grpc.GenericServerStream[esdbv1.ReadStreamsRequest, esdbv1.FollowResponse]
+
+// readStreams handles the ReadStreams method of linkService. It shows the streams as a drop finds them, without regard
+// to their metadata, and so it requires the same role.
+func (s *Server) readStreams(q *esdbv1.ReadStreamsRequest, ss *streamsStream) error {
+	ctx := ss.Context()
+	if principal := callerOf(ctx); principal.role != RoleCluster {
+		return denied("%s may not read several streams at once, which requires the role cluster", principal.name)
+	}
+	if len(q.GetStreams()) > logread.MaxStreams {
+		return invalid("a read may name at most %d streams", logread.MaxStreams)
+	}
+	var page []byte
+	for r, err := range logread.Streams(ctx, s.log, q.GetStreams()) {
+		if err != nil {
+			return err
+		}
+		page = linkwire.AppendRecord(page, &r)
+		if len(page) < maxPageBytes {
+			continue
+		}
+		if err := ss.SendMsg(encoded(page)); err != nil {
+			return err
+		}
+		page = nil
+	}
+	return ss.SendMsg(encoded(page))
 }
 
 // readsHorizon reports whether a read asks only for the description of the latest drop. No ACL applies to it, because

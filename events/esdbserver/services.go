@@ -60,6 +60,7 @@ var services = []*grpc.ServiceDesc{
 			streaming("Erase", true, false, (*Server).erase),
 			streaming("Drop", true, false, (*Server).drop),
 			serverStreaming("ReadFiltered", (*Server).readFiltered),
+			serverStreaming("ReadStreams", (*Server).readStreams),
 			serverStreaming("Follow", (*Server).linkFollow),
 		},
 	},
@@ -140,7 +141,7 @@ func (s *Server) supportedMethods(context.Context, *esdbv1.Empty) (*esdbv1.Suppo
 			link := strings.ToLower(linkService)
 			a.Methods = append(a.Methods, m(link, "append", "chains"), m(link, "staged"), m(link, "readfiltered"), m(link, "follow"))
 			if _, ok := s.log.(events.Dropper); ok {
-				a.Methods = append(a.Methods, m(link, "drop"))
+				a.Methods = append(a.Methods, m(link, "drop"), m(link, "readstreams"))
 			}
 		}
 	}

@@ -1,12 +1,15 @@
 package eventstest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 )
 
 // DropOf returns the drop with the given number that makes the cuts in a log. Each gap also takes in the adjacent
@@ -70,6 +73,22 @@ func RandomCuts(t *testing.T, l events.Log, rng *rand.Rand) (cuts []events.Cut) 
 	return cuts
 }
 
+// wantStreams checks a read of several streams. want lists the records in the order of the log.
+func wantStreams(t *testing.T, l events.Log, want string, names ...string) {
+	t.Helper()
+	var got []events.Record
+	for r, err := range logread.Streams(timeoutCtx(t), l, names) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, r)
+	}
+	slices.SortFunc(got, func(a, b events.Record) int { return cmp.Compare(a.Pos, b.Pos) })
+	if types(got) != want {
+		t.Fatalf("the streams %q have %q, want %q", names, types(got), want)
+	}
+}
+
 func testDropper(t *testing.T, l events.Log) {
 	dropper, ok := l.(events.Dropper)
 	if !ok {
@@ -119,6 +138,7 @@ func testDropper(t *testing.T, l events.Log) {
 		wantLog("O0 O1 L0 K0 L1 L2")
 	}
 
+	wantStreams(t, l, "O0 O1 L0 L1 L2", "old", "missing", "long")
 	first := DropOf(t, l, 1, cuts...)
 	first.Base = append(first.Base, []byte("more"))
 	if err := dropper.Drop(ctx, first); err != nil {
@@ -127,6 +147,7 @@ func testDropper(t *testing.T, l events.Log) {
 	wantLog("HistoryGap1 K0 HistoryGap1 L2 Dropped0")
 	wantStream("old", "")
 	wantStream("long", "L2")
+	wantStreams(t, l, "L2", "old", "long", "copied")
 	wantStream(events.BaseStream, "HistoryBase0 HistoryBase1")
 	if got := readAll(t, l, 0, events.Filter{Types: []string{"K"}}); len(got) != 1 || got[0].Pos != live.Pos {
 		t.Fatalf("the event that stays is now %+v, but had position %d", got, live.Pos)
@@ -146,6 +167,7 @@ func testDropper(t *testing.T, l events.Log) {
 	mustAppend(t, l, "copied", events.At(6), Draft("C"))
 	wantLog("HistoryGap2 L2 Dropped0 Dropped1 O0 L3 C7")
 	wantStream("copied", "C7")
+	wantStreams(t, l, "L2 O0 L3 C7", "old", "live", "long", "copied")
 	wantStream(events.BaseStream, "HistoryBase0")
 	// A reader that has stopped at a dropped record must learn of the gap.
 	if got := readAll(t, l, live.Pos, events.Filter{}); !got[0].IsGap() {

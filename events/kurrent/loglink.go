@@ -27,14 +27,15 @@ import (
 // service for appends, staged blobs, filtered reads and subscriptions. The other constants name the
 // service's methods.
 const (
-	linkFeature  = "shardy.log.v1.link"
-	linkMethod   = "/shardy.log.v1.Link/Append"
-	blobMethod   = "/shardy.log.v1.Link/Staged"
-	diskMethod   = "/shardy.log.v1.Link/Disk"
-	dropMethod   = "/shardy.log.v1.Link/Drop"
-	eraseMethod  = "/shardy.log.v1.Link/Erase"
-	filterMethod = "/shardy.log.v1.Link/ReadFiltered"
-	followMethod = "/shardy.log.v1.Link/Follow"
+	linkFeature   = "shardy.log.v1.link"
+	linkMethod    = "/shardy.log.v1.Link/Append"
+	blobMethod    = "/shardy.log.v1.Link/Staged"
+	diskMethod    = "/shardy.log.v1.Link/Disk"
+	dropMethod    = "/shardy.log.v1.Link/Drop"
+	eraseMethod   = "/shardy.log.v1.Link/Erase"
+	filterMethod  = "/shardy.log.v1.Link/ReadFiltered"
+	streamsMethod = "/shardy.log.v1.Link/ReadStreams"
+	followMethod  = "/shardy.log.v1.Link/Follow"
 )
 
 // chainFeature is the feature of linkMethod that lets appends depend on each other.

@@ -67,12 +67,7 @@ func (l *Log) readStream(ctx context.Context, stream string, span events.Span, e
 	if stream == events.BaseStream {
 		return l.index.readBase(span, emit)
 	}
-	h, err := l.seq.durableHead(stream)
-	// The head may show a deletion that is not yet durable. A crash would undo it, so the
-	// reader waits for the sync. A failed log never syncs again, and must stay readable.
-	if err == nil && h.hiddenChanged && !l.life.disk.HasFailed() {
-		err = l.Synced(ctx)
-	}
+	h, err := l.visibleHead(ctx, stream)
 	switch {
 	case err != nil:
 		return err
@@ -82,6 +77,17 @@ func (l *Log) readStream(ctx context.Context, stream string, span events.Span, e
 		return events.ErrNotFound
 	}
 	return l.records.readSpan(&h, span, emit)
+}
+
+// visibleHead returns the head that readers see.
+func (l *Log) visibleHead(ctx context.Context, stream string) (head, error) {
+	h, err := l.seq.durableHead(stream)
+	// The head may show a deletion that is not yet durable. A crash would undo it, so the
+	// reader waits for the sync. A failed log never syncs again, and must stay readable.
+	if err == nil && h.hiddenChanged && !l.life.disk.HasFailed() {
+		err = l.Synced(ctx)
+	}
+	return h, err
 }
 
 // ReadAll yields the events after the given position that are durable when the iteration starts. It

@@ -23,9 +23,9 @@
 // counted separately.
 //
 // If history was dropped, Replay covers the remaining events. It checks that the gaps precede the announced horizon and
-// have the announced size, that only workers and the horizon have truncated streams, and that no part of retained work
-// is missing. It takes the first snapshot of a truncated stream on trust. Only with the dropped events can it check that
-// a job outside a pipeline had been deleted. It does not check the totals in the log's base.
+// have the announced size, that only workers, shards, balances and the horizon have truncated streams, and that no part
+// of retained work is missing. It takes the first snapshot of a truncated stream on trust. Only with the dropped events
+// can it check that a job outside a pipeline had been deleted. It does not check the totals in the log's base.
 //
 // There are limits. Replay alone cannot detect a log that was rewritten as a whole with consistent
 // commands, facts and digests. Nor can it detect a change to a part of a command that no fact

@@ -130,7 +130,7 @@ func (j *replayer) forget(r *events.Record) {
 func (j *replayer) acceptTruncation(r *events.Record, s *streamState) {
 	switch {
 	case r.Rev == 0 || s.stateUnknown:
-	case r.Stream == horizonStream && r.Rev < j.extent.base.GetNumber():
+	case r.Stream == horizonStream && r.Rev < j.extent.base.GetNumber(), isStateless(r) && j.extent.precedes(r.Pos):
 		s.next = r.Rev
 	case r.Type == typeSnapshot && strings.HasPrefix(r.Stream, workerPrefix) && j.extent.precedes(r.Pos):
 		// A snapshot has the state from before its own decision, so that decision can be replayed too.

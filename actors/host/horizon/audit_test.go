@@ -2,6 +2,7 @@ package horizon_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -14,9 +15,11 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/audit/audittest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -131,6 +134,42 @@ func TestRemainingAndWholeHistoryAreClean(t *testing.T) {
 	c, err := audit.WhatIf(t.Context(), w.Log, audit.WhatIfOptions{Alternatives: []audit.Alternative{{Name: "same"}}})
 	if err != nil || c.Jobs != drops || c.Unreadable > 0 || c.Foreign.Events > 0 || c.Horizon == nil {
 		t.Errorf("the comparison is %+v: %v", c, err)
+	}
+}
+
+func TestShardsAndBalancesAreTruncated(t *testing.T) {
+	w := newDroppingWorld(t)
+	shard := actors.Address{Room: actors.ShardType, ID: "7"}
+	keys := actors.Address{Room: actors.AllowanceType, ID: "n"}
+	balances := actors.Address{Room: actors.AllowanceType, ID: "n" + allowance.BalancesSuffix}
+	note := func(tenants ...string) {
+		c := new(eventv1.NoteAllowance)
+		for _, tenant := range tenants {
+			c.Accounts = append(c.Accounts, &eventv1.Allowance{Tenant: tenant, MaxWrongPerMillion: 1, Balances: []int64{1, 2, 3}})
+		}
+		w.Do(balances, &eventv1.Command{Kind: &eventv1.Command_NoteAllowance{NoteAllowance: c}})
+	}
+	for day := range uint64(3) {
+		for range 2 {
+			w.Do(shard, &eventv1.Command{Kind: &eventv1.Command_TakeShard{TakeShard: &eventv1.TakeShard{Node: "n"}}})
+		}
+		note("a")
+		commitment := sha256.Sum256([]byte{byte(day)})
+		w.Do(keys, &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: &eventv1.OpenDraws{Commitment: commitment[:]}}})
+		note("a", "b")
+		note("b")
+		w.drop()
+		for at, want := range map[actors.Address]uint64{shard: 2*day + 1, keys: 0, balances: 3*day + 1} {
+			if first, _, err := logread.Required(w.Log, at.Stream()).First(t.Context()); err != nil || first.Rev != want {
+				t.Errorf("on day %d, %s begins at revision %d, want %d: %v", day, at.Stream(), first.Rev, want, err)
+			}
+		}
+	}
+	for _, opts := range []audit.Options{{}, {MaxOpen: 1}} {
+		remaining, whole := replay(t, w.Log, opts), replay(t, w.backup(), opts)
+		if !remaining.Clean() || !whole.Clean() {
+			t.Fatalf("the log has %v, and its backup %v", remaining.Found, whole.Found)
+		}
 	}
 }
 

@@ -13,8 +13,8 @@
 //   - A deletion, when it and all earlier ones are complete.
 //   - A worker, when it is disconnected, none of its results has counted, and no operator has changed its standing.
 //
-// The stream of any other worker is truncated before a snapshot, and that of the horizon before its latest facts.
-// Everything else stays.
+// The stream of any other worker is truncated before a snapshot, that of a node's balances before a fact that lists
+// all accounts, and those of the shards and the horizon before their latest facts. Everything else stays.
 //
 // # What replaces the events
 //

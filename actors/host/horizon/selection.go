@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/deletion"
-	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -57,16 +55,23 @@ func (s *selection) positions() (all []events.Position) {
 	return all
 }
 
+func (s *selection) jobIDs() (ids []string) {
+	for _, u := range s.units {
+		if u.at.Room == actors.JobType {
+			ids = append(ids, u.at.ID)
+		}
+	}
+	return ids
+}
+
 // fact returns a fact that lists the selection.
 func (s *selection) fact() *eventv1.HorizonMoved {
-	moved := new(eventv1.HorizonMoved)
+	moved := &eventv1.HorizonMoved{Jobs: s.jobIDs()}
 	for _, u := range s.units {
 		switch {
 		case u.isTruncation():
 			moved.Truncations = append(moved.Truncations, &eventv1.Truncation{Stream: u.at.Stream(), First: u.cuts[0].Keep})
-		case u.at.Room == actors.JobType:
-			moved.Jobs = append(moved.Jobs, u.at.ID)
-		default:
+		case u.at.Room != actors.JobType:
 			moved.Streams = append(moved.Streams, u.at.Stream())
 		}
 	}
@@ -83,10 +88,15 @@ func (h *Horizon) resolve(ctx context.Context, moved *eventv1.HorizonMoved) (*se
 		chosen.units = append(chosen.units, u)
 		return err
 	}
-	for _, id := range moved.Jobs {
-		u, _, err := readJob(ctx, h.log, id)
-		if err := add(u, err); err != nil {
+	for ids := range slices.Chunk(moved.Jobs, jobsPerRead) {
+		jobs, err := readJobs(ctx, h.log, ids)
+		if err != nil {
 			return nil, err
+		}
+		for _, id := range ids {
+			if err := add(jobs[id].unit, nil); err != nil {
+				return nil, err
+			}
 		}
 	}
 	for _, stream := range moved.Streams {
@@ -106,82 +116,6 @@ func (h *Horizon) resolve(ctx context.Context, moved *eventv1.HorizonMoved) (*se
 func addressOf(stream string) actors.Address {
 	entityType, id, _ := strings.Cut(stream, "-")
 	return actors.Address{Room: entityType, ID: id}
-}
-
-// readWhole returns the unit of a stream, which has no positions if the stream does not exist. each may be nil.
-func readWhole(ctx context.Context, log Log, at actors.Address, each func(events.Fact) error) (*unit, error) {
-	u := &unit{at: at}
-	return u, u.addStream(ctx, log, at.Stream(), each)
-}
-
-// readJob returns the unit of a job, and its state.
-func readJob(ctx context.Context, log Log, id string) (*unit, job.State, error) {
-	state := job.EntityType.Zero(id)
-	var reusedBy []string
-	u, err := readWhole(ctx, log, actors.JobAddress(id), func(fact events.Fact) (err error) {
-		if reused, ok := fact.(*eventv1.VerdictReused); ok {
-			reusedBy = append(reusedBy, reused.Pipeline)
-		}
-		state, err = job.Evolve(state, fact)
-		return err
-	})
-	u.pipeline = state.Spec.GetPipeline()
-	u.reusedBy = reusedBy
-	slots := state.First + uint32(len(state.Slots))
-	for slot := uint32(0); slot < slots && err == nil; slot++ {
-		err = u.addStream(ctx, log, actors.SlotAddress(id, slot).Stream(), nil)
-	}
-	return u, state, err
-}
-
-// usingTypes are the types of the facts that use content.
-var usingTypes = deletion.UsingTypes()
-
-// addStream adds a whole stream to the unit, and passes its facts to each, unless that is nil.
-func (u *unit) addStream(ctx context.Context, log Log, stream string, each func(events.Fact) error) error {
-	var next uint64
-	for r, err := range logread.Optional(log, stream).Records(ctx, events.Span{}) {
-		if err != nil {
-			return err
-		}
-		u.addPosition(r.Pos)
-		next = r.Rev + 1
-		if each == nil && !slices.Contains(usingTypes, r.Type) {
-			continue
-		}
-		fact, err := events.Decode(r)
-		if err == nil && each != nil {
-			err = each(fact)
-		}
-		if err != nil {
-			return fmt.Errorf("%s revision %d: %w", stream, r.Rev, err)
-		}
-		u.addBlobs(stream, fact)
-	}
-	if next > 0 {
-		u.cuts = append(u.cuts, events.Cut{Stream: stream, Keep: next, Whole: true})
-	}
-	return nil
-}
-
-func (u *unit) addPosition(pos events.Position) {
-	u.positions = append(u.positions, pos)
-	u.last = max(u.last, pos)
-}
-
-// addBlobs adds the content that a fact uses. A manifest stands for its chunks, because it is erased after them.
-func (u *unit) addBlobs(stream string, fact events.Fact) {
-	used, manifest := deletion.Uses(stream, fact)
-	if manifest != nil {
-		used = append(used, manifest)
-	}
-	for _, ref := range used {
-		sum := [32]byte(ref.Sha256)
-		// The results of a job are mostly equal, and follow each other.
-		if n := len(u.blobs); n == 0 || u.blobs[n-1] != sum {
-			u.blobs = append(u.blobs, sum)
-		}
-	}
 }
 
 // extendTruncation makes a unit that truncates its stream cover all revisions before first.

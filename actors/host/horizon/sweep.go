@@ -29,17 +29,18 @@ const recheckShare = 20
 
 // These are the types of facts that the horizon looks at.
 const (
-	typeJobSubmitted     = "JobSubmitted"
-	typeVerdictReused    = "VerdictReused"
-	typeContentDeleted   = "ContentDeleted"
-	typeDeletionFinished = "DeletionFinished"
-	typeSnapshot         = "WorkerSnapshotTaken"
-	typeHorizonMoved     = "HorizonMoved"
+	typeJobSubmitted   = "JobSubmitted"
+	typeVerdictReused  = "VerdictReused"
+	typeContentDeleted = "ContentDeleted"
+	typeSnapshot       = "WorkerSnapshotTaken"
+	typeShardTaken     = "ShardTaken"
+	typeDrawsOpened    = "DrawsOpened"
+	typeHorizonMoved   = "HorizonMoved"
 )
 
 // candidates matches the facts after which a stream, or its beginning, may be dropped. Deletions go by their numbers.
 var candidates = events.Filter{Types: []string{
-	typeContentDeleted, "ClaimReleased", "WorkerDisconnected", typeSnapshot,
+	typeContentDeleted, "ClaimReleased", "WorkerDisconnected", typeSnapshot, typeShardTaken, typeDrawsOpened,
 }}
 
 // A sweep goes through the candidates before the horizon in the order of the log. It does not keep those that must
@@ -75,6 +76,7 @@ type chooser struct {
 	// follows has, for each unit, the position after which its candidate is found again.
 	follows     map[actors.Address]events.Position
 	truncations map[actors.Address]*unit
+	jobs        map[string]*jobUnit // those of the current page of candidates
 	listedBytes int
 	records     int
 }
@@ -149,20 +151,44 @@ func (c *chooser) addCandidates(ctx context.Context) error {
 	if c.after >= end {
 		return nil
 	}
+	var page []events.Record
 	for r, err := range c.horizon.log.ReadAll(ctx, c.after, candidates) {
-		if err != nil || c.isFull() {
+		if err != nil {
 			return err
 		}
 		if r.Pos > end {
 			break
 		}
-		if err := c.examine(ctx, &r); err != nil {
+		page = append(page, r)
+		if len(page) < jobsPerRead {
+			continue
+		}
+		if err := c.examinePage(ctx, page); err != nil || c.isFull() {
 			return err
 		}
-		c.after = r.Pos
+		page = page[:0]
+	}
+	if err := c.examinePage(ctx, page); err != nil || c.isFull() {
+		return err
 	}
 	c.after = end
 	return nil
+}
+
+// examinePage examines consecutive candidates until the drop is full.
+func (c *chooser) examinePage(ctx context.Context, page []events.Record) (err error) {
+	var ids []string
+	for i := range page {
+		if at := addressOf(page[i].Stream); at.Room == actors.JobType && rooms.Owns(page[i].Stream) {
+			ids = append(ids, at.ID)
+		}
+	}
+	c.jobs, err = readJobs(ctx, c.horizon.log, ids)
+	for i := 0; i < len(page) && err == nil && !c.isFull(); i++ {
+		err = c.examine(ctx, &page[i])
+		c.after = page[i].Pos
+	}
+	return err
 }
 
 // examine adds the unit of a candidate to the drop, or notes that it must wait.
@@ -176,14 +202,20 @@ func (c *chooser) examine(ctx context.Context, r *events.Record) error {
 	v := keep
 	switch {
 	case r.Type == typeSnapshot:
-		return c.truncate(ctx, at, r)
+		return c.truncateWorker(ctx, r)
+	case r.Type == typeShardTaken:
+		return c.truncate(ctx, at, r.Rev)
+	case r.Type == typeDrawsOpened:
+		c.follows[at] = c.after // One look for each node is enough.
+		return c.truncateBalances(ctx, at.ID)
 	case at.Room == actors.PipelineType:
 		if c.pipelines == nil {
 			c.pipelines = map[string]events.Position{}
 		}
 		c.pipelines[at.ID] = c.after
 	case at.Room == actors.JobType:
-		u, v, err = c.examineJob(ctx, at.ID)
+		u = c.jobs[at.ID].unit
+		v, err = c.examineJob(ctx, c.jobs[at.ID])
 	case at.Room == actors.ContentType:
 		u, v, err = c.examineUpload(ctx, at)
 	case at.Room == actors.WorkerType:
@@ -200,20 +232,19 @@ func (c *chooser) examine(ctx context.Context, r *events.Record) error {
 }
 
 // examineJob looks at a deleted job.
-func (c *chooser) examineJob(ctx context.Context, id string) (*unit, verdict, error) {
-	log, survey := c.horizon.log, c.horizon.survey
-	u, state, err := readJob(ctx, log, id)
-	if err != nil || state.Deleted == nil {
-		return nil, keep, err
+func (c *chooser) examineJob(ctx context.Context, j *jobUnit) (verdict, error) {
+	survey := c.horizon.survey
+	if j.state.Deleted == nil {
+		return keep, nil
 	}
-	if !c.isOld(u) || survey.retains(u.pipeline) || slices.ContainsFunc(u.reusedBy, survey.retains) {
-		return nil, dropLater, nil
+	if !c.isOld(j.unit) || survey.retains(j.pipeline) || slices.ContainsFunc(j.reusedBy, survey.retains) {
+		return dropLater, nil
 	}
-	waits, err := c.waitsForChain(ctx, &state)
+	waits, err := c.waitsForChain(ctx, &j.state)
 	if err != nil || waits {
-		return nil, dropLater, err
+		return dropLater, err
 	}
-	return u, dropNow, nil
+	return dropNow, nil
 }
 
 // waitsForChain reports whether a segment must wait for the job for which it ran, or that job for its segments.
@@ -289,40 +320,6 @@ func isVisitor(s *worker.State) bool {
 	return !s.Connected && !s.Banned && !s.Drained && !s.NameHidden && !counted
 }
 
-// truncate drops the revisions of a worker that precede a snapshot.
-func (c *chooser) truncate(ctx context.Context, at actors.Address, r *events.Record) error {
-	fact, err := events.Decode(*r)
-	// A snapshot does not say who has banned the worker, or why.
-	if snapshot, _ := fact.(*eventv1.WorkerSnapshotTaken); err != nil || snapshot.Banned {
-		return err
-	}
-	u := c.truncations[at]
-	if u == nil {
-		u = newTruncation(r.Stream)
-	}
-	before := len(u.positions)
-	if err := u.extendTruncation(ctx, c.horizon.log, r.Rev); err != nil || len(u.positions) == before {
-		return err
-	}
-	if before > 0 {
-		c.records += len(u.positions) - before
-		return nil
-	}
-	c.truncations[at] = u
-	c.add(u)
-	return nil
-}
-
-// addAnnouncements adds the earlier facts of the horizon. They go only along with other events, because each drop adds one.
-func (c *chooser) addAnnouncements(ctx context.Context) error {
-	u := newTruncation(actors.HorizonAddress.Stream())
-	err := u.extendTruncation(ctx, c.horizon.log, c.horizon.survey.lastMove)
-	if len(u.positions) > 0 {
-		c.add(u)
-	}
-	return err
-}
-
 // addPipelines adds the deleted pipelines whose jobs are all dropped. One that must still wait becomes an ordinary
 // candidate again. It could otherwise fill every selection, only to be taken out of it.
 func (c *chooser) addPipelines(ctx context.Context) error {
@@ -383,12 +380,12 @@ func (c *chooser) addDeletions(ctx context.Context) (err error) {
 		if _, waits := postponed[at.Stream()]; waits {
 			return nil
 		}
-		last, _, err := logread.Optional(c.horizon.log, at.Stream()).Last(ctx)
-		if err != nil || last.Type != typeDeletionFinished || last.Pos > c.horizon.survey.end.pos {
-			return err
-		}
-		u, err := readWhole(ctx, c.horizon.log, at, nil)
-		if err != nil || !c.isOld(u) {
+		finished := false
+		u, err := readWhole(ctx, c.horizon.log, at, func(fact events.Fact) error {
+			_, finished = fact.(*eventv1.DeletionFinished)
+			return nil
+		})
+		if err != nil || !finished || !c.isOld(u) {
 			return err
 		}
 		c.add(u)
@@ -419,7 +416,7 @@ func (c *chooser) removeUnerased(ctx context.Context) error {
 
 // removeUnpaid takes the jobs out of the drop that the settlement needs.
 func (c *chooser) removeUnpaid(ctx context.Context) error {
-	jobs := c.fact().Jobs
+	jobs := c.jobIDs()
 	if c.policy.Unpaid == nil || len(jobs) == 0 {
 		return nil
 	}

@@ -58,9 +58,14 @@ func newAllowances(cfg *Config, host Host, l *lookBack) *Allowances {
 	return a
 }
 
-// Address returns the address of this process's allowance entity.
+// Address returns the address of the entity that has this process's keys.
 func (a *Allowances) Address() actors.Address {
 	return actors.Address{Room: actors.AllowanceType, ID: a.id}
+}
+
+// BalancesAddress returns the address of the entity that has this process's balances.
+func (a *Allowances) BalancesAddress() actors.Address {
+	return actors.Address{Room: actors.AllowanceType, ID: a.id + allowance.BalancesSuffix}
 }
 
 // fullAccounts returns the initial state of a set of accounts.
@@ -232,21 +237,28 @@ func (a *Allowances) update(ctx context.Context) error {
 }
 
 // openDraws switches to the next secret key for random draws, after recording its hash in the
-// allowance entity. The first call also restores the account balances from that entity.
+// allowance entity. The first call also restores the account balances.
+//
+// The next record of balances then lists all accounts, so that the horizon can drop the earlier ones.
 func (a *Allowances) openDraws(ctx context.Context) error {
 	state, _, err := a.host.Inspect(ctx, a.Address())
 	if err != nil && !errors.Is(err, events.ErrNotFound) {
 		return err
 	}
 	was, _ := state.(allowance.State)
+	accounts, err := a.recordedAccounts(ctx, was)
+	if err != nil {
+		return err
+	}
 	next := allowance.KeyOf(a.cfg.secret(), a.id, was.Openings+1)
 	if err := a.commitKey(ctx, next, was); err != nil {
 		return err
 	}
 	a.mu.Lock()
 	if a.opening == 0 {
-		a.book.Restore(was.Accounts)
+		a.book.Restore(accounts)
 	}
+	a.book.Forgotten(accounts)
 	a.key = next
 	a.opening = was.Openings + 1
 	a.opened = time.Now()
@@ -254,6 +266,16 @@ func (a *Allowances) openDraws(ctx context.Context) error {
 	// This comes last because it resumes placements, whose verdicts need the key.
 	a.host.UseKey(next, was.Openings+1)
 	return nil
+}
+
+// recordedAccounts returns the accounts that are not full according to the log.
+func (a *Allowances) recordedAccounts(ctx context.Context, keys allowance.State) ([]*eventv1.Allowance, error) {
+	state, _, err := a.host.Inspect(ctx, a.BalancesAddress())
+	if errors.Is(err, events.ErrNotFound) {
+		return keys.Accounts, nil
+	}
+	balances, _ := state.(allowance.State)
+	return balances.Accounts, err
 }
 
 // commitKey records the hash of the next key, and publishes the key that the entity has used so far.
@@ -290,7 +312,7 @@ func (a *Allowances) save(ctx context.Context, final bool) error {
 	if len(changed) == 0 {
 		return nil
 	}
-	_, err := a.host.Do(ctx, a.Address(), &eventv1.Command{Kind: &eventv1.Command_NoteAllowance{
+	_, err := a.host.Do(ctx, a.BalancesAddress(), &eventv1.Command{Kind: &eventv1.Command_NoteAllowance{
 		NoteAllowance: &eventv1.NoteAllowance{Accounts: changed},
 	}})
 	if err != nil {

@@ -191,6 +191,50 @@ func (x *FilteredReadRequest) GetTypes() []string {
 	return nil
 }
 
+type ReadStreamsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Streams       []string               `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"` // At most 8,192 distinct names.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadStreamsRequest) Reset() {
+	*x = ReadStreamsRequest{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadStreamsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadStreamsRequest) ProtoMessage() {}
+
+func (x *ReadStreamsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadStreamsRequest.ProtoReflect.Descriptor instead.
+func (*ReadStreamsRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReadStreamsRequest) GetStreams() []string {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	After uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // Log position, exclusive.
@@ -203,7 +247,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +259,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +272,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{3}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FollowRequest) GetAfter() uint64 {
@@ -256,7 +300,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +312,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -281,7 +325,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{4}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FollowResponse) GetRecords() []*LinkRecord {
@@ -304,7 +348,7 @@ type LinkRecord struct {
 
 func (x *LinkRecord) Reset() {
 	*x = LinkRecord{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +360,7 @@ func (x *LinkRecord) String() string {
 func (*LinkRecord) ProtoMessage() {}
 
 func (x *LinkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +373,7 @@ func (x *LinkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRecord.ProtoReflect.Descriptor instead.
 func (*LinkRecord) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{5}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LinkRecord) GetEvent() *LinkEvent {
@@ -378,7 +422,7 @@ type StagedRequest struct {
 
 func (x *StagedRequest) Reset() {
 	*x = StagedRequest{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +434,7 @@ func (x *StagedRequest) String() string {
 func (*StagedRequest) ProtoMessage() {}
 
 func (x *StagedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +447,7 @@ func (x *StagedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedRequest.ProtoReflect.Descriptor instead.
 func (*StagedRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{6}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StagedRequest) GetSha256() []byte {
@@ -430,7 +474,7 @@ type StagedResponse struct {
 
 func (x *StagedResponse) Reset() {
 	*x = StagedResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +486,7 @@ func (x *StagedResponse) String() string {
 func (*StagedResponse) ProtoMessage() {}
 
 func (x *StagedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +499,7 @@ func (x *StagedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedResponse.ProtoReflect.Descriptor instead.
 func (*StagedResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{7}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StagedResponse) GetBlob() *LinkBlob {
@@ -486,7 +530,7 @@ type EraseRequest struct {
 
 func (x *EraseRequest) Reset() {
 	*x = EraseRequest{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +542,7 @@ func (x *EraseRequest) String() string {
 func (*EraseRequest) ProtoMessage() {}
 
 func (x *EraseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +555,7 @@ func (x *EraseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseRequest.ProtoReflect.Descriptor instead.
 func (*EraseRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{8}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EraseRequest) GetHashes() []byte {
@@ -543,7 +587,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +599,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +612,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
 }
 
 // DropRequest is a message of the Drop call. The messages of one call are merged, and may take 256 MiB together. The
@@ -586,7 +630,7 @@ type DropRequest struct {
 
 func (x *DropRequest) Reset() {
 	*x = DropRequest{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +642,7 @@ func (x *DropRequest) String() string {
 func (*DropRequest) ProtoMessage() {}
 
 func (x *DropRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +655,7 @@ func (x *DropRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRequest.ProtoReflect.Descriptor instead.
 func (*DropRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DropRequest) GetNumber() uint64 {
@@ -660,7 +704,7 @@ type DropCut struct {
 
 func (x *DropCut) Reset() {
 	*x = DropCut{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +716,7 @@ func (x *DropCut) String() string {
 func (*DropCut) ProtoMessage() {}
 
 func (x *DropCut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +729,7 @@ func (x *DropCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCut.ProtoReflect.Descriptor instead.
 func (*DropCut) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DropCut) GetStream() string {
@@ -721,7 +765,7 @@ type DropGap struct {
 
 func (x *DropGap) Reset() {
 	*x = DropGap{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +777,7 @@ func (x *DropGap) String() string {
 func (*DropGap) ProtoMessage() {}
 
 func (x *DropGap) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +790,7 @@ func (x *DropGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropGap.ProtoReflect.Descriptor instead.
 func (*DropGap) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DropGap) GetAfter() uint64 {
@@ -790,7 +834,7 @@ type DiskResponse struct {
 
 func (x *DiskResponse) Reset() {
 	*x = DiskResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +846,7 @@ func (x *DiskResponse) String() string {
 func (*DiskResponse) ProtoMessage() {}
 
 func (x *DiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +859,7 @@ func (x *DiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskResponse.ProtoReflect.Descriptor instead.
 func (*DiskResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DiskResponse) GetSize() int64 {
@@ -864,7 +908,7 @@ type LinkAppend struct {
 
 func (x *LinkAppend) Reset() {
 	*x = LinkAppend{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +920,7 @@ func (x *LinkAppend) String() string {
 func (*LinkAppend) ProtoMessage() {}
 
 func (x *LinkAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +933,7 @@ func (x *LinkAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAppend.ProtoReflect.Descriptor instead.
 func (*LinkAppend) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LinkAppend) GetNumber() uint64 {
@@ -940,7 +984,7 @@ type LinkPart struct {
 
 func (x *LinkPart) Reset() {
 	*x = LinkPart{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +996,7 @@ func (x *LinkPart) String() string {
 func (*LinkPart) ProtoMessage() {}
 
 func (x *LinkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1009,7 @@ func (x *LinkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPart.ProtoReflect.Descriptor instead.
 func (*LinkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LinkPart) GetStream() string {
@@ -1002,7 +1046,7 @@ type LinkEvent struct {
 
 func (x *LinkEvent) Reset() {
 	*x = LinkEvent{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1058,7 @@ func (x *LinkEvent) String() string {
 func (*LinkEvent) ProtoMessage() {}
 
 func (x *LinkEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1071,7 @@ func (x *LinkEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkEvent.ProtoReflect.Descriptor instead.
 func (*LinkEvent) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LinkEvent) GetId() []byte {
@@ -1074,7 +1118,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1086,7 +1130,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1099,7 +1143,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LinkResponse) GetAnswers() []*LinkAnswer {
@@ -1121,7 +1165,7 @@ type LinkAnswer struct {
 
 func (x *LinkAnswer) Reset() {
 	*x = LinkAnswer{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1177,7 @@ func (x *LinkAnswer) String() string {
 func (*LinkAnswer) ProtoMessage() {}
 
 func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[18]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1190,7 @@ func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAnswer.ProtoReflect.Descriptor instead.
 func (*LinkAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{18}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LinkAnswer) GetNumber() uint64 {
@@ -1181,7 +1225,7 @@ type LinkPlace struct {
 
 func (x *LinkPlace) Reset() {
 	*x = LinkPlace{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[19]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1237,7 @@ func (x *LinkPlace) String() string {
 func (*LinkPlace) ProtoMessage() {}
 
 func (x *LinkPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[19]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1250,7 @@ func (x *LinkPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPlace.ProtoReflect.Descriptor instead.
 func (*LinkPlace) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{19}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LinkPlace) GetRevision() uint64 {
@@ -1236,7 +1280,7 @@ type LinkRefusal struct {
 
 func (x *LinkRefusal) Reset() {
 	*x = LinkRefusal{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[20]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1292,7 @@ func (x *LinkRefusal) String() string {
 func (*LinkRefusal) ProtoMessage() {}
 
 func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[20]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1305,7 @@ func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRefusal.ProtoReflect.Descriptor instead.
 func (*LinkRefusal) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{20}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LinkRefusal) GetCode() int32 {
@@ -1311,7 +1355,7 @@ type LinkConflict struct {
 
 func (x *LinkConflict) Reset() {
 	*x = LinkConflict{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[21]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1367,7 @@ func (x *LinkConflict) String() string {
 func (*LinkConflict) ProtoMessage() {}
 
 func (x *LinkConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[21]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1380,7 @@ func (x *LinkConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkConflict.ProtoReflect.Descriptor instead.
 func (*LinkConflict) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{21}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LinkConflict) GetStream() string {
@@ -1374,7 +1418,9 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x13FilteredReadRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\tR\astreams\x12\x14\n" +
-	"\x05types\x18\x03 \x03(\tR\x05types\";\n" +
+	"\x05types\x18\x03 \x03(\tR\x05types\".\n" +
+	"\x12ReadStreamsRequest\x12\x18\n" +
+	"\astreams\x18\x01 \x03(\tR\astreams\";\n" +
 	"\rFollowRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05types\x18\x02 \x03(\tR\x05types\"F\n" +
@@ -1470,47 +1516,48 @@ func file_shardy_esdb_v1_link_proto_rawDescGZIP() []byte {
 	return file_shardy_esdb_v1_link_proto_rawDescData
 }
 
-var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*LinkRequest)(nil),         // 0: shardy.esdb.v1.LinkRequest
 	(*LinkBlob)(nil),            // 1: shardy.esdb.v1.LinkBlob
 	(*FilteredReadRequest)(nil), // 2: shardy.esdb.v1.FilteredReadRequest
-	(*FollowRequest)(nil),       // 3: shardy.esdb.v1.FollowRequest
-	(*FollowResponse)(nil),      // 4: shardy.esdb.v1.FollowResponse
-	(*LinkRecord)(nil),          // 5: shardy.esdb.v1.LinkRecord
-	(*StagedRequest)(nil),       // 6: shardy.esdb.v1.StagedRequest
-	(*StagedResponse)(nil),      // 7: shardy.esdb.v1.StagedResponse
-	(*EraseRequest)(nil),        // 8: shardy.esdb.v1.EraseRequest
-	(*EraseResponse)(nil),       // 9: shardy.esdb.v1.EraseResponse
-	(*DropRequest)(nil),         // 10: shardy.esdb.v1.DropRequest
-	(*DropCut)(nil),             // 11: shardy.esdb.v1.DropCut
-	(*DropGap)(nil),             // 12: shardy.esdb.v1.DropGap
-	(*DiskResponse)(nil),        // 13: shardy.esdb.v1.DiskResponse
-	(*LinkAppend)(nil),          // 14: shardy.esdb.v1.LinkAppend
-	(*LinkPart)(nil),            // 15: shardy.esdb.v1.LinkPart
-	(*LinkEvent)(nil),           // 16: shardy.esdb.v1.LinkEvent
-	(*LinkResponse)(nil),        // 17: shardy.esdb.v1.LinkResponse
-	(*LinkAnswer)(nil),          // 18: shardy.esdb.v1.LinkAnswer
-	(*LinkPlace)(nil),           // 19: shardy.esdb.v1.LinkPlace
-	(*LinkRefusal)(nil),         // 20: shardy.esdb.v1.LinkRefusal
-	(*LinkConflict)(nil),        // 21: shardy.esdb.v1.LinkConflict
+	(*ReadStreamsRequest)(nil),  // 3: shardy.esdb.v1.ReadStreamsRequest
+	(*FollowRequest)(nil),       // 4: shardy.esdb.v1.FollowRequest
+	(*FollowResponse)(nil),      // 5: shardy.esdb.v1.FollowResponse
+	(*LinkRecord)(nil),          // 6: shardy.esdb.v1.LinkRecord
+	(*StagedRequest)(nil),       // 7: shardy.esdb.v1.StagedRequest
+	(*StagedResponse)(nil),      // 8: shardy.esdb.v1.StagedResponse
+	(*EraseRequest)(nil),        // 9: shardy.esdb.v1.EraseRequest
+	(*EraseResponse)(nil),       // 10: shardy.esdb.v1.EraseResponse
+	(*DropRequest)(nil),         // 11: shardy.esdb.v1.DropRequest
+	(*DropCut)(nil),             // 12: shardy.esdb.v1.DropCut
+	(*DropGap)(nil),             // 13: shardy.esdb.v1.DropGap
+	(*DiskResponse)(nil),        // 14: shardy.esdb.v1.DiskResponse
+	(*LinkAppend)(nil),          // 15: shardy.esdb.v1.LinkAppend
+	(*LinkPart)(nil),            // 16: shardy.esdb.v1.LinkPart
+	(*LinkEvent)(nil),           // 17: shardy.esdb.v1.LinkEvent
+	(*LinkResponse)(nil),        // 18: shardy.esdb.v1.LinkResponse
+	(*LinkAnswer)(nil),          // 19: shardy.esdb.v1.LinkAnswer
+	(*LinkPlace)(nil),           // 20: shardy.esdb.v1.LinkPlace
+	(*LinkRefusal)(nil),         // 21: shardy.esdb.v1.LinkRefusal
+	(*LinkConflict)(nil),        // 22: shardy.esdb.v1.LinkConflict
 }
 var file_shardy_esdb_v1_link_proto_depIdxs = []int32{
-	14, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
+	15, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
 	1,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
-	5,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
-	16, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
+	6,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
+	17, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
 	1,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
-	7,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
-	15, // 6: shardy.esdb.v1.DropRequest.announcement:type_name -> shardy.esdb.v1.LinkPart
-	11, // 7: shardy.esdb.v1.DropRequest.cuts:type_name -> shardy.esdb.v1.DropCut
-	12, // 8: shardy.esdb.v1.DropRequest.gaps:type_name -> shardy.esdb.v1.DropGap
-	15, // 9: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
-	16, // 10: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
-	18, // 11: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
-	19, // 12: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
-	20, // 13: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
-	21, // 14: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
+	8,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
+	16, // 6: shardy.esdb.v1.DropRequest.announcement:type_name -> shardy.esdb.v1.LinkPart
+	12, // 7: shardy.esdb.v1.DropRequest.cuts:type_name -> shardy.esdb.v1.DropCut
+	13, // 8: shardy.esdb.v1.DropRequest.gaps:type_name -> shardy.esdb.v1.DropGap
+	16, // 9: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
+	17, // 10: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
+	19, // 11: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
+	20, // 12: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
+	21, // 13: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
+	22, // 14: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
 	15, // [15:15] is the sub-list for method output_type
 	15, // [15:15] is the sub-list for method input_type
 	15, // [15:15] is the sub-list for extension type_name
@@ -1529,7 +1576,7 @@ func file_shardy_esdb_v1_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_esdb_v1_link_proto_rawDesc), len(file_shardy_esdb_v1_link_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
