@@ -283,7 +283,6 @@ var logLoops = map[string][]string{
 		"cmd/internal/storage",
 		"mesh/settlement",
 		"projections/audit",
-		"projections/droppederasures.go",
 		"projections/erasures.go",
 		"projections/references.go",
 		"projections/survey.go",

@@ -116,19 +116,16 @@ type unneededContent struct {
 func (u *unneededContent) each(
 	ctx context.Context, upTo events.Position, f events.Filter, visit func(r *events.Record, entityType, id string) error,
 ) error {
-	for r, err := range OwnRecords(u.log.ReadAll(ctx, 0, f)) {
-		if err != nil || r.Pos > upTo {
-			return err
-		}
+	return scanOwn(ctx, u.log, 0, upTo, f, func(r events.Record) error {
 		entityType, id, _ := strings.Cut(r.Stream, "-")
 		if entityType == actors.AssignmentType {
 			id, _, _ = strings.Cut(id, "-")
 		}
-		if err := visit(&r, entityType, id); err != nil && !errors.Is(err, events.ErrUnknownType) {
+		if err := visit(&r, entityType, id); !errors.Is(err, events.ErrUnknownType) {
 			return err
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // findReleases finds the work that had given up its content or its states at the horizon.

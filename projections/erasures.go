@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -96,13 +97,18 @@ func (e Erasures) scan(ctx context.Context, log Reader, blobs BlobReader, first 
 			return err
 		}
 	}
-	for r, err := range OwnRecords(log.ReadAll(ctx, first.Pos, events.Filter{
-		Types: append(deletion.UsingTypes(), "Deletion", "Erasure"),
-	})) {
-		if err == nil {
-			err = apply(r)
+	filter := events.Filter{Types: append(deletion.UsingTypes(), "Deletion", "Erasure")}
+	return scanOwn(ctx, log, first.Pos, math.MaxUint64, filter, apply)
+}
+
+// scanOwn passes the matching records of Shardy's streams after one position, and up to another, to visit. Unlike a
+// logread.Scanner, it does not start again after a drop, which removes only work that has given up its content.
+func scanOwn(ctx context.Context, log Reader, after, upTo events.Position, f events.Filter, visit func(events.Record) error) error {
+	for r, err := range OwnRecords(log.ReadAll(ctx, after, f)) {
+		if err != nil || r.Pos > upTo {
+			return err
 		}
-		if err != nil {
+		if err := visit(r); err != nil {
 			return err
 		}
 	}
