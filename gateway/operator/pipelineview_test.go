@@ -244,13 +244,15 @@ func (d *drivenPipeline) compare(v *pipelineView, row *readmodel.Pipeline) {
 type countingLog struct {
 	*memlog.Log
 	read atomic.Int64
+	base atomic.Int64 // the part of read that is from the base
 }
 
 func (l *countingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for r, err := range l.Log.Read(ctx, stream, span) {
-			if err == nil {
-				l.read.Add(1)
+			l.read.Add(1)
+			if stream == events.BaseStream {
+				l.base.Add(1)
 			}
 			if !yield(r, err) {
 				return
@@ -292,8 +294,10 @@ func TestPagesOfFailedChunksReadEachFactOnce(t *testing.T) {
 	pages.Wait()
 	d.append(&eventv1.PipelineFailed{}, &eventv1.PipelineResumed{Retries: true})
 	wantPage(0, "next ")
-	if read := int(log.read.Load()); read != len(d.facts) {
-		t.Errorf("%d records were read for %d facts", read, len(d.facts))
+	// Each page also looks at the log's base, to learn whether the pipeline can have been dropped.
+	const pagesRead = 10
+	if read, base := int(log.read.Load()), log.base.Load(); read != len(d.facts)+pagesRead || base != pagesRead {
+		t.Errorf("%d records were read for %d facts and %d pages, %d of them from the base", read, len(d.facts), pagesRead, base)
 	}
 	if _, _, err := api.failedPage(t.Context(), &caller{Principal: access.Principal{Role: access.Client}}, d.state.ID, 0, 0, 2); !errors.Is(err, errNotFound) {
 		t.Errorf("a client of another tenant got %v", err)
