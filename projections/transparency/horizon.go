@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -55,20 +56,12 @@ func (h *Horizon) keep() time.Duration {
 
 // String describes the horizon in one line.
 func (h *Horizon) String() string {
-	period := h.keep().String()
-	if days := int64(h.keep() / (24 * time.Hour)); days > 0 && h.keep()%(24*time.Hour) == 0 {
-		period = phrase.Count(days, "day")
+	base := &eventv1.HistoryBase{Dropped: uint64(h.Dropped), BeforeUs: h.Before.UnixMicro()}
+	if h.Backup != "" {
+		base.Backup = strconv.Quote(h.Backup) // An auditor does not trust the log.
 	}
-	return fmt.Sprintf("complete from leaf %d, after %s; %s dropped; the latest drop kept %s; %s",
-		h.Size, h.Before.Format(time.RFC3339), phrase.Count(h.Dropped, "earlier event"), period, h.Whereabouts())
-}
-
-// Whereabouts says where the events of the latest drop are. Earlier drops may have had another destination.
-func (h *Horizon) Whereabouts() string {
-	if h.Backup == "" {
-		return "the latest dropped events were discarded without a backup"
-	}
-	return fmt.Sprintf("the backup at %q has the latest dropped events", h.Backup)
+	return fmt.Sprintf("complete from leaf %d; %s; the latest drop kept %s",
+		h.Size, logread.DescribeHorizon(base, true), phrase.Period(h.keep()))
 }
 
 // A horizonCheck compares the gaps of a log with the facts that announce them. Gaps and the log's base are not leaves,

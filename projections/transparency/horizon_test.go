@@ -620,8 +620,8 @@ func TestGapsAreOwnRecords(t *testing.T) {
 	if err != nil || !r.Clean() || r.Signed != 601 || r.Foreign.Events != 0 || k.Checkpoint.Origin != Origin(public(testKey(1))) {
 		t.Fatalf("origin %s: %+v, %v", k.Checkpoint.Origin, r, err)
 	}
-	want := `complete from leaf 400, after 2020-03-01T00:00:00Z; 390 earlier events dropped; the latest drop kept 30 days; ` +
-		`the backup at "s3://backups" has the latest dropped events`
+	want := `complete from leaf 400; 390 events from before 2020-03-01 00:00:01 UTC were dropped, ` +
+		`and the latest of them are in the backup at "s3://backups"; the latest drop kept 30 days`
 	if got := r.Horizon.String(); got != want {
 		t.Errorf("got %s", got)
 	}

@@ -54,7 +54,7 @@ func TestAuditOfDroppedHistory(t *testing.T) {
 		}
 	}
 	out, _ := shardy(t, 0, "audit", "verify", "--data-dir", dir)
-	contains(out, "clean", "complete from leaf 1400", "156 earlier events dropped", "/backups")
+	contains(out, "clean", "complete from leaf 1400", "156 events from before", "/backups")
 
 	proof := filepath.Join(t.TempDir(), "proof")
 	shardy(t, 0, "audit", "prove", "--data-dir", dir, "--stream", "shard-4", "--revision", "0", "--out", proof)

@@ -97,8 +97,7 @@ func writeBundle(
 	job, err := audit.Collect(ctx, log, id)
 	if errors.Is(err, events.ErrNotFound) {
 		if horizon, _ := transparency.ReadHorizon(ctx, log); horizon != nil { // The error is right without the addition.
-			return "", b, core.Exitf(core.ExitNotFound, "%w; if it ended by %s, its history was dropped: %s",
-				err, horizon.Before.Format(time.RFC3339), horizon.Whereabouts())
+			return "", b, core.Exitf(core.ExitNotFound, "%w; it may have been dropped, because the history is only %s", err, horizon)
 		}
 	}
 	if err != nil {

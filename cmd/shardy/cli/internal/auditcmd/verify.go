@@ -379,7 +379,7 @@ func proveRecord(ctx context.Context, from treeFlags, stream string, rev uint64)
 	e, err = tree.Evidence(ctx, stream, rev)
 	if errors.Is(err, transparency.ErrGone) {
 		if horizon, _ := transparency.ReadHorizon(ctx, log); horizon != nil { // The error is right without the addition.
-			err = fmt.Errorf("%w: %s", err, horizon.Whereabouts())
+			err = fmt.Errorf("%w: the history is %s", err, horizon)
 		}
 	}
 	return e, key, err
