@@ -54,7 +54,7 @@
 // fails with [ErrGone].
 //
 // A checkpoint can be compared with the log only if no dropped subtree extends across its end, so gaps are cut at
-// [Tree.SignedSizes]. Those lack the checkpoints of other members. The tree does not sign after a checkpoint that it
+// [Tree.SignedSizes]. A cut leaves at most eight more hashes. The tree does not sign after a checkpoint that it
 // could not compare, unless a later one matches, because a forged gap could otherwise hide a changed history. Verify
 // reports an external checkpoint of that kind, and gaps that differ from what HorizonMoved has announced.
 //

@@ -71,11 +71,14 @@ func (l *sizeList) slice(from, to int64) []uint64 {
 	return entries
 }
 
-// between returns the entries from first to last.
+// MaxSignedSizes is the number of sizes that [Tree.SignedSizes] returns at most.
+const MaxSignedSizes = 1 << 17
+
+// between returns the entries from first to last, but only the first MaxSignedSizes of them.
 func (l *sizeList) between(first, last uint64) ([]uint64, error) {
 	from := sort.Search(int(l.count), func(i int) bool { return l.at(int64(i)) >= first })
 	to := sort.Search(int(l.count), func(i int) bool { return l.at(int64(i)) > last })
-	entries := l.slice(int64(from), int64(to))
+	entries := l.slice(int64(from), int64(min(to, from+MaxSignedSizes)))
 	return entries, l.err
 }
 
@@ -117,8 +120,9 @@ func (t *Tree) PublishedSize() uint64 {
 	return 0
 }
 
-// SignedSizes returns, in ascending order, the sizes from first to last at which a checkpoint was published. Up to
-// [Tree.PublishedSize], the result is final. It includes those from before a restore, if the directory has their trees.
+// SignedSizes returns, in ascending order, the first [MaxSignedSizes] sizes from first to last at which a checkpoint was
+// published. Up to [Tree.PublishedSize], the result is final. It includes those from before a restore, if the directory
+// has their trees or [RestoreSizes] has written them.
 func (t *Tree) SignedSizes(_ context.Context, first, last uint64) ([]uint64, error) {
 	if t.key == nil {
 		return nil, ErrReadOnly
@@ -152,6 +156,26 @@ func (t *Tree) SignedSizes(_ context.Context, first, last uint64) ([]uint64, err
 		}
 		all = append(all, earlier...)
 	}
-	slices.Sort(all)
-	return slices.Compact(all), nil
+	return MergeSizes(all), nil
+}
+
+// MergeSizes sorts the concatenated results of [Tree.SignedSizes] for one range, and returns them as one such result.
+func MergeSizes(sizes []uint64) []uint64 {
+	slices.Sort(sizes)
+	sizes = slices.Compact(sizes)
+	return sizes[:min(len(sizes), MaxSignedSizes)]
+}
+
+// RestoreSizes writes the sizes of a restored log's earlier checkpoints to the directory in which its tree will be
+// opened. They must be positive and ascending.
+func RestoreSizes(dir string, sizes []uint64) error {
+	disk, err := openDisk(dir, true)
+	if err != nil {
+		return err
+	}
+	b := make([]byte, 0, len(sizes)*sizeBytes)
+	for _, size := range sizes {
+		b = binary.BigEndian.AppendUint64(b, size)
+	}
+	return errors.Join(disk.replace(sizesFile, b), disk.close())
 }

@@ -23,6 +23,9 @@ const ContributionsFile = "contributions"
 // HoldingsDir is the name of the directory in a data directory in which package holdings saves its index.
 const HoldingsDir = "holdings"
 
+// TreeDir is the name of the directory in a data directory that holds the Merkle tree of the log.
+const TreeDir = "tree"
+
 // DiskHistoryFile is the name of the file in a data directory in which package diskspace saves its samples. They
 // describe this machine's disks, so a backup omits them.
 const DiskHistoryFile = "disk-history.json"

@@ -232,7 +232,7 @@ func (s Stores) lastInTree(ctx context.Context, key ed25519.PrivateKey) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(s.Dir, "tree")
+	dir := filepath.Join(s.Dir, TreeDir)
 	if n := len(restores); n > 0 {
 		dir = filepath.Join(dir, path.Base(restores[n-1].Origin))
 	}

@@ -63,7 +63,8 @@
 // A manifest has the name, size and SHA-256 of its objects, the index of its "first" event, the Merkle "tree" after
 // its last one, and the earlier packs that it "replaces". One with the field "complete" is the backup with the
 // number N. The others are steps of a run. A manifest continues the earlier ones with the same "series", the first of which
-// has the "base". "drops" is the number of the latest drop in that series.
+// has the "base". "drops" is the number of the latest drop in that series. "signed" in "complete" continues the sizes of
+// the signed checkpoints, each as a varint of its distance from the one before it in that field.
 //
 // The field "chain" continues the newest copy with the same "genesis", unless it
 // has "start". Its objects also have their position in the chain, and its "damage" names those that are beyond repair.

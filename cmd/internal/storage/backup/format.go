@@ -80,9 +80,10 @@ type completion struct {
 	NewEvents  int64  `json:"new_events"`
 	Bytes      int64  `json:"bytes"` // written since the previous backup
 	Missing    int64  `json:"missing"`
-	// Earlier releases ignore these two fields, and do not write them.
+	// Earlier releases ignore these fields, and do not write them.
 	Checked checkMark `json:"checked,omitzero"`
-	Keys    string    `json:"keys,omitempty"` // the SHA-256 of the file with the encrypted keys
+	Keys    string    `json:"keys,omitempty"`   // the SHA-256 of the file with the encrypted keys
+	Signed  sizeList  `json:"signed,omitempty"` // the sizes of the checkpoints that follow those of the earlier backups
 }
 
 type bookmark struct {
@@ -174,6 +175,8 @@ func parseManifest(data []byte, number int64) (*manifest, error) {
 		return nil, errors.New("it lists an invalid name")
 	case m.Chain != nil && slices.ContainsFunc(m.Chain.Objects, func(o chainObject) bool { return o.Items < 0 }):
 		return nil, errors.New("it lists an invalid object of the chain")
+	case m.Complete != nil && !m.Complete.Signed.endsBy(m.Tree.Size):
+		return nil, errors.New("its sizes of checkpoints are invalid")
 	}
 	return m, m.Tree.Validate()
 }

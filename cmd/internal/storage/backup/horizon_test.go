@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/actors/rooms"
@@ -336,7 +337,7 @@ func TestDestinationThatFellBehindStartsOver(t *testing.T) {
 	}
 }
 
-func TestStartingOverNeedsTheLastEventOrTheCheckpoint(t *testing.T) {
+func TestStartingOverNeedsNeitherTheLastEventNorTheCheckpoint(t *testing.T) {
 	for _, c := range []struct{ lastDropped, signed bool }{{false, false}, {true, true}, {true, false}} {
 		w, to := newWorld(t), t.TempDir()
 		w.period()
@@ -351,13 +352,108 @@ func TestStartingOverNeedsTheLastEventOrTheCheckpoint(t *testing.T) {
 		w.signed = nil
 		w.period()
 		w.drop(policy())
-		if c.lastDropped && !c.signed {
-			_, err := w.tryBackup(to, "")
-			wantError(t, err, ErrRefused, "has no checkpoint")
-		} else if res := w.backup(to); !res.StartedOver {
+		if res := w.backup(to); !res.StartedOver {
 			t.Errorf("%+v: the backup is %+v", c, res)
 		}
 	}
+}
+
+// The orchestrator may not know the size of the destination's checkpoint, so that a dropped subtree extends across it.
+func TestStartingOverWithinADroppedSubtree(t *testing.T) {
+	unsigned := policy()
+	unsigned.Signed = nil
+	for before := 1; before <= 8; before++ {
+		w, to := newWorld(t), t.TempDir()
+		uploads := func(n int) {
+			for range n {
+				w.append(fmt.Sprintf("content-%x", w.bytes(32)), &eventv1.ContentClaimed{Owner: "lab"}, &eventv1.ClaimReleased{Owner: "lab"})
+			}
+		}
+		w.work(1)
+		uploads(before)
+		w.backup(to)
+		uploads(16)
+		w.work(1)
+		w.drop(unsigned)
+		if res := w.backup(to); !res.StartedOver {
+			t.Errorf("after %d uploads, the backup is %+v", before, res)
+		}
+	}
+}
+
+func TestOnlyTheEndOfAnEarlierTreeEscapesComparison(t *testing.T) {
+	grow := func(size, changed int64) (f transparency.Frontier) {
+		for i := range size {
+			f.Add(transparency.LeafHash(events.Record{Rev: uint64(i), Draft: events.Draft{JSON: i == changed}}))
+		}
+		return f
+	}
+	const size = 0b10110
+	earlier := grow(size, -1)
+	for n := range int64(2 * size) {
+		for changed := int64(-1); changed < n; changed++ {
+			want := changed >= 0 && (n == 0b10000 || n == 0b10100 || n == size)
+			if got := contradicts(grow(n, changed), earlier); got != want {
+				t.Errorf("%d leaves, of which %d is changed: got %t", n, changed, got)
+			}
+		}
+	}
+}
+
+// The second backup is a restored orchestrator's, which lists the sizes that the restore has given to its tree.
+func TestSizesOfCheckpointsSurviveRestores(t *testing.T) {
+	ctx := t.Context()
+	w, to := newWorld(t), t.TempDir()
+	var signed []uint64
+	w.Signed = func(_ context.Context, first uint64) []uint64 {
+		from, _ := slices.BinarySearch(signed, first)
+		return signed[from:min(from+2, len(signed))]
+	}
+	var want []uint64
+	for range 3 {
+		w.period()
+		head, err := checkpoint.Read(w.checkpoint())
+		check(t, err)
+		size := uint64(head.Size)
+		want = append(want, size-9, size-4, size-3, size)
+		signed = append(slices.Clone(want), size+1) // The last one is beyond the backup.
+		w.backup(to)
+	}
+	for range 2 {
+		cfg := target(t, to)
+		restored, _ := w.restore(cfg)
+		tree, err := transparency.Open(ctx, filepath.Join(cfg.Copy.Dir, storage.TreeDir), restored.Log, testKeys.server(),
+			transparency.Options{Logger: quiet, OwnStreams: true})
+		check(t, err)
+		restored.Signed = func(ctx context.Context, first uint64) []uint64 {
+			sizes, err := tree.SignedSizes(ctx, first, math.MaxUint64)
+			check(t, err)
+			return sizes
+		}
+		if got, err := tree.SignedSizes(ctx, 0, want[len(want)-1]); err != nil || !slices.Equal(got, want) {
+			t.Fatalf("the restored tree has the sizes %v, %v; want %v", got, err, want)
+		}
+		w, to = restored, t.TempDir()
+		w.backup(to)
+		check(t, tree.Close())
+	}
+}
+
+func FuzzSizeList(f *testing.F) {
+	f.Add([]byte{1, 0x80, 1}, int64(129))
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 2}, int64(9))
+	f.Fuzz(func(t *testing.T, list []byte, limit int64) {
+		if limit < 0 || !sizeList(list).endsBy(limit) {
+			return
+		}
+		var previous uint64
+		for size := range sizeList(list).all {
+			if size <= previous || size > uint64(limit) {
+				t.Fatalf("%d follows %d", size, previous)
+			}
+			previous = size
+		}
+	})
 }
 
 func TestDivergedHistoryDoesNotStartOver(t *testing.T) {

@@ -25,6 +25,9 @@ type Reader struct {
 	Log   events.Log
 	Blobs *blobs.Store
 	Reads *Reads // optional
+	// Signed returns the next few of the tree sizes, from first on, at which a checkpoint was signed. They are ascending,
+	// and no later call adds one below the last of them. It is optional.
+	Signed func(ctx context.Context, first uint64) []uint64
 
 	pageBytes int // tests lower it
 }
@@ -41,6 +44,13 @@ func (r Reader) ReadBackupRecords(
 ) (*operatorv1.ReadBackupRecordsResponse, error) {
 	if req.BaseFrom != nil {
 		return r.readBase(ctx, *req.BaseFrom)
+	}
+	if req.SignedAfter != nil {
+		res := new(operatorv1.ReadBackupRecordsResponse)
+		if r.Signed != nil && *req.SignedAfter < transparency.MaxSize {
+			res.Signed = r.Signed(ctx, *req.SignedAfter+1)
+		}
+		return res, nil
 	}
 	res, err := r.readPage(ctx, req)
 	if err != nil {

@@ -77,7 +77,7 @@ type restorer struct {
 //  1. It marks the data directory and then the log as unfinished, so that no orchestrator uses either.
 //  2. It copies the content and then the events, and repeats each drop that they announce. It then compares the log's
 //     Merkle root with the backup's.
-//  3. It records the restore in the log, and writes the keys and the deployment's identity.
+//  3. It records the restore in the log, and writes the keys, the deployment's identity and the sizes of the checkpoints.
 //  4. It copies the ledger's chain. That has no votes, so a validator knows that it lacks its last ones. It also
 //     records the highest block that was backed up, so that the key signs none up to that height again.
 //  5. It removes the marks in the opposite order.
@@ -105,6 +105,9 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	}
 	if err := r.fillTarget(ctx); err != nil {
 		return Restored{}, err
+	}
+	if err := r.restoreSizes(); err != nil {
+		return Restored{}, fmt.Errorf("write the sizes of the checkpoints: %w", err)
 	}
 	if err := r.restoreChain(ctx); err != nil {
 		return Restored{}, err

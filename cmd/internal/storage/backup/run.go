@@ -85,8 +85,8 @@ type run struct {
 	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
 	checkpoint checkpoint.Head                      // the orchestrator's latest, or zero
 	matched    bool                                 // the events have reproduced checkpoint
-	// earlier is the checkpoint of the previous backup if that belongs to another series, until the events reproduce it.
-	earlier      checkpoint.Head
+	// earlier is the tree of the previous backup if that belongs to another series, until the events reach its size.
+	earlier      transparency.Frontier
 	damage       map[string]error // describes the damaged objects that the run has found, by their names
 	checked      checkMark        // the value of completion.Checked
 	hasLedger    bool             // Config.Chain can be used
@@ -153,7 +153,7 @@ func (r *run) attempt(ctx context.Context, begun *operatorv1.BeginBackupResponse
 	}
 	err = r.prepare(ctx, c, history, how)
 	if err == nil {
-		res, err = r.complete(ctx, begun)
+		res, err = r.complete(ctx, begun, c)
 	}
 	if err != nil {
 		return res, r.giveUp(ctx, err)
@@ -195,12 +195,16 @@ func (r *run) catchUp(ctx context.Context) error {
 }
 
 // complete copies what the destination lacks, and commits the backup.
-func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupResponse) (res Result, err error) {
+func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupResponse, c catalogue) (res Result, err error) {
 	if err := r.catchUp(ctx); err != nil {
 		return res, err
 	}
 	if r.earlier.Size > 0 {
 		return res, r.diverged()
+	}
+	sizes, err := r.fetchSizes(ctx, c.lastSigned())
+	if err != nil {
+		return res, err
 	}
 	res.StartedOver = r.previous.Complete != nil && r.previous.Series != r.next.Series
 	res.Removed, err = r.replacePacks(ctx)
@@ -222,11 +226,11 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 	m := r.next
 	m.Complete = &completion{
 		Cluster: begun.Cluster, NewEvents: m.Tree.Size - r.previous.Tree.Size, Missing: int64(len(r.missing)),
-		Checked: r.checked, Keys: sealed,
+		Checked: r.checked, Keys: sealed, Signed: sizes,
 	}
 	if r.matched {
 		m.Complete.Checkpoint = string(begun.Checkpoint)
-	} else if previous := r.previous.Complete; previous != nil {
+	} else if previous := r.previous.Complete; previous != nil && !res.StartedOver { // A gap may extend across its end.
 		if _, err := checkpoint.Open([]byte(previous.Checkpoint), keys(begun.Keys).public()); err == nil {
 			m.Complete.Checkpoint = previous.Checkpoint
 		}
@@ -368,13 +372,13 @@ func (r *run) extend(tree *transparency.Frontier, record *events.Record) (mismat
 	return mismatch
 }
 
-// compare refuses a tree that contradicts the orchestrator's checkpoint, or that of an earlier series.
+// compare refuses a tree that contradicts the orchestrator's checkpoint, or the tree of an earlier series.
 func (r *run) compare(tree transparency.Frontier) error {
-	if r.earlier.Size > 0 && tree.Size >= r.earlier.Size {
-		if tree.Size > r.earlier.Size || tree.Root() != r.earlier.Root {
-			return r.diverged()
-		}
-		r.earlier = checkpoint.Head{}
+	if contradicts(tree, r.earlier) {
+		return r.diverged()
+	}
+	if tree.Size >= r.earlier.Size {
+		r.earlier = transparency.Frontier{}
 	}
 	if tree.Size != r.checkpoint.Size {
 		return nil

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/events/logread"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -91,8 +92,7 @@ func (r *run) resumeSeries(ctx context.Context, c catalogue) error {
 }
 
 // expectEarlier sets r.earlier. A new series replaces the content of the previous one, so it must be shown to continue the
-// same history. If the bookmarked events were dropped, the checkpoint shows that, because a gap keeps the root at every
-// signed size.
+// same history. If the bookmarked events were dropped, the previous backup's tree shows that; see contradicts.
 func (r *run) expectEarlier(ctx context.Context) error {
 	if r.previous.Complete == nil || r.previous.Series == r.next.Series {
 		return nil
@@ -101,15 +101,24 @@ func (r *run) expectEarlier(ctx context.Context) error {
 	if err != nil || !page.Diverged || page.Dropped {
 		return err
 	}
-	head, err := checkpoint.Read([]byte(r.previous.Complete.Checkpoint))
-	if err != nil {
-		return refuse("%v, and its latest backup has no checkpoint with which the log could be compared. Keep %s, and use a new destination",
-			errOvertaken, r.archive.name)
-	}
-	if head.Size > r.next.Tree.Size { // Otherwise an interrupted run has compared it or the bookmarks.
-		r.earlier = head
+	if r.previous.Tree.Size > r.next.Tree.Size { // Otherwise an interrupted run has compared it or the bookmarks.
+		r.earlier = r.previous.Tree
 	}
 	return nil
+}
+
+// contradicts reports whether a growing tree ends with one of the complete subtrees of an earlier one, and differs from
+// it up to there.
+//
+// A dropped subtree may extend across the end of the earlier tree, whose last leaves, fewer than 256, then cannot be
+// compared. But it begins where one of those subtrees ends, so all leaves before it are. A restore cannot hide in it,
+// because the fact of a restore is never dropped.
+func contradicts(tree, earlier transparency.Frontier) bool {
+	smallestSubtree := tree.Size & -tree.Size
+	if tree.Size > earlier.Size || earlier.Size-tree.Size >= smallestSubtree {
+		return false
+	}
+	return !slices.Equal(tree.Hashes, earlier.Hashes[:len(tree.Hashes)])
 }
 
 // readBase returns the verified records of a base.

@@ -574,7 +574,9 @@ type ReadBackupRecordsRequest struct {
 	// ends before any other gap.
 	Drop uint64 `protobuf:"varint,2,opt,name=drop,proto3" json:"drop,omitempty"`
 	// Asks for the records of the stream $shardy-base from this revision on, instead of the log. Only their data is returned.
-	BaseFrom      *uint64 `protobuf:"varint,3,opt,name=base_from,json=baseFrom,proto3,oneof" json:"base_from,omitempty"`
+	BaseFrom *uint64 `protobuf:"varint,3,opt,name=base_from,json=baseFrom,proto3,oneof" json:"base_from,omitempty"`
+	// Asks for the tree sizes above this one at which a checkpoint was signed, instead of the log.
+	SignedAfter   *uint64 `protobuf:"varint,4,opt,name=signed_after,json=signedAfter,proto3,oneof" json:"signed_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -630,18 +632,27 @@ func (x *ReadBackupRecordsRequest) GetBaseFrom() uint64 {
 	return 0
 }
 
+func (x *ReadBackupRecordsRequest) GetSignedAfter() uint64 {
+	if x != nil && x.SignedAfter != nil {
+		return *x.SignedAfter
+	}
+	return 0
+}
+
 type ReadBackupRecordsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Leaves   [][]byte               `protobuf:"bytes,1,rep,name=leaves,proto3" json:"leaves,omitempty"`      // The records, encoded as leaves of the log's Merkle tree. Empty at the end of the log.
 	Position uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // The position of the last of them.
 	Head     uint64                 `protobuf:"varint,3,opt,name=head,proto3" json:"head,omitempty"`         // The position of the log's last event when the call began.
 	// The log lacks one of the request's records, or those that follow them. Only dropped and horizon are also set.
-	Diverged      bool             `protobuf:"varint,4,opt,name=diverged,proto3" json:"diverged,omitempty"`
-	Erasures      []*BackupErasure `protobuf:"bytes,5,rep,name=erasures,proto3" json:"erasures,omitempty"`
-	Dropped       bool             `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`            // The log has the request's records, but the next ones were dropped.
-	Horizon       uint64           `protobuf:"varint,7,opt,name=horizon,proto3" json:"horizon,omitempty"`            // The number of leaves before the log's horizon, or 0.
-	Positions     []uint64         `protobuf:"varint,8,rep,packed,name=positions,proto3" json:"positions,omitempty"` // The position of each of the leaves. Set only if the request has a drop.
-	Base          [][]byte         `protobuf:"bytes,9,rep,name=base,proto3" json:"base,omitempty"`                   // The answer to base_from. Empty at the end of that stream.
+	Diverged  bool             `protobuf:"varint,4,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	Erasures  []*BackupErasure `protobuf:"bytes,5,rep,name=erasures,proto3" json:"erasures,omitempty"`
+	Dropped   bool             `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`            // The log has the request's records, but the next ones were dropped.
+	Horizon   uint64           `protobuf:"varint,7,opt,name=horizon,proto3" json:"horizon,omitempty"`            // The number of leaves before the log's horizon, or 0.
+	Positions []uint64         `protobuf:"varint,8,rep,packed,name=positions,proto3" json:"positions,omitempty"` // The position of each of the leaves. Set only if the request has a drop.
+	Base      [][]byte         `protobuf:"bytes,9,rep,name=base,proto3" json:"base,omitempty"`                   // The answer to base_from. Empty at the end of that stream.
+	// The answer to signed_after, in ascending order. Empty if there are no more, or if they cannot be determined now.
+	Signed        []uint64 `protobuf:"varint,10,rep,packed,name=signed,proto3" json:"signed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -735,6 +746,13 @@ func (x *ReadBackupRecordsResponse) GetPositions() []uint64 {
 func (x *ReadBackupRecordsResponse) GetBase() [][]byte {
 	if x != nil {
 		return x.Base
+	}
+	return nil
+}
+
+func (x *ReadBackupRecordsResponse) GetSigned() []uint64 {
+	if x != nil {
+		return x.Signed
 	}
 	return nil
 }
@@ -1269,13 +1287,15 @@ const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x1a\n" +
 	"\bchecksum\x18\x04 \x01(\rR\bchecksum\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\x04R\bposition\"\x98\x01\n" +
+	"\bposition\x18\x05 \x01(\x04R\bposition\"\xd1\x01\n" +
 	"\x18ReadBackupRecordsRequest\x128\n" +
 	"\x05after\x18\x01 \x03(\v2\".shardy.operator.v1.RecordBookmarkR\x05after\x12\x12\n" +
 	"\x04drop\x18\x02 \x01(\x04R\x04drop\x12 \n" +
-	"\tbase_from\x18\x03 \x01(\x04H\x00R\bbaseFrom\x88\x01\x01B\f\n" +
+	"\tbase_from\x18\x03 \x01(\x04H\x00R\bbaseFrom\x88\x01\x01\x12&\n" +
+	"\fsigned_after\x18\x04 \x01(\x04H\x01R\vsignedAfter\x88\x01\x01B\f\n" +
 	"\n" +
-	"_base_from\"\xa4\x02\n" +
+	"_base_fromB\x0f\n" +
+	"\r_signed_after\"\xbc\x02\n" +
 	"\x19ReadBackupRecordsResponse\x12\x16\n" +
 	"\x06leaves\x18\x01 \x03(\fR\x06leaves\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
@@ -1285,7 +1305,9 @@ const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	"\adropped\x18\x06 \x01(\bR\adropped\x12\x18\n" +
 	"\ahorizon\x18\a \x01(\x04R\ahorizon\x12\x1c\n" +
 	"\tpositions\x18\b \x03(\x04R\tpositions\x12\x12\n" +
-	"\x04base\x18\t \x03(\fR\x04base\";\n" +
+	"\x04base\x18\t \x03(\fR\x04base\x12\x16\n" +
+	"\x06signed\x18\n" +
+	" \x03(\x04R\x06signed\";\n" +
 	"\rBackupErasure\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\rR\x04leaf\x12\x16\n" +
 	"\x06sha256\x18\x02 \x03(\fR\x06sha256\"L\n" +
