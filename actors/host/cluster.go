@@ -45,8 +45,6 @@ type Cluster struct {
 	// Missed, if set, is called if facts of other members were dropped before the observers were notified of them. It
 	// must not block. The facts of deleted work no longer matter, but a worker's standing may have changed.
 	Missed func()
-	// Progress, if set, answers another member's [Host.ProgressAt].
-	Progress func(ctx context.Context, first, last uint64) (*clusterv1.ProgressFound, error)
 }
 
 // Gateway holds the methods of the worker gateway that a cluster member needs in addition to

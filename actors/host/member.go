@@ -46,7 +46,6 @@ type member struct {
 	inbox     forward.Inbox
 	questions forward.Questions[[]string]
 	queries   forward.Questions[*clusterv1.QueryAnswer]
-	progress  forward.Questions[*clusterv1.ProgressFound]
 	tasks     *tracking.Tracker
 	rules     commonRules
 }
@@ -178,10 +177,6 @@ func (m *member) receiveClerk(ctx actor.Context) {
 		h.pool.Go(func() { m.Send(from, &clusterv1.VerdictsFound{Question: msg.Question, Jobs: m.findVerdicts(msg)}) })
 	case *clusterv1.VerdictsFound:
 		m.questions.HandleAnswer(msg.Question, msg.Jobs)
-	case *clusterv1.FindProgress:
-		h.pool.Go(func() { m.Send(from, m.findProgress(msg)) })
-	case *clusterv1.ProgressFound:
-		m.progress.HandleAnswer(msg.Question, msg)
 	case *clusterv1.FindPaid:
 		h.pool.Go(func() { m.answerFindPaid(from, msg) })
 	case *clusterv1.PaidFound:

@@ -121,7 +121,7 @@ func (h *Host) QueryAt(ctx context.Context, address string, q *clusterv1.Query) 
 func (m *member) answerQuery(q *clusterv1.Query) *clusterv1.QueryAnswer {
 	h := m.host
 	if h.cfg.Cluster.Answer == nil {
-		return &clusterv1.QueryAnswer{Question: q.Question, Error: "it does not follow the whole log"}
+		return &clusterv1.QueryAnswer{Question: q.Question, Error: "it answers no queries"}
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, queryTimeout)
 	defer cancel()

@@ -62,6 +62,7 @@ type Index struct {
 	maxEffects int // the constant of that name, except in tests
 
 	scanner *logread.Scanner // guarded by the table
+	reading reading
 }
 
 // New returns an index that is kept in memory. It does not read the log, and need not be closed.
@@ -77,6 +78,9 @@ func NewSaved(dir string, log Log, store Blobs, logger *slog.Logger) *Index {
 
 // Close saves the index. Later questions fail with events.ErrClosed.
 func (x *Index) Close() error { return x.table.Close() }
+
+// CatchUp applies the log up to its end, so that the next question has little to read.
+func (x *Index) CatchUp(ctx context.Context) error { return x.read(ctx, func(state) {}) }
 
 // read applies the log up to its end, and then calls answer. If it fails or ctx is cancelled, the
 // next call continues where this one stopped. answer is called again if it has met a damaged row.
@@ -110,8 +114,15 @@ func (x *Index) view(ctx context.Context, answer func(state)) error {
 
 // catchUp applies the log at least up to head.
 func (x *Index) catchUp(ctx context.Context, tx *saved.Tx, head events.Position) error {
-	apply := func(r events.Record) error { return x.apply(ctx, tx, &r) }
-	err := x.scanner.Scan(ctx, tx.Position, head, indexed, apply)
+	if tx.Position >= head {
+		return nil
+	}
+	x.reading.begin(tx.Position)
+	err := x.scanner.Scan(ctx, tx.Position, head, indexed, func(r events.Record) error {
+		x.reading.position.Store(uint64(tx.Position))
+		return x.apply(ctx, tx, &r)
+	})
+	x.reading.end(err == nil)
 	if errors.Is(err, events.ErrDropped) {
 		tx.Fail(err)
 	}

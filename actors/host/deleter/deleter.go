@@ -37,13 +37,16 @@ type Host interface {
 	AwaitAppends(ctx context.Context) error
 }
 
-// Config configures a Deleter. All fields but Clustered, UsesSegments and SpaceForEvents are required.
+// Config configures a Deleter. All fields but Clustered, Leader, UsesSegments and SpaceForEvents are required.
 type Config struct {
 	Host      Host
 	Gate      *Gate
 	Holdings  *holdings.Index
 	Node      string // the name of this member
 	Clustered bool   // whether other members share the log
+	// Leader returns the name of the member that starts deletions and enforces retention. If it is nil or returns "",
+	// that is the owner of the first deletion's shard.
+	Leader func() string
 	// Retention returns the deployment's period, which applies to tenants without their own. 0 keeps everything.
 	Retention func() time.Duration
 	// TenantPeriods returns the periods that tenants have set. They determine only how often retention is enforced.
@@ -199,4 +202,14 @@ func (d *Deleter) command(ctx context.Context, number uint64, cmd *eventv1.Comma
 
 // leads reports whether this member starts new deletions and enforces retention. One member does
 // both, so that only it needs the index.
-func (d *Deleter) leads() bool { return !d.cfg.Clustered || d.cfg.Host.Near(deletion.Address(1)) }
+func (d *Deleter) leads() bool {
+	if !d.cfg.Clustered {
+		return true
+	}
+	if d.cfg.Leader != nil {
+		if node := d.cfg.Leader(); node != "" {
+			return node == d.cfg.Node
+		}
+	}
+	return d.cfg.Host.Near(deletion.Address(1))
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -210,6 +211,32 @@ func TestSuccessorWaitsUntilTheMemberIsLost(t *testing.T) {
 		for w.step() {
 		}
 		if b.outcome(id); w.has(secret) {
+			t.Error("the content remains")
+		}
+	})
+}
+
+func TestDeletionDoesNotWaitForTheIndexOfAnEarlierLeader(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		var leader atomic.Value
+		leader.Store("lean")
+		w.leader = func() string { return leader.Load().(string) }
+		w.indexing = map[string]chan struct{}{"lean": make(chan struct{})}
+		for _, node := range []string{"lean", "full"} {
+			w.listMember(&eventv1.MemberJoined{Who: &eventv1.MemberId{Node: node, Run: 1}})
+		}
+		w.start("lean", true)
+		full := w.start("full", true)
+		full.ended("old", "ann", secret)
+		id := full.deleteTenant("ann")
+		time.Sleep(time.Minute)
+		if s, _ := full.Get(t.Context(), id); s.Node != "" {
+			t.Fatalf("%s has started the deletion", s.Node)
+		}
+		leader.Store("full")
+		time.Sleep(time.Minute)
+		if w.has(secret) {
 			t.Error("the content remains")
 		}
 	})

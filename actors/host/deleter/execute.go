@@ -134,6 +134,12 @@ func (d *Deleter) announceUnheld(ctx context.Context, number uint64, s *deletion
 // checkTakeover returns errWaiting unless this member may replace the given one, which may be none.
 // A member that is alive keeps its deletion when shards move, because it may be removing bytes.
 func (d *Deleter) checkTakeover(ctx context.Context, previous string) error {
+	if d.cfg.Clustered && d.leads() {
+		// The index may be far behind. A member that becomes the leader meanwhile must not have to wait for it.
+		if err := d.cfg.Holdings.CatchUp(ctx); err != nil {
+			return err
+		}
+	}
 	if !d.leads() {
 		return errWaiting
 	}

@@ -38,8 +38,11 @@ type world struct {
 	retention time.Duration
 	segments  bool // the value of Config.UsesSegments
 	// turns, if set, receives a value before each command of a deleter. The command waits for that.
-	turns chan struct{}
-	space func() int64 // the value of Config.SpaceForEvents
+	turns  chan struct{}
+	space  func() int64  // the value of Config.SpaceForEvents
+	leader func() string // the value of Config.Leader
+	// indexing, if it has a member's name, keeps that member's index from reading the log until it is closed.
+	indexing map[string]chan struct{}
 	// refuse, if set, can fail the commands of a deleter.
 	refuse func(to actors.Address) error
 }
@@ -107,9 +110,9 @@ func (w *world) start(node string, executes bool) *member {
 	w.must(err)
 	m.host.Start(ctx, host.Open{})
 	m.Deleter = New(Config{
-		Host: pacedHost{m.host, w}, Gate: gate, Holdings: holdings.New(w.log, w.store), Node: node, Clustered: w.clustered, Logger: quiet,
+		Host: pacedHost{m.host, w}, Gate: gate, Holdings: holdings.New(heldLog{w.log, w.indexing[node]}, w.store), Node: node, Clustered: w.clustered, Logger: quiet,
 		Retention: func() time.Duration { return w.retention }, TenantPeriods: func() []time.Duration { return nil },
-		UsesSegments: func() bool { return w.segments }, SpaceForEvents: w.space,
+		UsesSegments: func() bool { return w.segments }, SpaceForEvents: w.space, Leader: w.leader,
 	})
 	var running sync.WaitGroup
 	running.Go(func() { m.Follow(ctx) })
@@ -128,6 +131,23 @@ func (w *world) start(node string, executes bool) *member {
 func (m *member) Deliver(t actors.Task, _ bool) { m.tasks <- t }
 
 func (*member) Recall([]byte, uint64, string) {}
+
+// A heldLog tells its head only when released is nil or closed.
+type heldLog struct {
+	*memlog.Log
+	released chan struct{}
+}
+
+func (l heldLog) Head(ctx context.Context) (events.Position, error) {
+	if l.released != nil {
+		select {
+		case <-l.released:
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}
+	return l.Log.Head(ctx)
+}
 
 type pacedHost struct {
 	*host.Host

@@ -97,7 +97,8 @@ type backupAPI struct {
 }
 
 func (o *Orchestrator) backupAPI(by string) op.BackupServiceHandler {
-	return backupAPI{Reader: backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs, Reads: &o.backups.reads}, o: o, by: by}
+	reader := backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs, Reads: &o.backups.reads, Signed: o.signedForBackup}
+	return backupAPI{Reader: reader, o: o, by: by}
 }
 
 // recordedName removes the credentials from a destination that a caller has named.

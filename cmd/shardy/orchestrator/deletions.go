@@ -42,6 +42,7 @@ func (o *Orchestrator) buildDeleter() {
 		Holdings:       o.views.holdings,
 		Node:           o.cfg.Node,
 		Clustered:      o.cluster != nil,
+		Leader:         o.deletionLeader,
 		Logger:         o.cfg.Logger,
 		Retention:      func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
 		SpaceForEvents: o.storage.disk.ForEvents,

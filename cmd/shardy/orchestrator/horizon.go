@@ -80,9 +80,9 @@ func (o *Orchestrator) horizonPolicy(ctx context.Context) (horizon.Policy, error
 		Postponed:    v.holdings.Postponed,
 	}
 	if o.host.Rules() < horizon.Rules {
-		return p, errors.New("the cluster has members of an earlier release")
+		return p, errEarlierRelease
 	}
-	progress, err := o.commonProgress(ctx, 0, 0)
+	progress, err := o.commonProgress(ctx)
 	if err != nil {
 		return p, err
 	}

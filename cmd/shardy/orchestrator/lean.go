@@ -2,14 +2,16 @@ package orchestrator
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/cluster"
+	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/projections"
-	"github.com/shardy-network/orchestrator/projections/holdings"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
@@ -21,9 +23,10 @@ import (
 //	projection  while it rests                     follows the log
 //	open work   copies a full member's state       for a takeover
 //	usage       copies a full member's state       while a tenant has a quota, and for a report
-//	holdings    a full member answers in its place while this member carries out deletions
+//	holdings    a full member answers in its place during an upgrade, if deletions fall to this member
 //
-// Each of them also follows the log while no full member answers, so a lean member depends on none.
+// Each of them also follows the log while no full member answers, so a lean member depends on none. The holdings can
+// be far behind by then, so deletions and questions go to a full member as soon as there is one again.
 
 // A standby is a projection of a lean member. It implements projections.Standby.
 type standby struct {
@@ -83,45 +86,74 @@ func (o *Orchestrator) followTenantChanges(ctx context.Context) {
 // holdingsProjection is the name of the projection that advances the holdings.
 const holdingsProjection = "holdings"
 
+// deletionLeader implements deleter.Config.Leader.
+func (o *Orchestrator) deletionLeader() string {
+	state, _ := o.member.List()
+	return deletionLeader(state)
+}
+
+// deletionLeader returns the oldest full member of a cluster that also has lean ones, whose holdings rest. Otherwise
+// it returns "". It also does that while a member of an earlier release would not follow this choice.
+func deletionLeader(s cluster.State) string {
+	isLean := func(m cluster.Member) bool { return m.Seat.GetLean() }
+	if s.Rules() < horizon.Rules || !slices.ContainsFunc(s.Members, isLean) {
+		return ""
+	}
+	for _, m := range s.Members {
+		if !isLean(m) {
+			return m.Node
+		}
+	}
+	return ""
+}
+
+// An answerFunc answers a query.
+type answerFunc func(context.Context, *clusterv1.Query) (*clusterv1.QueryAnswer, error)
+
 // leanHoldings answers the questions of clients' requests about content. Each answer reflects everything that was in
 // the log when it was asked for, whichever member gives it.
 type leanHoldings struct {
-	own  *holdings.Index
-	full fullMembers
+	full, own answerFunc
+	ownIsLive func() bool // reports whether this member's index follows the log anyway
 }
 
 func (o *Orchestrator) leanHoldings() leanHoldings {
-	return leanHoldings{own: o.views.holdings, full: fullMembers{o}}
+	return leanHoldings{full: fullMembers{o}.query, own: o.views.answer, ownIsLive: func() bool {
+		return slices.ContainsFunc(o.views.runner.Status(), func(s projections.Status) bool {
+			return s.Name == holdingsProjection && s.Live
+		})
+	}}
 }
 
-// ask returns the answer of a full member, or nil if this member's index has to answer. That is also the case while
-// the index follows the log anyway.
-func (h leanHoldings) ask(ctx context.Context, q *clusterv1.Query) *clusterv1.QueryAnswer {
-	for _, s := range h.full.o.views.runner.Status() {
-		if s.Name == holdingsProjection && s.Live {
-			return nil
+// ask returns the answer of a full member, or that of this member's index. The index may have weeks of events to
+// read, and continues where it was interrupted. So ask tries both in turn, and gives the index twice as long each time.
+func (h leanHoldings) ask(ctx context.Context, q *clusterv1.Query) (*clusterv1.QueryAnswer, error) {
+	for timeout := time.Second; !h.ownIsLive(); timeout *= 2 {
+		if answer, err := h.full(ctx, q); err == nil {
+			return answer, nil
+		}
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		answer, err := h.own(limited, q)
+		timedOut := err != nil && limited.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !timedOut {
+			return answer, err
 		}
 	}
-	answer, _ := h.full.query(ctx, q)
-	return answer
+	return h.own(ctx, q)
 }
 
 func (h leanHoldings) StoredBytes(ctx context.Context, tenant string) (uint64, error) {
-	if a := h.ask(ctx, storedQuery(tenant)); a != nil {
-		return a.StoredBytes[tenant], nil
-	}
-	return h.own.StoredBytes(ctx, tenant)
+	a, err := h.ask(ctx, storedQuery(tenant))
+	return a.GetStoredBytes()[tenant], err
 }
 
 func (h leanHoldings) AllStoredBytes(ctx context.Context) (map[string]uint64, error) {
-	a := h.ask(ctx, storedQuery(""))
-	switch {
-	case a == nil:
-		return h.own.AllStoredBytes(ctx)
-	case a.StoredBytes == nil:
-		return map[string]uint64{}, nil
+	a, err := h.ask(ctx, storedQuery(""))
+	if a.GetStoredBytes() == nil {
+		return map[string]uint64{}, err
 	}
-	return a.StoredBytes, nil
+	return a.StoredBytes, err
 }
 
 // maxHoldsSums is the number of blobs in one query, which keeps it below 1 MiB.
@@ -129,9 +161,12 @@ const maxHoldsSums = 1 << 14
 
 func (h leanHoldings) Holds(ctx context.Context, tenant string, sums [][32]byte) (held []bool, err error) {
 	for part := range slices.Chunk(sums, maxHoldsSums) {
-		a := h.ask(ctx, holdsQuery(tenant, part))
-		if len(a.GetHeld()) != len(part) {
-			return h.own.Holds(ctx, tenant, sums)
+		a, err := h.ask(ctx, holdsQuery(tenant, part))
+		if err != nil {
+			return nil, err
+		}
+		if len(a.Held) != len(part) {
+			return nil, fmt.Errorf("a cluster member has given %d answers about %d blobs", len(a.Held), len(part))
 		}
 		held = append(held, a.Held...)
 	}
@@ -139,11 +174,8 @@ func (h leanHoldings) Holds(ctx context.Context, tenant string, sums [][32]byte)
 }
 
 func (h leanHoldings) User(ctx context.Context, sum [32]byte, tenants []string) (string, error) {
-	q := &clusterv1.Query{Kind: &clusterv1.Query_User{User: &clusterv1.UserQuery{Sha256: sum[:], Tenants: tenants}}}
-	if a := h.ask(ctx, q); a != nil {
-		return a.User, nil
-	}
-	return h.own.User(ctx, sum, tenants)
+	a, err := h.ask(ctx, &clusterv1.Query{Kind: &clusterv1.Query_User{User: &clusterv1.UserQuery{Sha256: sum[:], Tenants: tenants}}})
+	return a.GetUser(), err
 }
 
 func storedQuery(tenant string) *clusterv1.Query {

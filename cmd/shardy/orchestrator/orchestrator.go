@@ -215,16 +215,13 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 			Held:     clusterGateway{o}.held,
 			From:     begin,
 			Missed:   o.reviewStandings,
-			Progress: o.answerProgress,
+			Answer:   o.answer,
 			Heard:    o.member.Hear,
 			Broke:    o.member.Broke,
 			Retire:   o.cluster.retire,
 			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
 
 			PaidBeforeRestore: o.ledger.paidBeforeRestore,
-		}
-		if !o.cfg.lean() {
-			cfg.Cluster.Answer = o.views.answer
 		}
 	}
 	o.host, err = host.New(cfg)

@@ -2,10 +2,13 @@ package orchestrator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/host/horizon"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
@@ -13,49 +16,59 @@ import (
 // drop overtakes it, so it would never finish if the drops went on. A process that is not a member holds nothing back,
 // and rebuilds its projections when it returns.
 
-// progress returns how far this process has read and signed the log, and its checkpoints with sizes from first to last.
-func (v *views) progress(ctx context.Context, first, last uint64) (_ *clusterv1.ProgressFound, err error) {
-	found := &clusterv1.ProgressFound{Position: math.MaxUint64}
+// ownProgress returns how far this process has read and signed the log. A backup may be reading it through this member.
+func (o *Orchestrator) ownProgress() (*clusterv1.QueryAnswer, error) {
+	v := &o.views
+	position := max(o.backups.reads.Needed(), 1) - 1
 	for _, s := range v.runner.Status() {
 		if !s.Resting { // Its position may be as old as the process.
-			found.Position = min(found.Position, uint64(s.Position))
+			position = min(position, s.Position)
 		}
 	}
+	if at, reading := v.holdings.Reading(); reading { // A question advances the index without its projection.
+		position = min(position, at)
+	}
+	published, err := v.publishedSize()
+	return &clusterv1.QueryAnswer{Position: uint64(position), PublishedSize: published}, err
+}
+
+// publishedSize returns the size of the latest checkpoint, or nil on a lean member.
+func (v *views) publishedSize() (*uint64, error) {
 	if v.tree == nil {
-		return found, nil
+		return nil, nil
 	}
 	if err := v.tree.Err(); err != nil {
 		return nil, fmt.Errorf("the Merkle tree is not signing: %w", err)
 	}
-	found.PublishedSize = new(v.tree.PublishedSize())
-	if last > 0 {
-		found.Signed, err = v.tree.SignedSizes(ctx, first, last)
-	}
-	return found, err
+	return new(v.tree.PublishedSize()), nil
 }
 
-// answerProgress implements host.Cluster.Progress. A backup may be reading the log through this member.
-func (o *Orchestrator) answerProgress(ctx context.Context, first, last uint64) (*clusterv1.ProgressFound, error) {
-	found, err := o.views.progress(ctx, first, last)
-	if err == nil {
-		found.Position = min(found.Position, uint64(max(o.backups.reads.Needed(), 1)-1))
+// signed returns the sizes of some of this process's checkpoints.
+func (v *views) signed(ctx context.Context, q *clusterv1.SignedQuery) (a *clusterv1.QueryAnswer, err error) {
+	a = new(clusterv1.QueryAnswer)
+	a.PublishedSize, err = v.publishedSize() // The list that is read afterwards is complete up to this size.
+	if a.PublishedSize != nil {
+		a.Signed, err = v.tree.SignedSizes(ctx, q.First, q.Last)
 	}
-	return found, err
+	return a, err
 }
 
-// commonProgress is like views.progress, for all members together. It fails if one of them does not answer, which
-// lasts only until the others have removed it.
-func (o *Orchestrator) commonProgress(ctx context.Context, first, last uint64) (*clusterv1.ProgressFound, error) {
-	common, err := o.views.progress(ctx, first, last)
+// askAll returns the merged answers of this process and the other members to a query for their progress or their
+// checkpoints. It fails if one of them does not answer, which lasts only until the others have removed it.
+func (o *Orchestrator) askAll(ctx context.Context, q *clusterv1.Query) (*clusterv1.QueryAnswer, error) {
+	common, err := o.answer(ctx, q)
 	if err != nil || o.cluster == nil {
 		return common, err
 	}
 	state, me := o.member.List()
+	if state.Rules() < horizon.Rules {
+		return nil, errEarlierRelease
+	}
 	for _, m := range state.Members {
-		if m.Node == me.Node {
+		if m.Node == me.Node || m.Seat.GetLean() && q.GetSigned() != nil {
 			continue
 		}
-		other, err := o.host.ProgressAt(ctx, m.Seat.GetPeerId(), first, last)
+		other, err := o.host.QueryAt(ctx, m.Seat.GetPeerId(), q)
 		if err != nil {
 			return nil, fmt.Errorf("member %s: %w", m.Node, err)
 		}
@@ -64,21 +77,40 @@ func (o *Orchestrator) commonProgress(ctx context.Context, first, last uint64) (
 	return common, nil
 }
 
-// mergeProgress adds the progress of another member to that of one with a tree.
-func mergeProgress(common, other *clusterv1.ProgressFound) {
+var errEarlierRelease = errors.New("the cluster has members of an earlier release")
+
+// mergeProgress adds the answer of another member to a common one.
+func mergeProgress(common, other *clusterv1.QueryAnswer) {
 	common.Position = min(common.Position, other.Position)
-	if other.PublishedSize != nil {
-		common.PublishedSize = new(min(common.GetPublishedSize(), other.GetPublishedSize()))
+	if common.PublishedSize == nil || other.PublishedSize != nil && *other.PublishedSize < *common.PublishedSize {
+		common.PublishedSize = other.PublishedSize
 	}
-	common.Signed = append(common.Signed, other.Signed...)
-	slices.Sort(common.Signed)
-	common.Signed = slices.Compact(common.Signed)
+	common.Signed = transparency.MergeSizes(append(common.Signed, other.Signed...))
+}
+
+// commonProgress returns how far all members have read and signed the log.
+func (o *Orchestrator) commonProgress(ctx context.Context) (*clusterv1.QueryAnswer, error) {
+	return o.askAll(ctx, &clusterv1.Query{Kind: &clusterv1.Query_Progress{Progress: new(clusterv1.ProgressQuery)}})
+}
+
+func signedQuery(first, last uint64) *clusterv1.Query {
+	return &clusterv1.Query{Kind: &clusterv1.Query_Signed{Signed: &clusterv1.SignedQuery{First: first, Last: last}}}
 }
 
 // signedSizes implements horizon.Policy.Signed. Each full member signs checkpoints of its own.
 func (o *Orchestrator) signedSizes(ctx context.Context, first, last uint64) ([]uint64, error) {
-	common, err := o.commonProgress(ctx, first, last)
+	common, err := o.askAll(ctx, signedQuery(first, last))
 	return common.GetSigned(), err
+}
+
+// signedForBackup implements backup.Reader.Signed. It leaves out the sizes below which a member may still sign.
+func (o *Orchestrator) signedForBackup(ctx context.Context, first uint64) []uint64 {
+	common, err := o.askAll(ctx, signedQuery(first, math.MaxUint64))
+	if err != nil { // The log is still worth a backup, and the next one asks again.
+		o.cfg.Logger.Debug("cannot list the checkpoints for a backup", "error", err)
+		return nil
+	}
+	return slices.DeleteFunc(common.Signed, func(size uint64) bool { return size > common.GetPublishedSize() })
 }
 
 // reviewStandings implements host.Cluster.Missed.

@@ -164,7 +164,7 @@ func (v *views) openTree(ctx context.Context, _ events.Position) (_ projections.
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
 	opts := transparency.Options{Logger: v.cfg.Logger, OwnStreams: true}
-	v.tree, err = transparency.Open(ctx, v.cfg.inDataDir("tree"), v.storage.sinceBeginning(v.storage.log),
+	v.tree, err = transparency.Open(ctx, v.cfg.inDataDir(storage.TreeDir), v.storage.sinceBeginning(v.storage.log),
 		v.storage.key, opts)
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)

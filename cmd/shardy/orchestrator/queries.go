@@ -90,6 +90,7 @@ const (
 var (
 	errNoState       = errors.New("the member does not have that state")
 	errStateTooLarge = fmt.Errorf("the state is larger than %d bytes", maxStateBytes)
+	errLean          = errors.New("it does not follow the whole log")
 	errUnknownQuery  = errors.New("the query is malformed or from a later release")
 )
 
@@ -151,6 +152,19 @@ func (x *exports) part(q *clusterv1.StateQuery, current func() ([]byte, error)) 
 }
 
 // answer implements host.Cluster.Answer.
+func (o *Orchestrator) answer(ctx context.Context, q *clusterv1.Query) (*clusterv1.QueryAnswer, error) {
+	switch {
+	case q.GetProgress() != nil:
+		return o.ownProgress()
+	case q.GetSigned() != nil:
+		return o.views.signed(ctx, q.GetSigned())
+	case o.cfg.lean():
+		return nil, errLean
+	}
+	return o.views.answer(ctx, q)
+}
+
+// answer answers a query that needs a projection of all jobs.
 func (v *views) answer(ctx context.Context, q *clusterv1.Query) (a *clusterv1.QueryAnswer, err error) {
 	a = new(clusterv1.QueryAnswer)
 	switch k := q.Kind.(type) {

@@ -107,9 +107,8 @@ func TestLeanMembersReuseVerdicts(t *testing.T) {
 // A restingCluster has one full member and two lean ones, whose projections rest. It has no workers yet.
 type restingCluster struct {
 	*testCluster
-	full, other *node
-	lean        *node // the lean member that does not carry out deletions
-	module      []byte
+	full, lean, other *node
+	module            []byte
 }
 
 func startRestingCluster(t *testing.T, plain bool) *restingCluster {
@@ -136,9 +135,8 @@ func startRestingCluster(t *testing.T, plain bool) *restingCluster {
 		c.Must(err)
 		c.module = admitted.Module.Name
 	}
-	c.Poll("the projections of a lean member rest", func() bool {
-		c.lean, c.other = c.other, c.lean
-		return c.projections(c.lean, "resting") == [3]float64{1, 1, 1}
+	c.Poll("the projections of the lean members rest", func() bool {
+		return c.projections(c.lean, "resting") == [3]float64{1, 1, 1} && c.projections(c.other, "resting") == [3]float64{1, 1, 1}
 	})
 	return c
 }

@@ -55,8 +55,6 @@ type Parcel struct {
 	//	*Parcel_PaidFound
 	//	*Parcel_Query
 	//	*Parcel_QueryAnswer
-	//	*Parcel_FindProgress
-	//	*Parcel_ProgressFound
 	Message       isParcel_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -338,24 +336,6 @@ func (x *Parcel) GetQueryAnswer() *QueryAnswer {
 	return nil
 }
 
-func (x *Parcel) GetFindProgress() *FindProgress {
-	if x != nil {
-		if x, ok := x.Message.(*Parcel_FindProgress); ok {
-			return x.FindProgress
-		}
-	}
-	return nil
-}
-
-func (x *Parcel) GetProgressFound() *ProgressFound {
-	if x != nil {
-		if x, ok := x.Message.(*Parcel_ProgressFound); ok {
-			return x.ProgressFound
-		}
-	}
-	return nil
-}
-
 type isParcel_Message interface {
 	isParcel_Message()
 }
@@ -460,14 +440,6 @@ type Parcel_QueryAnswer struct {
 	QueryAnswer *QueryAnswer `protobuf:"bytes,27,opt,name=query_answer,json=queryAnswer,proto3,oneof"`
 }
 
-type Parcel_FindProgress struct {
-	FindProgress *FindProgress `protobuf:"bytes,28,opt,name=find_progress,json=findProgress,proto3,oneof"`
-}
-
-type Parcel_ProgressFound struct {
-	ProgressFound *ProgressFound `protobuf:"bytes,29,opt,name=progress_found,json=progressFound,proto3,oneof"`
-}
-
 func (*Parcel_Watch) isParcel_Message() {}
 
 func (*Parcel_Unwatch) isParcel_Message() {}
@@ -517,10 +489,6 @@ func (*Parcel_PaidFound) isParcel_Message() {}
 func (*Parcel_Query) isParcel_Message() {}
 
 func (*Parcel_QueryAnswer) isParcel_Message() {}
-
-func (*Parcel_FindProgress) isParcel_Message() {}
-
-func (*Parcel_ProgressFound) isParcel_Message() {}
 
 // Watch asks for a Terminated message when the receiving actor stops. Parcel.from names the
 // watcher.
@@ -1737,8 +1705,8 @@ func (x *PaidFound) GetJobs() []string {
 	return nil
 }
 
-// Query asks a member that follows the whole log for something that it has derived from the log. It
-// is sent only to members whose Beat has answers_queries.
+// Query asks a member for something that it has derived from the log. Every member with rules version 8
+// answers progress and signed. The other kinds are sent only to members whose Beat has answers_queries.
 type Query struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Question uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in QueryAnswer.
@@ -1748,6 +1716,8 @@ type Query struct {
 	//	*Query_Stored
 	//	*Query_Holds
 	//	*Query_User
+	//	*Query_Progress
+	//	*Query_Signed
 	Kind          isQuery_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1833,6 +1803,24 @@ func (x *Query) GetUser() *UserQuery {
 	return nil
 }
 
+func (x *Query) GetProgress() *ProgressQuery {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Progress); ok {
+			return x.Progress
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetSigned() *SignedQuery {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Signed); ok {
+			return x.Signed
+		}
+	}
+	return nil
+}
+
 type isQuery_Kind interface {
 	isQuery_Kind()
 }
@@ -1853,6 +1841,14 @@ type Query_User struct {
 	User *UserQuery `protobuf:"bytes,5,opt,name=user,proto3,oneof"`
 }
 
+type Query_Progress struct {
+	Progress *ProgressQuery `protobuf:"bytes,6,opt,name=progress,proto3,oneof"`
+}
+
+type Query_Signed struct {
+	Signed *SignedQuery `protobuf:"bytes,7,opt,name=signed,proto3,oneof"`
+}
+
 func (*Query_State) isQuery_Kind() {}
 
 func (*Query_Stored) isQuery_Kind() {}
@@ -1860,6 +1856,10 @@ func (*Query_Stored) isQuery_Kind() {}
 func (*Query_Holds) isQuery_Kind() {}
 
 func (*Query_User) isQuery_Kind() {}
+
+func (*Query_Progress) isQuery_Kind() {}
+
+func (*Query_Signed) isQuery_Kind() {}
 
 // StateQuery asks for a part of a projection's state, in the form of its checkpoint.
 type StateQuery struct {
@@ -2073,23 +2073,118 @@ func (x *UserQuery) GetTenants() []string {
 	return nil
 }
 
-// QueryAnswer is the reply to Query. Except for a state, it reflects everything that was in the log
+// ProgressQuery asks which part of the history a member no longer needs. An error means that nothing
+// should be dropped now.
+type ProgressQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressQuery) Reset() {
+	*x = ProgressQuery{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressQuery) ProtoMessage() {}
+
+func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
+func (*ProgressQuery) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+// SignedQuery asks for the tree sizes from first to last at which a member has published a checkpoint.
+type SignedQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last          uint64                 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignedQuery) Reset() {
+	*x = SignedQuery{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignedQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignedQuery) ProtoMessage() {}
+
+func (x *SignedQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignedQuery.ProtoReflect.Descriptor instead.
+func (*SignedQuery) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *SignedQuery) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *SignedQuery) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+// QueryAnswer is the reply to Query. An answer about content reflects everything that was in the log
 // when the query arrived.
 type QueryAnswer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
-	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // Why the member cannot answer. The following fields are then empty.
-	State         *StatePart             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
-	StoredBytes   map[string]uint64      `protobuf:"bytes,4,rep,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By tenant.
-	Held          []bool                 `protobuf:"varint,5,rep,packed,name=held,proto3" json:"held,omitempty"`                                                                                                     // For each blob of a HoldsQuery.
-	User          string                 `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`                                                                                                             // Empty if no such tenant exists.
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Question    uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
+	Error       string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // Why the member cannot answer. The following fields are then empty.
+	State       *StatePart             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	StoredBytes map[string]uint64      `protobuf:"bytes,4,rep,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By tenant.
+	Held        []bool                 `protobuf:"varint,5,rep,packed,name=held,proto3" json:"held,omitempty"`                                                                                                     // For each blob of a HoldsQuery.
+	User        string                 `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`                                                                                                             // Empty if no such tenant exists.
+	Position    uint64                 `protobuf:"varint,7,opt,name=position,proto3" json:"position,omitempty"`                                                                                                    // The log position that the member's projections, indexes and backups have reached.
+	// The size of its latest checkpoint, for progress and signed. Unset for a member without a tree.
+	PublishedSize *uint64  `protobuf:"varint,8,opt,name=published_size,json=publishedSize,proto3,oneof" json:"published_size,omitempty"`
+	Signed        []uint64 `protobuf:"varint,9,rep,packed,name=signed,proto3" json:"signed,omitempty"` // In ascending order. A list of 131,072 sizes may lack later ones.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2196,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2209,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *QueryAnswer) GetQuestion() uint64 {
@@ -2159,6 +2254,27 @@ func (x *QueryAnswer) GetUser() string {
 	return ""
 }
 
+func (x *QueryAnswer) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *QueryAnswer) GetPublishedSize() uint64 {
+	if x != nil && x.PublishedSize != nil {
+		return *x.PublishedSize
+	}
+	return 0
+}
+
+func (x *QueryAnswer) GetSigned() []uint64 {
+	if x != nil {
+		return x.Signed
+	}
+	return nil
+}
+
 // StatePart is a part of a projection's state.
 type StatePart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2171,7 +2287,7 @@ type StatePart struct {
 
 func (x *StatePart) Reset() {
 	*x = StatePart{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2299,7 @@ func (x *StatePart) String() string {
 func (*StatePart) ProtoMessage() {}
 
 func (x *StatePart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2312,7 @@ func (x *StatePart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatePart.ProtoReflect.Descriptor instead.
 func (*StatePart) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatePart) GetExport() uint64 {
@@ -2230,7 +2346,7 @@ type Retire struct {
 
 func (x *Retire) Reset() {
 	*x = Retire{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2358,7 @@ func (x *Retire) String() string {
 func (*Retire) ProtoMessage() {}
 
 func (x *Retire) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2371,7 @@ func (x *Retire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retire.ProtoReflect.Descriptor instead.
 func (*Retire) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 // Released announces that the sender has stopped writing to these shards.
@@ -2268,7 +2384,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2396,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2409,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Released) GetShards() []uint32 {
@@ -2317,7 +2433,7 @@ type Borrow struct {
 
 func (x *Borrow) Reset() {
 	*x = Borrow{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2445,7 @@ func (x *Borrow) String() string {
 func (*Borrow) ProtoMessage() {}
 
 func (x *Borrow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2458,7 @@ func (x *Borrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Borrow.ProtoReflect.Descriptor instead.
 func (*Borrow) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Borrow) GetWants() []*Want {
@@ -2384,7 +2500,7 @@ type WorkerClass struct {
 
 func (x *WorkerClass) Reset() {
 	*x = WorkerClass{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2512,7 @@ func (x *WorkerClass) String() string {
 func (*WorkerClass) ProtoMessage() {}
 
 func (x *WorkerClass) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2525,7 @@ func (x *WorkerClass) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerClass.ProtoReflect.Descriptor instead.
 func (*WorkerClass) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WorkerClass) GetWorker() *Loan {
@@ -2441,7 +2557,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2569,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2582,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Want) GetJob() string {
@@ -2522,7 +2638,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2650,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2663,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -2581,7 +2697,7 @@ type Lend struct {
 
 func (x *Lend) Reset() {
 	*x = Lend{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2709,7 @@ func (x *Lend) String() string {
 func (*Lend) ProtoMessage() {}
 
 func (x *Lend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2722,7 @@ func (x *Lend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lend.ProtoReflect.Descriptor instead.
 func (*Lend) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Lend) GetLoans() []*Loan {
@@ -2678,7 +2794,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2690,7 +2806,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[33]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2703,7 +2819,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Loan) GetId() uint64 {
@@ -2842,7 +2958,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2970,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[34]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2983,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GiveBack) GetLoans() []uint64 {
@@ -2897,7 +3013,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[35]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +3025,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[35]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +3038,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Task) GetJob() string {
@@ -3012,7 +3128,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[36]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3140,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[36]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3153,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Deliver) GetTask() *Task {
@@ -3059,7 +3175,7 @@ type Recall struct {
 
 func (x *Recall) Reset() {
 	*x = Recall{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[37]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3071,7 +3187,7 @@ func (x *Recall) String() string {
 func (*Recall) ProtoMessage() {}
 
 func (x *Recall) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[37]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3084,7 +3200,7 @@ func (x *Recall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recall.ProtoReflect.Descriptor instead.
 func (*Recall) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Recall) GetWorker() []byte {
@@ -3119,7 +3235,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[38]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3247,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[38]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3260,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Restore) GetTasks() []*Task {
@@ -3166,7 +3282,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[39]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3178,7 +3294,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[39]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3307,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Restored) GetTokens() []uint64 {
@@ -3221,7 +3337,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[40]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3233,7 +3349,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[40]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3246,7 +3362,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Resume) GetWorker() []byte {
@@ -3282,7 +3398,7 @@ type Resumed struct {
 
 func (x *Resumed) Reset() {
 	*x = Resumed{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[41]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3294,7 +3410,7 @@ func (x *Resumed) String() string {
 func (*Resumed) ProtoMessage() {}
 
 func (x *Resumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[41]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3307,7 +3423,7 @@ func (x *Resumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumed.ProtoReflect.Descriptor instead.
 func (*Resumed) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Resumed) GetWorker() []byte {
@@ -3331,151 +3447,11 @@ func (x *Resumed) GetTasks() []*Task {
 	return nil
 }
 
-// FindProgress asks a member which part of the history it no longer needs. It is sent before history is dropped, and
-// needs rules version 8.
-type FindProgress struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Question uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in ProgressFound.
-	// The range of tree sizes for ProgressFound.signed. It is empty if last_size is 0.
-	FirstSize     uint64 `protobuf:"varint,2,opt,name=first_size,json=firstSize,proto3" json:"first_size,omitempty"`
-	LastSize      uint64 `protobuf:"varint,3,opt,name=last_size,json=lastSize,proto3" json:"last_size,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *FindProgress) Reset() {
-	*x = FindProgress{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[42]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *FindProgress) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*FindProgress) ProtoMessage() {}
-
-func (x *FindProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[42]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use FindProgress.ProtoReflect.Descriptor instead.
-func (*FindProgress) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{42}
-}
-
-func (x *FindProgress) GetQuestion() uint64 {
-	if x != nil {
-		return x.Question
-	}
-	return 0
-}
-
-func (x *FindProgress) GetFirstSize() uint64 {
-	if x != nil {
-		return x.FirstSize
-	}
-	return 0
-}
-
-func (x *FindProgress) GetLastSize() uint64 {
-	if x != nil {
-		return x.LastSize
-	}
-	return 0
-}
-
-// ProgressFound is the reply to FindProgress.
-type ProgressFound struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
-	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`                                             // Why no history should be dropped now. The following fields are then empty.
-	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`                                      // The log position that the member's projections and backups have reached.
-	PublishedSize *uint64                `protobuf:"varint,4,opt,name=published_size,json=publishedSize,proto3,oneof" json:"published_size,omitempty"` // The size of its latest checkpoint. Unset for a member without a tree.
-	Signed        []uint64               `protobuf:"varint,5,rep,packed,name=signed,proto3" json:"signed,omitempty"`                                   // The sizes in the range at which it has published a checkpoint, in ascending order.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ProgressFound) Reset() {
-	*x = ProgressFound{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[43]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ProgressFound) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ProgressFound) ProtoMessage() {}
-
-func (x *ProgressFound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[43]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ProgressFound.ProtoReflect.Descriptor instead.
-func (*ProgressFound) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{43}
-}
-
-func (x *ProgressFound) GetQuestion() uint64 {
-	if x != nil {
-		return x.Question
-	}
-	return 0
-}
-
-func (x *ProgressFound) GetError() string {
-	if x != nil {
-		return x.Error
-	}
-	return ""
-}
-
-func (x *ProgressFound) GetPosition() uint64 {
-	if x != nil {
-		return x.Position
-	}
-	return 0
-}
-
-func (x *ProgressFound) GetPublishedSize() uint64 {
-	if x != nil && x.PublishedSize != nil {
-		return *x.PublishedSize
-	}
-	return 0
-}
-
-func (x *ProgressFound) GetSigned() []uint64 {
-	if x != nil {
-		return x.Signed
-	}
-	return nil
-}
-
 var File_shardy_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xe3\f\n" +
+	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\v\n" +
 	"\x06Parcel\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x120\n" +
@@ -3507,9 +3483,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"paid_found\x18\x19 \x01(\v2\x1c.shardy.cluster.v1.PaidFoundH\x00R\tpaidFound\x120\n" +
 	"\x05query\x18\x1a \x01(\v2\x18.shardy.cluster.v1.QueryH\x00R\x05query\x12C\n" +
-	"\fquery_answer\x18\x1b \x01(\v2\x1e.shardy.cluster.v1.QueryAnswerH\x00R\vqueryAnswer\x12F\n" +
-	"\rfind_progress\x18\x1c \x01(\v2\x1f.shardy.cluster.v1.FindProgressH\x00R\ffindProgress\x12I\n" +
-	"\x0eprogress_found\x18\x1d \x01(\v2 .shardy.cluster.v1.ProgressFoundH\x00R\rprogressFoundB\t\n" +
+	"\fquery_answer\x18\x1b \x01(\v2\x1e.shardy.cluster.v1.QueryAnswerH\x00R\vqueryAnswerB\t\n" +
 	"\amessage\"\a\n" +
 	"\x05Watch\"\t\n" +
 	"\aUnwatch\"&\n" +
@@ -3595,13 +3569,15 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x04jobs\x18\x02 \x03(\tR\x04jobs\";\n" +
 	"\tPaidFound\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
-	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\x87\x02\n" +
+	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\x81\x03\n" +
 	"\x05Query\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x125\n" +
 	"\x05state\x18\x02 \x01(\v2\x1d.shardy.cluster.v1.StateQueryH\x00R\x05state\x128\n" +
 	"\x06stored\x18\x03 \x01(\v2\x1e.shardy.cluster.v1.StoredQueryH\x00R\x06stored\x125\n" +
 	"\x05holds\x18\x04 \x01(\v2\x1d.shardy.cluster.v1.HoldsQueryH\x00R\x05holds\x122\n" +
-	"\x04user\x18\x05 \x01(\v2\x1c.shardy.cluster.v1.UserQueryH\x00R\x04userB\x06\n" +
+	"\x04user\x18\x05 \x01(\v2\x1c.shardy.cluster.v1.UserQueryH\x00R\x04user\x12>\n" +
+	"\bprogress\x18\x06 \x01(\v2 .shardy.cluster.v1.ProgressQueryH\x00R\bprogress\x128\n" +
+	"\x06signed\x18\a \x01(\v2\x1e.shardy.cluster.v1.SignedQueryH\x00R\x06signedB\x06\n" +
 	"\x04kind\"\\\n" +
 	"\n" +
 	"StateQuery\x12\x1e\n" +
@@ -3618,17 +3594,25 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x06sha256\x18\x02 \x03(\fR\x06sha256\"=\n" +
 	"\tUserQuery\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x18\n" +
-	"\atenants\x18\x02 \x03(\tR\atenants\"\xaf\x02\n" +
+	"\atenants\x18\x02 \x03(\tR\atenants\"\x0f\n" +
+	"\rProgressQuery\"7\n" +
+	"\vSignedQuery\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\"\xa2\x03\n" +
 	"\vQueryAnswer\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x122\n" +
 	"\x05state\x18\x03 \x01(\v2\x1c.shardy.cluster.v1.StatePartR\x05state\x12R\n" +
 	"\fstored_bytes\x18\x04 \x03(\v2/.shardy.cluster.v1.QueryAnswer.StoredBytesEntryR\vstoredBytes\x12\x12\n" +
 	"\x04held\x18\x05 \x03(\bR\x04held\x12\x12\n" +
-	"\x04user\x18\x06 \x01(\tR\x04user\x1a>\n" +
+	"\x04user\x18\x06 \x01(\tR\x04user\x12\x1a\n" +
+	"\bposition\x18\a \x01(\x04R\bposition\x12*\n" +
+	"\x0epublished_size\x18\b \x01(\x04H\x00R\rpublishedSize\x88\x01\x01\x12\x16\n" +
+	"\x06signed\x18\t \x03(\x04R\x06signed\x1a>\n" +
 	"\x10StoredBytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"K\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x11\n" +
+	"\x0f_published_size\"K\n" +
 	"\tStatePart\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\x04R\x06export\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
@@ -3716,19 +3700,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\aResumed\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12-\n" +
-	"\x05tasks\x18\x03 \x03(\v2\x17.shardy.cluster.v1.TaskR\x05tasks\"f\n" +
-	"\fFindProgress\x12\x1a\n" +
-	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x1d\n" +
-	"\n" +
-	"first_size\x18\x02 \x01(\x04R\tfirstSize\x12\x1b\n" +
-	"\tlast_size\x18\x03 \x01(\x04R\blastSize\"\xb4\x01\n" +
-	"\rProgressFound\x12\x1a\n" +
-	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\x12*\n" +
-	"\x0epublished_size\x18\x04 \x01(\x04H\x00R\rpublishedSize\x88\x01\x01\x12\x16\n" +
-	"\x06signed\x18\x05 \x03(\x04R\x06signedB\x11\n" +
-	"\x0f_published_sizeBJZHgithub.com/shardy-network/orchestrator/proto/shardy/cluster/v1;clusterv1b\x06proto3"
+	"\x05tasks\x18\x03 \x03(\v2\x17.shardy.cluster.v1.TaskR\x05tasksBJZHgithub.com/shardy-network/orchestrator/proto/shardy/cluster/v1;clusterv1b\x06proto3"
 
 var (
 	file_shardy_cluster_v1_cluster_proto_rawDescOnce sync.Once
@@ -3768,26 +3740,26 @@ var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*StoredQuery)(nil),          // 21: shardy.cluster.v1.StoredQuery
 	(*HoldsQuery)(nil),           // 22: shardy.cluster.v1.HoldsQuery
 	(*UserQuery)(nil),            // 23: shardy.cluster.v1.UserQuery
-	(*QueryAnswer)(nil),          // 24: shardy.cluster.v1.QueryAnswer
-	(*StatePart)(nil),            // 25: shardy.cluster.v1.StatePart
-	(*Retire)(nil),               // 26: shardy.cluster.v1.Retire
-	(*Released)(nil),             // 27: shardy.cluster.v1.Released
-	(*Borrow)(nil),               // 28: shardy.cluster.v1.Borrow
-	(*WorkerClass)(nil),          // 29: shardy.cluster.v1.WorkerClass
-	(*Want)(nil),                 // 30: shardy.cluster.v1.Want
-	(*Party)(nil),                // 31: shardy.cluster.v1.Party
-	(*Lend)(nil),                 // 32: shardy.cluster.v1.Lend
-	(*Loan)(nil),                 // 33: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),             // 34: shardy.cluster.v1.GiveBack
-	(*Task)(nil),                 // 35: shardy.cluster.v1.Task
-	(*Deliver)(nil),              // 36: shardy.cluster.v1.Deliver
-	(*Recall)(nil),               // 37: shardy.cluster.v1.Recall
-	(*Restore)(nil),              // 38: shardy.cluster.v1.Restore
-	(*Restored)(nil),             // 39: shardy.cluster.v1.Restored
-	(*Resume)(nil),               // 40: shardy.cluster.v1.Resume
-	(*Resumed)(nil),              // 41: shardy.cluster.v1.Resumed
-	(*FindProgress)(nil),         // 42: shardy.cluster.v1.FindProgress
-	(*ProgressFound)(nil),        // 43: shardy.cluster.v1.ProgressFound
+	(*ProgressQuery)(nil),        // 24: shardy.cluster.v1.ProgressQuery
+	(*SignedQuery)(nil),          // 25: shardy.cluster.v1.SignedQuery
+	(*QueryAnswer)(nil),          // 26: shardy.cluster.v1.QueryAnswer
+	(*StatePart)(nil),            // 27: shardy.cluster.v1.StatePart
+	(*Retire)(nil),               // 28: shardy.cluster.v1.Retire
+	(*Released)(nil),             // 29: shardy.cluster.v1.Released
+	(*Borrow)(nil),               // 30: shardy.cluster.v1.Borrow
+	(*WorkerClass)(nil),          // 31: shardy.cluster.v1.WorkerClass
+	(*Want)(nil),                 // 32: shardy.cluster.v1.Want
+	(*Party)(nil),                // 33: shardy.cluster.v1.Party
+	(*Lend)(nil),                 // 34: shardy.cluster.v1.Lend
+	(*Loan)(nil),                 // 35: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),             // 36: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                 // 37: shardy.cluster.v1.Task
+	(*Deliver)(nil),              // 38: shardy.cluster.v1.Deliver
+	(*Recall)(nil),               // 39: shardy.cluster.v1.Recall
+	(*Restore)(nil),              // 40: shardy.cluster.v1.Restore
+	(*Restored)(nil),             // 41: shardy.cluster.v1.Restored
+	(*Resume)(nil),               // 42: shardy.cluster.v1.Resume
+	(*Resumed)(nil),              // 43: shardy.cluster.v1.Resumed
 	nil,                          // 44: shardy.cluster.v1.QueryAnswer.StoredBytesEntry
 	(*v1.MemberId)(nil),          // 45: shardy.event.v1.MemberId
 	(*v1.Command)(nil),           // 46: shardy.event.v1.Command
@@ -3808,17 +3780,17 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	4,  // 3: shardy.cluster.v1.Parcel.beat:type_name -> shardy.cluster.v1.Beat
 	5,  // 4: shardy.cluster.v1.Parcel.order:type_name -> shardy.cluster.v1.Order
 	6,  // 5: shardy.cluster.v1.Parcel.answer:type_name -> shardy.cluster.v1.Answer
-	27, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
-	28, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
-	32, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
-	34, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
-	36, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
-	37, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
-	38, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
-	39, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
-	40, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
-	41, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
-	26, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
+	29, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
+	30, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
+	34, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
+	36, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
+	38, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
+	39, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
+	40, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
+	41, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
+	42, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
+	43, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
+	28, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
 	13, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
 	14, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
 	15, // 19: shardy.cluster.v1.Parcel.find_verdicts:type_name -> shardy.cluster.v1.FindVerdicts
@@ -3826,45 +3798,45 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	17, // 21: shardy.cluster.v1.Parcel.find_paid:type_name -> shardy.cluster.v1.FindPaid
 	18, // 22: shardy.cluster.v1.Parcel.paid_found:type_name -> shardy.cluster.v1.PaidFound
 	19, // 23: shardy.cluster.v1.Parcel.query:type_name -> shardy.cluster.v1.Query
-	24, // 24: shardy.cluster.v1.Parcel.query_answer:type_name -> shardy.cluster.v1.QueryAnswer
-	42, // 25: shardy.cluster.v1.Parcel.find_progress:type_name -> shardy.cluster.v1.FindProgress
-	43, // 26: shardy.cluster.v1.Parcel.progress_found:type_name -> shardy.cluster.v1.ProgressFound
-	45, // 27: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	46, // 28: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
-	7,  // 29: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
-	8,  // 30: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
-	8,  // 31: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
-	9,  // 32: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
-	10, // 33: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
-	12, // 34: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	47, // 35: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	48, // 36: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
-	11, // 37: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
-	49, // 38: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	50, // 39: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	50, // 40: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	51, // 41: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	52, // 42: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
-	53, // 43: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	20, // 44: shardy.cluster.v1.Query.state:type_name -> shardy.cluster.v1.StateQuery
-	21, // 45: shardy.cluster.v1.Query.stored:type_name -> shardy.cluster.v1.StoredQuery
-	22, // 46: shardy.cluster.v1.Query.holds:type_name -> shardy.cluster.v1.HoldsQuery
-	23, // 47: shardy.cluster.v1.Query.user:type_name -> shardy.cluster.v1.UserQuery
-	25, // 48: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
+	26, // 24: shardy.cluster.v1.Parcel.query_answer:type_name -> shardy.cluster.v1.QueryAnswer
+	45, // 25: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	46, // 26: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	7,  // 27: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
+	8,  // 28: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
+	8,  // 29: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
+	9,  // 30: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
+	10, // 31: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
+	12, // 32: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
+	47, // 33: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	48, // 34: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	11, // 35: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
+	49, // 36: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	50, // 37: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	50, // 38: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	51, // 39: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	52, // 40: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	53, // 41: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	20, // 42: shardy.cluster.v1.Query.state:type_name -> shardy.cluster.v1.StateQuery
+	21, // 43: shardy.cluster.v1.Query.stored:type_name -> shardy.cluster.v1.StoredQuery
+	22, // 44: shardy.cluster.v1.Query.holds:type_name -> shardy.cluster.v1.HoldsQuery
+	23, // 45: shardy.cluster.v1.Query.user:type_name -> shardy.cluster.v1.UserQuery
+	24, // 46: shardy.cluster.v1.Query.progress:type_name -> shardy.cluster.v1.ProgressQuery
+	25, // 47: shardy.cluster.v1.Query.signed:type_name -> shardy.cluster.v1.SignedQuery
+	27, // 48: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
 	44, // 49: shardy.cluster.v1.QueryAnswer.stored_bytes:type_name -> shardy.cluster.v1.QueryAnswer.StoredBytesEntry
-	30, // 50: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	29, // 51: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	30, // 52: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
-	33, // 53: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	32, // 50: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	31, // 51: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	32, // 52: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
+	35, // 53: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
 	54, // 54: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	31, // 55: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	33, // 56: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	30, // 57: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
+	33, // 55: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	35, // 56: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	32, // 57: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
 	54, // 58: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
 	55, // 59: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	35, // 60: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	35, // 61: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	35, // 62: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	37, // 60: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	37, // 61: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	37, // 62: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
 	63, // [63:63] is the sub-list for method output_type
 	63, // [63:63] is the sub-list for method input_type
 	63, // [63:63] is the sub-list for extension type_name
@@ -3903,8 +3875,6 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Parcel_PaidFound)(nil),
 		(*Parcel_Query)(nil),
 		(*Parcel_QueryAnswer)(nil),
-		(*Parcel_FindProgress)(nil),
-		(*Parcel_ProgressFound)(nil),
 	}
 	file_shardy_cluster_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{
 		(*Answer_Job)(nil),
@@ -3921,8 +3891,10 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Query_Stored)(nil),
 		(*Query_Holds)(nil),
 		(*Query_User)(nil),
+		(*Query_Progress)(nil),
+		(*Query_Signed)(nil),
 	}
-	file_shardy_cluster_v1_cluster_proto_msgTypes[43].OneofWrappers = []any{}
+	file_shardy_cluster_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
