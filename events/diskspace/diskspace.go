@@ -141,6 +141,15 @@ func (g *Guard) ForEvents() int64 {
 	return bytes
 }
 
+// ForIndexes is like ForEvents for the first disk alone, on which the indexes are even if the log is remote.
+func (g *Guard) ForIndexes() int64 {
+	disks := g.Disks()
+	if len(g.cfg.Disks) == 0 || disks[0].Reserve == 0 {
+		return math.MaxInt64
+	}
+	return max(disks[0].available()-disks[0].Reserve/4, 0)
+}
+
 // Take admits the write of some content, or returns ErrFull. After a success, the caller must call done when the write
 // has ended. The content must fit on each disk, because the directories may share one.
 func (g *Guard) Take(bytes int64) (done func(), err error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/diskspace"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 )
@@ -123,6 +124,7 @@ var commonMappings = []mapping{
 
 	// Clients would retry ResourceExhausted.
 	{err: diskspace.ErrFull, code: connect.CodeFailedPrecondition, reason: "DISK_FULL"},
+	{err: holdings.ErrNoSpace, code: connect.CodeFailedPrecondition, reason: "DISK_FULL"},
 	{err: events.ErrBadID, code: connect.CodeInvalidArgument, reason: "BAD_ID"},
 	{err: events.ErrConflict, code: connect.CodeAborted, reason: "CONFLICT"},
 	{err: events.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},

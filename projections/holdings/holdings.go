@@ -59,6 +59,7 @@ type Index struct {
 	store Blobs
 	table *saved.Table
 
+	space      spaceLimit
 	maxEffects int // the constant of that name, except in tests
 
 	scanner *logread.Scanner // guarded by the table
@@ -137,6 +138,9 @@ func (x *Index) catchUp(ctx context.Context, tx *saved.Tx, head events.Position)
 func (x *Index) apply(ctx context.Context, tx *saved.Tx, r *events.Record) error {
 	if r.Pos <= tx.Position {
 		return nil
+	}
+	if err := x.space.admit(); err != nil {
+		return err
 	}
 	fact, err := projections.Fact(r)
 	if errors.Is(err, events.ErrUnknownType) { // The filter matches prefixes of type names.

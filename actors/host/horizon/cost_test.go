@@ -3,6 +3,7 @@ package horizon_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -96,5 +98,32 @@ func TestDropDoesNotReadAllEarlierGaps(t *testing.T) {
 		s.settle()
 		wantCheapDrop("a new job after a restart", s.verified(nil))
 		wantCheapDrop("the oldest job", oldest)
+	})
+}
+
+// A smallDisk refuses drops that have more than 1,000 cuts.
+type smallDisk struct{ horizon.Log }
+
+func (l smallDisk) Drop(ctx context.Context, d events.Drop) error {
+	if len(d.Cuts) > 1000 {
+		return errors.New("no space")
+	}
+	return l.Log.Drop(ctx, d)
+}
+
+func TestDropsShrinkUntilTheyFit(t *testing.T) {
+	run(t, func(s *scene) {
+		var last actors.Address
+		for i := range 1500 {
+			last = actors.Address{Room: actors.ContentType, ID: fmt.Sprintf("%064x", i)}
+			s.record(last, new(eventv1.ContentClaimed), new(eventv1.ClaimReleased))
+		}
+		h := horizon.New(smallDisk{s.Log}, quiet)
+		for range 20 {
+			_, _ = h.Step(t.Context(), s.policy) // The first steps fail.
+		}
+		if exists, err := logread.Optional(s.Log, last.Stream()).Exists(t.Context()); exists || err != nil {
+			t.Errorf("the last upload was not dropped: %v", err)
+		}
 	})
 }

@@ -18,6 +18,9 @@ import (
 // Rules is the version of the rules that every member of a cluster must know before anything is dropped.
 const Rules = 8
 
+// maxFailures limits Horizon.failures, so that a drop has at least a thousand records.
+const maxFailures = 7
+
 // Log is an event log from which history can be dropped.
 type Log interface {
 	events.Log
@@ -59,6 +62,10 @@ type Horizon struct {
 	base   *eventv1.HistoryBase // nil if nothing was dropped
 	survey *survey              // nil until the next call
 	sweep  sweep
+
+	// failures counts the drops that the log has refused, less those that it has made since. Each halves the size of
+	// the next drops, because a large one may not fit on the disk.
+	failures int
 }
 
 // New returns a Horizon for a log. It does not read the log.
@@ -178,8 +185,10 @@ func (h *Horizon) drop(
 	}
 	d := events.Drop{Number: base.Number, Announcement: announcement, Cuts: chosen.cuts(), Gaps: gaps.gaps, Base: encoded}
 	if err := h.log.Drop(ctx, d); err != nil {
+		h.failures = min(h.failures+1, maxFailures)
 		return fmt.Errorf("drop %d: %w", base.Number, err)
 	}
+	h.failures = max(h.failures-1, 0)
 	h.base = base
 	h.survey.noteDrop(base.Number, chosen, gaps)
 	return nil

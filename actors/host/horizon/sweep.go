@@ -126,7 +126,7 @@ func (c *chooser) run(ctx context.Context) error {
 	return c.removeUnpaid(ctx)
 }
 
-func (c *chooser) isFull() bool { return c.listedBytes >= maxListedBytes || c.records >= maxRecords }
+func (c *chooser) isFull() bool { return c.listedBytes >= maxListedBytes || c.records >= maxRecords>>c.horizon.failures }
 
 func (c *chooser) add(u *unit) {
 	c.units = append(c.units, u)

@@ -17,6 +17,7 @@ import (
 func (o *Orchestrator) openGate(ctx context.Context) (err error) {
 	dir := o.cfg.inDataDir(storage.HoldingsDir)
 	o.views.holdings = holdings.NewSaved(dir, o.storage.sinceBeginning(o.storage.history()), o.storage.blobs, o.cfg.Logger)
+	o.views.holdings.LimitSpace(o.storage.disk.ForIndexes)
 	o.closers.add(o.views.holdings.Close)
 	o.gate, err = deleter.OpenGate(ctx, o.storage.log, o.storage.blobs, o.forgetErased)
 	return err
@@ -60,6 +61,7 @@ func (o *Orchestrator) buildDeleter() {
 // returns when the process no longer removes content, which must precede leaving the cluster.
 func (o *Orchestrator) startDeleter(ctx context.Context, working *sync.WaitGroup) (stopExecuting func()) {
 	working.Go(func() { o.deleter.Follow(ctx) })
+	working.Go(func() { o.prepareDeletions(ctx) })
 	executing, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	working.Go(func() {

@@ -1,0 +1,45 @@
+package holdings
+
+import (
+	"errors"
+	"fmt"
+)
+
+// ErrNoSpace means that the index is far behind the log, and that catching up would fill the disk.
+var ErrNoSpace = errors.New("the disk has no space for the index that deletions need")
+
+const (
+	// BytesPerEvent is a generous estimate of the disk space that building the index takes for each event of the log.
+	BytesPerEvent = 64
+	// eventsPerSpaceCheck is the number of events between two looks at the disk.
+	eventsPerSpaceCheck = 256
+	// maxEventsWithoutSpace is the number of events that are indexed however full the disk is, so that the deletion of
+	// a few large jobs can always free it.
+	maxEventsWithoutSpace = 8192
+)
+
+// A spaceLimit keeps the index from filling the disk, which would stop the event log. It is guarded by the table.
+type spaceLimit struct {
+	left func() int64 // nil if there is no limit
+	// unchecked counts the events since left was last positive.
+	unchecked int
+}
+
+// LimitSpace makes questions fail with ErrNoSpace if they must index many events while left returns 0. It must be called
+// before the first question.
+func (x *Index) LimitSpace(left func() (bytes int64)) { x.space.left = left }
+
+// admit is called before an event is indexed.
+func (l *spaceLimit) admit() error {
+	if l.left == nil {
+		return nil
+	}
+	if l.unchecked >= eventsPerSpaceCheck && l.left() > 0 {
+		l.unchecked = 0
+	}
+	if l.unchecked >= maxEventsWithoutSpace {
+		return fmt.Errorf("%w; enlarge the disk, or mount another one on the directory holdings", ErrNoSpace)
+	}
+	l.unchecked++
+	return nil
+}
