@@ -273,7 +273,8 @@ func (h *historyRun) measureRemains(ctx context.Context, f metrics) (err error) 
 			break
 		}
 		least = used
-		err = ctxtime.Sleep(ctx, h.cfg.history.retention+h.cfg.history.keep)
+		// The log waits a minute before it frees a file that still has some events.
+		err = ctxtime.Sleep(ctx, 4*(h.cfg.history.retention+h.cfg.history.keep))
 	}
 	entries, used := h.diskByEntry(float64(h.submitted))
 	f["left_bytes_per_job"] = round(float64(used)/float64(h.submitted), 2)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -14,8 +15,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// The fact HorizonMoved lists streams that the log no longer has. Their rows are deleted like pruned ones, and SQLite
-// reuses the pages. Each of these streams may begin again, so the fact ends its batch: the records after it are folded
+// The fact HorizonMoved lists streams that the log no longer has. Their rows are deleted like pruned ones.
+// Each of these streams may begin again, so the fact ends its batch: the records after it are folded
 // only when the rows are gone. See store.transact.
 
 var horizonStream = actors.HorizonAddress.Stream()
@@ -68,7 +69,21 @@ func (b *batch) deleteDropped(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return b.s.w.shrink(ctx)
+}
+
+// maxShrinkPages limits the pages that one transaction moves, and so its share of the write-ahead log. A drop frees fewer.
+const maxShrinkPages = 4096
+
+// shrink returns free pages to the file system if they are most of the file. Fewer are left for new rows.
+func (c *conn) shrink(ctx context.Context) error {
+	var free, all int64
+	const counts = "SELECT freelist_count, page_count FROM pragma_freelist_count, pragma_page_count"
+	_, err := c.one(ctx, counts, nil, func(r row) { free, all = r.int(0), r.int(1) })
+	if err != nil || free <= all/2 {
+		return err
+	}
+	return c.each(ctx, fmt.Sprintf("PRAGMA incremental_vacuum(%d)", maxShrinkPages), nil, func(row) error { return nil })
 }
 
 // dropJobs deletes the jobs with the given IDs, unless they are pruned already.

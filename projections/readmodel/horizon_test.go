@@ -206,6 +206,23 @@ func TestFileStopsGrowing(t *testing.T) {
 	}
 }
 
+func TestFileShrinksWhenMostRowsAreDropped(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "rows.db")
+	m := openFor(t, nil, path, noPacking)
+	sizeAfter := func(records []events.Record) int64 {
+		apply(t, m, records)
+		must(t, m.current.script(t.Context(), "PRAGMA wal_checkpoint(TRUNCATE)"))
+		info, err := os.Stat(path)
+		must(t, err)
+		return info.Size()
+	}
+	work, drop := newWorld(nil).writeRound(3000)
+	if before, after := sizeAfter(work), sizeAfter(drop); after > before/2 {
+		t.Errorf("the file has %d bytes before the drop, and %d after it", before, after)
+	}
+}
+
 func BenchmarkDrop(b *testing.B) {
 	const jobs = 13_000
 	for name, o := range map[string]Options{"rows": noPacking, "packed": quiet} {

@@ -65,7 +65,8 @@ func dsn(path string, reader bool) string {
 	if reader {
 		q += "&_pragma=query_only(1)&_pragma=cache_size(-4096)"
 	} else {
-		q += "&_pragma=cache_size(-8192)" // The size is in KiB. The driver's allocator uses twice as much.
+		q += "&_pragma=cache_size(-8192)"           // The size is in KiB. The driver's allocator uses twice as much.
+		q = "_pragma=auto_vacuum(INCREMENTAL)&" + q // It takes effect only in a new file, before the journal mode is set.
 	}
 	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + q
 }
