@@ -196,6 +196,68 @@ func TestBackupKeepsItsChainIfTheOrchestratorHasNoBetterOne(t *testing.T) {
 	}
 }
 
+func TestHorizonWaitsForTheChain(t *testing.T) {
+	w, to := newLedgerWorld(t, chain.Config{}), t.TempDir()
+	expectHeld := func(want bool, situation string) {
+		t.Helper()
+		if held, err := w.schedule(to).Held(t.Context()); (err == nil) != want || (held > 0) != want {
+			t.Fatalf("%s, the destination holds %d events: %v", situation, held, err)
+		}
+	}
+	w.work(1)
+	w.grow(4)
+	w.backup(to)
+	expectHeld(true, "with the chain")
+
+	w.grow(1)
+	w.edit = func([][]byte) error { return errors.New("unavailable") }
+	w.backup(to)
+	expectHeld(false, "without the last block")
+	w.edit = func([][]byte) error { return nil }
+	w.backup(to)
+	expectHeld(true, "with the last block")
+
+	files, err := filepath.Glob(filepath.Join(to, "chain", "*", "*.blocks"))
+	check(t, err)
+	check(t, os.Remove(slices.Max(files)))
+	expectHeld(false, "without a file of blocks")
+	w.newChain(chain.Config{})
+	_, err = w.tryBackup(to, "")
+	check(t, err)
+	expectHeld(false, "after a failed repair")
+	w.chain = nil
+	_, err = w.tryBackup(to, "")
+	check(t, err)
+	expectHeld(true, "after leaving the ledger")
+}
+
+// A restored orchestrator discards the content of an unfinished run, so that must not have replaced any pack.
+func TestInterruptedCopyOfTheChainKeepsTheOldPacks(t *testing.T) {
+	w, to := newLedgerWorld(t, chain.Config{}), t.TempDir()
+	inputs := w.work(3)
+	w.backup(to)
+	w.announce(inputs[0], inputs[1])()
+	w.grow(30)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	w.items = 0
+	w.edit = func([][]byte) error {
+		if w.items >= 30 {
+			cancel()
+		}
+		return ctx.Err()
+	}
+	if _, err := Run(ctx, Config{Source: w.world, Chain: w, Destination: to, limits: w.limits}); err == nil || ctx.Err() == nil {
+		t.Fatalf("the run was not interrupted: %v", err)
+	}
+	clear(w.gone) // The only complete backup precedes the deletion.
+	restored, _ := w.restore(target(t, to))
+	if res := restored.backup(to); res.Missing > 0 {
+		t.Errorf("the next backup lacks content: %+v", res)
+	}
+	restored.restore(target(t, to))
+}
+
 func TestVerifyChecksTheChainsCertificates(t *testing.T) {
 	w, to := newLedgerWorld(t, chain.Config{}), t.TempDir()
 	w.backup(to)

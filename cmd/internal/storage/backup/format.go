@@ -84,6 +84,9 @@ type completion struct {
 	Checked checkMark `json:"checked,omitzero"`
 	Keys    string    `json:"keys,omitempty"`   // the SHA-256 of the file with the encrypted keys
 	Signed  sizeList  `json:"signed,omitempty"` // the sizes of the checkpoints that follow those of the earlier backups
+	Ledger  bool      `json:"ledger,omitempty"` // the deployment had a ledger
+	// ChainFailed means that the orchestrator has not supplied the new blocks of that ledger.
+	ChainFailed bool `json:"chain_failed,omitempty"`
 }
 
 type bookmark struct {

@@ -76,6 +76,9 @@ type survey struct {
 // the files with its events must be intact. Like a run, Held reads those that are new or have changed, and the next ones
 // in the rotation. The last decision of the backup is not counted, because the next run finds its place by it.
 //
+// On a ledger, the same applies to the copy of the chain. Dropped work counts as paid, so a restore that lacks the blocks
+// with its payments could neither show nor repeat them.
+//
 // Missing content does not matter. A drop removes none, and only concerns work whose content was erased.
 func (s *Schedule) Held(ctx context.Context) (_ uint64, err error) {
 	s.surveying.Lock()
@@ -106,7 +109,7 @@ func (s *Schedule) Held(ctx context.Context) (_ uint64, err error) {
 	return uint64(max(0, latest.Tree.Size-spanOf(latest.Last))), nil
 }
 
-// check returns the destination's latest backup, if the files with its events are intact.
+// check returns the destination's latest backup, if the files with its events and its chain are intact.
 func (s *survey) check(ctx context.Context, a *archive) (*manifest, error) {
 	found, err := a.listAll(ctx)
 	if err != nil {
@@ -124,12 +127,16 @@ func (s *survey) check(ctx context.Context, a *archive) (*manifest, error) {
 		return nil, err
 	}
 	planned, _ := planCheck(s.catalogue.needed(history), found, latest.Complete.Checked, defaultLimits.checkBytes)
-	hasEvents := map[object]bool{}
-	for _, o := range s.catalogue.eventObjects(history) {
-		hasEvents[o] = true
+	blocks, err := s.catalogue.requiredChain(latest)
+	if err != nil {
+		return nil, err
+	}
+	required := map[object]bool{}
+	for _, o := range append(s.catalogue.eventObjects(history), blocks...) {
+		required[o] = true
 	}
 	for _, o := range planned {
-		if !hasEvents[o] || s.intact[o.Name] && sameEntry(found[o.Name], s.files[o.Name]) {
+		if !required[o] || s.intact[o.Name] && sameEntry(found[o.Name], s.files[o.Name]) {
 			continue
 		}
 		delete(s.intact, o.Name)
@@ -140,6 +147,24 @@ func (s *survey) check(ctx context.Context, a *archive) (*manifest, error) {
 	}
 	s.files = found
 	return latest, nil
+}
+
+// requiredChain returns the objects without which the latest backup would lack blocks of its deployment's ledger, or an
+// error if it is known to lack some.
+func (c catalogue) requiredChain(latest *manifest) (all []object, _ error) {
+	if !latest.Complete.Ledger {
+		return nil, nil
+	}
+	p := c.chain()
+	if latest.Complete.ChainFailed || p.restorable() < p.Height {
+		return nil, refuse("backup %d lacks blocks of the ledger's chain; `shardy backup now` tries again, and shows the cause", latest.Number)
+	}
+	for _, o := range p.Objects {
+		if o.essential() {
+			all = append(all, o.object)
+		}
+	}
+	return all, nil
 }
 
 // readManifests reads the catalogue again, unless the listing shows the same manifests.

@@ -226,7 +226,7 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 	m := r.next
 	m.Complete = &completion{
 		Cluster: begun.Cluster, NewEvents: m.Tree.Size - r.previous.Tree.Size, Missing: int64(len(r.missing)),
-		Checked: r.checked, Keys: sealed, Signed: sizes,
+		Checked: r.checked, Keys: sealed, Signed: sizes, Ledger: r.hasLedger, ChainFailed: res.ChainError != "",
 	}
 	if r.matched {
 		m.Complete.Checkpoint = string(begun.Checkpoint)
