@@ -95,6 +95,7 @@ type Task struct {
 	AckDeadlineUs      int64
 	ExecutionTimeoutMs uint32
 	Acked              bool
+	SubmittedUs        int64              // of the job; filled in by the host
 	Spec               *eventv1.JobSpec   // filled in by the host
 	Policy             *eventv1.JobPolicy // filled in by the host
 }

@@ -169,6 +169,7 @@ func (h *fakeHost) effect(to actors.Address, x actors.Effect) {
 	case actors.Deliver:
 		h.mu.Lock()
 		x.Task.Spec, x.Task.Policy = h.specs[x.Task.Job], h.policies[x.Task.Job]
+		x.Task.SubmittedUs = submittedUs
 		h.mu.Unlock()
 		h.gatewayOf(x.Task.Worker).Deliver(x.Task, x.Restored)
 	case actors.Recall:

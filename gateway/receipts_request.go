@@ -14,11 +14,12 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/gateway/wire"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// receiptLookupsPerSecond limits the reads of the log that the requests of all workers cause together. A session waits
-// for one read at a time, so the sessions take turns.
+// receiptLookupsPerSecond limits the results that are looked up in the log for all workers together. A session waits
+// for one lookup at a time, so the sessions take turns.
 const receiptLookupsPerSecond = 2000
 
 // loggedResult is a result that was found in the log, with the time at which it was recorded.
@@ -62,7 +63,13 @@ func (s *session) lookUpResults(results []*workerv1.SentResult) (found []loggedR
 		if s.work.hasEnded() || s.gw.receiptLookups.Wait(s.gw.ctx) != nil {
 			break
 		}
-		slot, at, err := s.gw.readSlot(address)
+		// The job is read first. If the slot then has the token, the job was not dropped and submitted again meanwhile.
+		var slot assignment.State
+		var at time.Time
+		submittedUs, err := s.gw.readSubmission(r.GetJob())
+		if err == nil {
+			slot, at, err = s.gw.readSlot(address)
+		}
 		switch {
 		case errors.Is(err, events.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 			return found, unrecorded
@@ -70,17 +77,27 @@ func (s *session) lookUpResults(results []*workerv1.SentResult) (found []loggedR
 			s.gw.log.Debug("cannot read a slot for a receipt", "worker", s.shortKey(), "error", err)
 		case slot.Result != nil && slot.Token == r.GetToken() && bytes.Equal(slot.Worker, s.key[:]):
 			found = append(found, loggedResult{at: at, Recorded: proof.Recorded{
-				Job:      r.GetJob(),
-				Slot:     r.GetSlot(),
-				Token:    slot.Token,
-				Checksum: quorum.Checksum(slot.Result.Status, slot.Result.Fuel, slot.Result.Output),
-				Attested: len(slot.Result.Attestation) > 0,
+				Job:         r.GetJob(),
+				Slot:        r.GetSlot(),
+				Token:       slot.Token,
+				Checksum:    quorum.Checksum(slot.Result.Status, slot.Result.Fuel, slot.Result.Output),
+				Attested:    len(slot.Result.Attestation) > 0,
+				SubmittedUs: submittedUs,
 			}})
 		case !slot.AwaitsResult(s.key[:], r.GetToken()):
 			unrecorded = append(unrecorded, r.GetToken())
 		}
 	}
 	return found, unrecorded
+}
+
+// readSubmission returns the time at which a job was submitted, or 0 if the log lacks it.
+func (g *Gateway) readSubmission(job string) (us int64, err error) {
+	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.CommandTimeout)
+	defer cancel()
+	first, err := logread.Deletable(g.deps.Events, actors.JobAddress(job).Stream()).FirstFact(ctx)
+	submitted, _ := first.Fact.(*eventv1.JobSubmitted)
+	return submitted.GetAtUs(), err
 }
 
 // readSlot returns the durable state of a slot, and the time of its last event. It does not ask the slot's entity,

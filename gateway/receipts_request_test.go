@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,11 +27,19 @@ import (
 // logEpoch is the time of the fake host's first event. The others follow at intervals of a minute.
 var logEpoch = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
+// submittedUs is the time at which each job of the fake host was submitted.
+const submittedUs = 1234
+
 // Read yields all facts of a stream.
 func (h *fakeHost) Read(_ context.Context, stream string, _ events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if h.unavailable.Load() {
 			yield(events.Record{}, events.ErrUnavailable)
+			return
+		}
+		if strings.HasPrefix(stream, actors.JobType+"-") {
+			data, err := proto.Marshal(&eventv1.JobSubmitted{AtUs: submittedUs})
+			yield(events.Record{Stream: stream, Draft: events.Draft{Type: "JobSubmitted", Data: data}}, err)
 			return
 		}
 		h.mu.Lock()

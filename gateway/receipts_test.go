@@ -49,6 +49,9 @@ func (w *scriptedWorker) expectReceipt(results ...*workerv1.TaskAssign) {
 		if r.Job != m.GetJob() || r.Slot != m.GetSlot() || r.Token != m.GetToken() || [32]byte(r.Checksum) != want || !r.Attested {
 			w.t.Fatalf("receipt for %v, want job %s, token %d, checksum %x", r, m.GetJob(), m.GetToken(), want)
 		}
+		if r.SubmittedUs != submittedUs {
+			w.t.Fatalf("the receipt says that job %s was submitted at %d, want %d", r.Job, r.SubmittedUs, submittedUs)
+		}
 	}
 }
 

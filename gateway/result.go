@@ -371,7 +371,7 @@ func (p *pendingResult) addToReceipt(s *session) {
 	m := p.meta
 	r := proof.Recorded{
 		Job: p.task.Job, Slot: p.task.Slot, Token: p.task.Token, Attested: len(m.GetAttestation()) > 0,
-		Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256())),
+		Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256())), SubmittedUs: p.task.SubmittedUs,
 	}
 	if g.deps.PaidBeforeRestore != nil {
 		g.heldResults.add(heldResult{Recorded: r, worker: p.session.key, until: time.Now().Add(heldResultTTL)})

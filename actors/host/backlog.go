@@ -60,7 +60,7 @@ func replyWithTaskContext(e *entityActor, req *request) error {
 		req.reply(nil, job.ErrDecided)
 		return nil
 	}
-	req.reply(&taskContext{spec: s.Spec, policy: s.Policy}, nil)
+	req.reply(&taskContext{spec: s.Spec, policy: s.Policy, submittedUs: s.SubmittedUs}, nil)
 	return nil
 }
 

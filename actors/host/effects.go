@@ -126,6 +126,7 @@ func (h *Host) deliver(x actors.Deliver, task *taskContext) {
 	}
 	x.Task.Spec = task.spec
 	x.Task.Policy = task.policy
+	x.Task.SubmittedUs = task.submittedUs
 	if h.clustered() {
 		h.member.tasks.Deliver(x.Task, x.Restored)
 		return

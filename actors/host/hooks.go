@@ -81,7 +81,7 @@ func addTaskContext(e *entityActor, req *request) {
 		return
 	}
 	if s, ok := e.entity.Look().(*job.State); ok {
-		req.task = &taskContext{spec: s.Spec, policy: s.Policy}
+		req.task = &taskContext{spec: s.Spec, policy: s.Policy, submittedUs: s.SubmittedUs}
 	}
 }
 

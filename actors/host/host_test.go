@@ -201,6 +201,11 @@ func TestVerifiedJobWritesTenRecords(t *testing.T) {
 	if s := f.state(id); s.Phase != job.Verified || len(s.Verdict.Agreeing) != 2 {
 		t.Fatalf("job is %v with verdict %v", s.Phase, s.Verdict)
 	}
+	for _, task := range f.delivered {
+		if want := f.state(id).SubmittedUs; task.SubmittedUs != want || want == 0 {
+			t.Errorf("a task has the submission time %d, want %d", task.SubmittedUs, want)
+		}
+	}
 	got := map[string]int{}
 	for _, typ := range eventTypes(t, f.log, events.Filter{Streams: []string{"job-", "assignment-"}}) {
 		got[typ]++
@@ -331,7 +336,7 @@ func TestRestart(t *testing.T) {
 		return len(g.restored) == 50
 	})
 	for _, d := range g.restored {
-		if d.Spec == nil || d.Policy == nil || d.Token == 0 {
+		if d.Spec == nil || d.Policy == nil || d.Token == 0 || d.SubmittedUs != g.state(d.Job).SubmittedUs {
 			t.Fatalf("restored task lacks its context: %+v", d)
 		}
 		g.finish(d, "right")

@@ -94,7 +94,7 @@ func (d *dispatcher) seek(s actors.Seek) {
 		s.Used = slices.Concat(s.Used, o.returned)
 	}
 	if d.jobs[s.Job] == nil {
-		d.jobs[s.Job] = &openJob{context: &taskContext{spec: s.Spec, policy: s.Policy}, since: time.Now()}
+		d.jobs[s.Job] = &openJob{context: &taskContext{spec: s.Spec, policy: s.Policy, submittedUs: s.SinceUs}, since: time.Now()}
 	}
 	d.matcher.Seek(s)
 }

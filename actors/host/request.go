@@ -86,11 +86,12 @@ func hintFor(cmd *eventv1.Command) loadHint {
 	return loadIfNeeded
 }
 
-// A taskContext holds a job's spec and policy. It accompanies requests to the job's slots, which
-// need both to deliver a task but do not record them in their own facts.
+// A taskContext holds a job's spec, policy and time of submission. It accompanies requests to the job's slots, which
+// need them to deliver a task but do not record them in their own facts.
 type taskContext struct {
-	spec   *eventv1.JobSpec
-	policy *eventv1.JobPolicy
+	spec        *eventv1.JobSpec
+	policy      *eventv1.JobPolicy
+	submittedUs int64
 }
 
 // reply calls onReply, at most once.

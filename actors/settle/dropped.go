@@ -18,7 +18,9 @@ import (
 // facts. A restore is never dropped, so no gap contains one.
 //
 // A gap has the keys of its first and its last result only. That suffices for a branch that begins with the log or after
-// a restore. An unrecorded branch may begin with any result, so Needs keeps the job of that result in the log.
+// a restore. An unrecorded branch may begin with any result, so Needs keeps the job of that result in the log. History
+// can also be dropped without Needs, after the orchestrator has left its ledger. The ledger therefore has a mark for each
+// branch that an unrecorded one has left, and a gap that could hide the beginning of that one is refused.
 
 // ErrGap means that the results after a gap cannot be numbered, and so cannot be compared with those that are paid.
 var ErrGap = errors.New("the dropped results are not those that the ledger has paid, so later ones could be paid twice; " +
@@ -70,8 +72,8 @@ func ParseDropped(data []byte) (*eventv1.DroppedResults, error) {
 	return r, nil
 }
 
-// HearGap is like Hear for a gap, whose summary ParseDropped has returned. It resolves the gap's results without
-// paying them, because a job is dropped only when nothing is owed for it. If it returns ErrGap, it has changed nothing.
+// HearGap is like Hear for a gap, whose summary ParseDropped has returned. It pays none of the gap's results,
+// because a job is dropped only when nothing is owed for it. If it returns ErrGap, it has changed nothing.
 func (s *Settler) HearGap(at events.Position, gap *eventv1.DroppedResults) error {
 	if uint64(at) <= s.state.Position {
 		return nil
@@ -83,15 +85,43 @@ func (s *Settler) HearGap(at events.Position, gap *eventv1.DroppedResults) error
 			return err
 		}
 		for i := range gap.Count {
-			s.void(before + i + 1)
+			s.passDropped(before + i + 1)
 		}
 	}
 	s.state.Position = uint64(at)
+	s.state.HistoryDropped = true
 	if gap.LastVerdictUs != 0 {
 		s.noteVerdictTime(gap.EndVerdictUs)
 		s.noteVerdictTime(gap.LastVerdictUs)
 	}
 	return nil
+}
+
+// passDropped handles a result in a gap. A restore may reopen its job, so it stays open if it is known to be unpaid.
+// Otherwise it may have been paid under version 1 of the rules.
+func (s *Settler) passDropped(number uint64) {
+	switch {
+	case s.resolved(number):
+	case s.covered(number):
+		s.voidLater(number)
+	default:
+		s.void(number)
+	}
+}
+
+// covered reports whether the ledger's set alone shows if a result is paid. Once true, that stays so. The number is 0 for a
+// result that was read before the Settler had ranges, and which the completion of the set therefore covers.
+func (s *Settler) covered(number uint64) bool {
+	if !s.complete() {
+		return false
+	}
+	b, index := s.numbering().locate(number)
+	return b == nil || index < s.config.Resolved().End(b.Id).GetResults()
+}
+
+// releaseAbandoned lets the jobs of abandoned results be dropped once passDropped would leave those open.
+func (s *Settler) releaseAbandoned() {
+	s.state.Abandoned = slices.DeleteFunc(s.state.Abandoned, func(r *ledgerv1.AbandonedResult) bool { return s.covered(r.Number) })
 }
 
 // HearGap is like Hear for a gap. After ErrGap, the Census is unusable.
@@ -128,7 +158,8 @@ func (n numbering) addDropped(set *ledger.Resolved, gap *eventv1.DroppedResults)
 	end.Results += before
 	known := set.End(id)
 	inside := before < known.GetResults() && known.GetResults() <= end.Results
-	if diverges(end, known) || inside && !n.mayContain(end, known) {
+	hides := inside && known.Results < end.Results && set.End(forkMark(id)) != nil
+	if diverges(end, known) || inside && !n.mayContain(end, known) || hides {
 		return ErrGap
 	}
 	if !continues {
@@ -152,6 +183,7 @@ func (n numbering) mayContain(last, end *ledgerv1.BranchEnd) bool {
 // onHorizonMoved forgets the jobs that were dropped, because their IDs may be used again. A dead letter can be deleted
 // without being discarded.
 func (s *Settler) onHorizonMoved(f *eventv1.HorizonMoved) {
+	s.state.HistoryDropped = true
 	dropped := make(map[string]bool, len(f.Jobs))
 	for _, job := range f.Jobs {
 		dropped[job] = true

@@ -166,7 +166,10 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	if !pays || spec.GetPool() != "" || s.jobs[id] != nil || len(spec.GetModule()) != sha256.Size || !ok {
 		return
 	}
-	j := &ledgerv1.PendingJob{Id: id, Round: 1, Module: spec.Module, Input: input[:], Interrupted: s.interrupted(spec.Pipeline)}
+	j := &ledgerv1.PendingJob{
+		Id: id, Round: 1, Module: spec.Module, Input: input[:], Interrupted: s.interrupted(spec.Pipeline),
+		SubmittedUs: f.AtUs,
+	}
 	s.jobs[id] = j
 	if spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED {
 		// The job gets no escrow ahead. The escrows of a long pipeline would accumulate until they had

@@ -62,7 +62,7 @@ func (s *Settler) completingEnds() (ends []*ledgerv1.Resolution) {
 	}
 	branches := s.numbering().Branches
 	for _, b := range branches[max(len(branches)-maxCompletingEnds, 0):] {
-		ends = append(ends, &ledgerv1.Resolution{Branch: b.Id, End: b.End})
+		ends = s.numbering().appendBranch(ends, b)
 	}
 	return ends
 }

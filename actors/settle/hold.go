@@ -31,6 +31,9 @@ func (s *Settler) applyPipelineFact(id string, fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
 		s.trackSinceRestore(id, true)
+		if p != nil { // An earlier pipeline with this ID was paid and dropped.
+			p.Distrusted = nil
+		}
 		if f.GetSpec().GetSample().GetMaxWrongPerMillion() > 0 {
 			s.trackPipeline(id).Ended = false
 		}

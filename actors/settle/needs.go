@@ -17,6 +17,8 @@ const maxSearchedPages = 1024
 // while the job is open, while an operation or a range for it is not executed, and for good if an unrecorded branch
 // begins with one of its results. It is so for all jobs while more than maxSearchedPages of held payments are due.
 //
+// A job with results but no verdict stays until the ledger's set covers them, because a restore may reopen it.
+//
 // A job also stays while the ledger has its escrow or its settlement. If its ID were used again in that time, the
 // settlement would count for the new results.
 //
@@ -31,6 +33,9 @@ func (s *Settler) Needs(jobs []string, readHeld, readVerdicts func(name [32]byte
 	for _, job := range jobs {
 		open := s.jobs[job] != nil && !s.jobs[job].Dead // A deleted dead letter cannot be requeued.
 		needed[job] = open || s.escrowed(job) || s.settled(job)
+	}
+	for _, r := range s.state.Abandoned {
+		needed.add(r.Job)
 	}
 	needed.addOperations(slices.Collect(s.pending()))
 	needed.addOperations(s.state.Doubts)

@@ -116,6 +116,13 @@ func (n numbering) branchID(key resultKey, unrecorded bool) uint64 {
 	return binary.BigEndian.Uint64(id[:])
 }
 
+// forkMark returns the ID of a branch without results, whose end on the ledger says that an unrecorded branch has left the
+// given one.
+func forkMark(parent uint64) uint64 {
+	id := sha256.Sum256(binary.BigEndian.AppendUint64([]byte("shardy/fork/v1\x00"), parent))
+	return binary.BigEndian.Uint64(id[:])
+}
+
 // beginBranch adds a branch whose first result has the given key. It is unrecorded if neither the start of the
 // log nor a restore precedes that result.
 func (n numbering) beginBranch(set *ledger.Resolved, key resultKey, unrecorded bool) *ledgerv1.Branch {

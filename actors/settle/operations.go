@@ -43,6 +43,7 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 		Job: j.Id, Module: j.Module, Input: j.Input, Checksum: f.Checksum, Basis: f.Basis,
 		Referee: f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, FirstSlot: j.FirstSlot,
 	}
+	offer.SetSubmittedUs(d, j.SubmittedUs)
 	d.Agreeing = attestedResults(j, f.Agreeing, func(sum [32]byte) bool { return bytes.Equal(sum[:], f.Checksum) })
 	if len(d.Agreeing) == 0 || j.Pipeline == "" && !payable(d) {
 		s.dropResults(j)
@@ -92,6 +93,9 @@ func (s *Settler) pay(pay, slash *ledgerv1.Deed) {
 		// know the time of the restore, but accuse nobody if the payment has this flag.
 		if pay.Interrupted {
 			offer.Forfeit.Set(pay.Decision)
+		}
+		if s.state.HistoryDropped {
+			offer.MarkRepeatable(pay.Decision)
 		}
 		s.queue(pay)
 	case !s.PaysRanges():

@@ -27,6 +27,8 @@ func (n numbering) framingBytes(previous, number uint64) int {
 	from, i := n.locate(previous)
 	to, j := n.locate(number)
 	switch {
+	case from != to && to.GetUnrecorded(): // The mark counts as a bucket.
+		return 2*branchBytes + bucketBytes
 	case from != to:
 		return branchBytes + bucketBytes
 	case i/ledger.BucketResults != j/ledger.BucketResults:
@@ -64,12 +66,20 @@ func (n numbering) resolutions(paid, void []uint64) (all []*ledgerv1.Resolution)
 	for _, start := range slices.Sorted(maps.Keys(buckets)) {
 		b, _ := n.locate(start)
 		if len(all) == 0 || lastOf(all).Branch != b.Id {
-			all = append(all, &ledgerv1.Resolution{Branch: b.Id, End: b.End})
+			all = n.appendBranch(all, b)
 		}
 		r := lastOf(all)
 		r.Buckets = append(r.Buckets, buckets[start])
 	}
 	return all
+}
+
+// appendBranch appends a resolution without buckets for a branch. That of an unrecorded one follows its forkMark.
+func (n numbering) appendBranch(all []*ledgerv1.Resolution, b *ledgerv1.Branch) []*ledgerv1.Resolution {
+	if parent, _ := n.locate(b.First - 1); b.Unrecorded && parent != nil {
+		all = append(all, &ledgerv1.Resolution{Branch: forkMark(parent.Id), End: &ledgerv1.BranchEnd{Results: 1}})
+	}
+	return append(all, &ledgerv1.Resolution{Branch: b.Id, End: b.End})
 }
 
 // runsOf sorts numbers, and returns them in the format of PendingRange.void.
@@ -191,6 +201,7 @@ func (n numbering) runsWithin(runs []uint64, size int) []uint64 {
 // executed part. It returns false if another state may have paid results that this one is about to pay in a
 // range, as when it is an old copy. The caller MUST then replace the Settler with a new one.
 func (s *Settler) Observe(cursor *ledgerv1.Cursor) bool {
+	defer s.releaseAbandoned()
 	r := s.state.Ranges
 	known := r.Cursor.GetSequence()
 	switch {

@@ -41,7 +41,7 @@ func (s *Settler) addVerdict(pay *ledgerv1.Deed) {
 	d, open := pay.Decision, s.state.Ranges.Open
 	v := &ledgerv1.Verdict{
 		Job: d.Job, Checksum: d.Checksum, FirstSlot: d.FirstSlot, Price: pay.Price,
-		Forfeit: offer.Forfeit.In(d), RestoredUs: offer.RestoredUs(d), PartlyPaid: pay.PartlyPaid,
+		Forfeit: offer.Forfeit.In(d), RestoredUs: offer.RestoredUs(d), PartlyPaid: pay.PartlyPaid, SubmittedUs: offer.SubmittedUs(d),
 	}
 	for _, r := range d.Agreeing {
 		v.Workers = append(v.Workers, r.Worker)

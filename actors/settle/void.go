@@ -91,14 +91,21 @@ func (s *Settler) drop(j *ledgerv1.PendingJob, slot *ledgerv1.PendingSlot) {
 	if j.Dead || len(slot.GetResult().GetAttestation()) == 0 || slot.Arrival.GetPaid() {
 		return
 	}
-	r := s.state.Ranges
-	if r == nil {
+	abandoned := append(s.state.Abandoned, &ledgerv1.AbandonedResult{Job: j.Id, Number: slot.Arrival.GetNumber()})
+	s.state.Abandoned = abandoned[max(len(abandoned)-maxDropped, 0):]
+	if !s.PaysRanges() {
 		key := keyOfResult(j.Id, slot.Result)
 		keys := append(s.state.DroppedResults, key[:]...)
 		s.state.DroppedResults = keys[max(len(keys)-maxDropped*len(key), 0):]
 		return
 	}
-	r.Dropped = append(r.Dropped, slot.Arrival.GetNumber())
+	s.voidLater(slot.Arrival.GetNumber())
+}
+
+// voidLater voids a result when maxDropped others have followed it.
+func (s *Settler) voidLater(number uint64) {
+	r := s.state.Ranges
+	r.Dropped = append(r.Dropped, number)
 	if len(r.Dropped) > maxDropped {
 		s.void(r.Dropped[0])
 		r.Dropped = r.Dropped[1:]

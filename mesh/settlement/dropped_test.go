@@ -14,11 +14,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/ledger/claim"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 // drop drops jobs, whether or not they are paid. The history keeps their entries, as a backup does.
@@ -145,10 +148,9 @@ func (h *history) dropRandomJobs(t *rapid.T) {
 			continue
 		}
 		r := result{job, string(f.Worker)}
-		if h.due[r] && h.paid[r] == 0 && !h.abandoned[r] {
+		if h.due[r] && h.paid[r] == 0 {
 			t.Fatalf("job %s may be dropped, but worker %.4x is not paid", job, r.worker)
 		}
-		h.abandoned[r] = h.abandoned[r] || !h.due[r]
 	}
 	h.drop(jobs...)
 	h.expectWholeNumbers()
@@ -295,8 +297,8 @@ func TestCensusCountsDroppedResults(t *testing.T) {
 	h.settleAll()
 	h.forgetJobs()
 	h.follow()
-	h.expectDroppable("cancelled", "paid")
-	h.drop("cancelled", "paid")
+	h.expectDroppable("paid")
+	h.drop("paid")
 	h.switchRules()
 	h.add("pipeline-p", &eventv1.PipelineCompleted{})
 	h.expectExact()
@@ -421,6 +423,111 @@ func TestGapThatContradictsTheLedgerStopsPayments(t *testing.T) {
 			h.step()
 		}
 		h.expectPaidOnce()
+	}
+}
+
+// An orchestrator that has left its ledger drops history without asking a Settlement.
+func TestGapThatHidesUnrecordedBranchStopsPayments(t *testing.T) {
+	h := newUnrecordedHistory(t)
+	h.complete("fourth", "", 7, 8)
+	h.expectExact()
+	h.drop("before", "first", "second", "third")
+	h.replaceFile(nil)
+	for range 3 {
+		if err := h.apply(99); !errors.Is(err, settle.ErrGap) {
+			t.Errorf("Apply returns %v, want %v", err, settle.ErrGap)
+		}
+		h.step()
+	}
+	h.expectPaidOnce()
+}
+
+func TestRestoreReopensDroppedJobWithoutVerdict(t *testing.T) {
+	h := newRangeHistory(t)
+	h.complete("before", "", 3, 4)
+	h.settleAll()
+	h.submit("cancelled", "")
+	h.work("cancelled", 3, honest)
+	backup := h.backup()
+	h.add("job-cancelled", &eventv1.JobCancelled{})
+	h.expectDroppable("before")
+	h.complete("after", "", 3, 4)
+	h.settleAll()
+	h.expectDroppable("after", "before", "cancelled")
+	h.drop("after", "before", "cancelled")
+	h.replaceFile(nil)
+	h.complete("last", "", 3, 4)
+	h.expectExact()
+	h.expectAccounted()
+	h.restoreFrom(backup)
+	h.finishJob("cancelled", 6)
+	h.expectExact()
+}
+
+func TestRepeatedPipelineDistrustsNobody(t *testing.T) {
+	h := newRangeHistory(t)
+	h.beginPipeline("p")
+	h.add("pipeline-p", &eventv1.WorkersDistrusted{Workers: [][]byte{pub(4)}}, &eventv1.PipelineCompleted{})
+	h.settleAll()
+	h.beginPipeline("p")
+	h.complete("j", "p", 3, 4)
+	h.add("pipeline-p", &eventv1.PipelineCompleted{})
+	h.expectExact()
+}
+
+func TestPaymentsNameTheirRun(t *testing.T) {
+	for _, ranges := range []bool{false, true} {
+		h := newHistory(t, t.TempDir(), false)
+		if ranges {
+			h.switchRules()
+		}
+		// Each payment is compared with a receipt of either run.
+		var sameRun []func(*workerv1.RecordedResult) bool
+		var alone []*ledgerv1.Decision
+		h.chain.onAction = func(a *ledgerv1.Action) {
+			h.count(a)
+			if d := a.GetTaskVerified().GetDecision(); d != nil {
+				alone = append(alone, d)
+				sameRun = append(sameRun, func(r *workerv1.RecordedResult) bool { return claim.SameRun(nil, r, d, 0) })
+			}
+			if part := a.GetRangeSettlement(); part.GetPages() > 0 {
+				list, err := h.s.Verdicts([32]byte(part.Root))
+				must(t, err)
+				encoded, err := h.s.Verdicts([32]byte(list))
+				must(t, err)
+				page, err := claim.DecodePage(encoded)
+				must(t, err)
+				sameRun = append(sameRun, func(r *workerv1.RecordedResult) bool { return claim.SameRunInRange(nil, r, page.Verdicts[0], 0) })
+			}
+		}
+		for run := range 2 {
+			f := submitted("j")
+			f.AtUs = int64(100 + run)
+			h.add("job-j", f)
+			h.work("j", 3+2*run, honest)
+			h.finishJob("j", 3+2*run)
+			h.expectExact()
+			h.forgetJobs()
+			h.follow()
+			h.expectDroppable("j")
+			h.drop("j")
+		}
+		if len(sameRun) != 2 {
+			t.Fatalf("%d payments, want 2", len(sameRun))
+		}
+		for paid, same := range sameRun {
+			for run := range 2 {
+				if got := same(&workerv1.RecordedResult{SubmittedUs: int64(100 + run)}); got != (run == paid) {
+					t.Errorf("with ranges %t, the payment of run %d matches run %d: %t", ranges, paid, run, got)
+				}
+			}
+		}
+		for run, d := range alone {
+			// Earlier releases see only the bit.
+			if bit := d.PolicyVersion&uint64(offer.Forfeit) != 0; bit != (run == 1) || offer.Forfeit.In(d) {
+				t.Errorf("the payment of run %d is %v", run, d)
+			}
+		}
 	}
 }
 

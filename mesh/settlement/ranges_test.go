@@ -42,8 +42,6 @@ type history struct {
 	due     map[result]bool     // the results of the log's verdicts
 	paid    map[result]int
 	locks   map[string]result // by the name of the escrow that marks a transfer for the result
-	// abandoned has the results of the jobs that were dropped without a verdict. They may earn nothing after a restore.
-	abandoned map[result]bool
 }
 
 // entry is a fact in the log.
@@ -54,7 +52,6 @@ type entry struct {
 
 func newHistory(t fatal, dir string, ahead bool) *history {
 	h := &history{open: map[string][]string{}, due: map[result]bool{}, paid: map[result]int{}, locks: map[string]result{}}
-	h.abandoned = map[result]bool{}
 	h.scene = newScene(t, 100_000_000, func(c *Config) {
 		c.File = filepath.Join(dir, "settlement")
 		c.Ahead = ahead
@@ -284,7 +281,7 @@ func (h *history) settleAll() {
 func (h *history) expectPaidOnce() {
 	h.t.Helper()
 	for r := range h.due {
-		if h.paid[r] == 0 && !h.abandoned[r] {
+		if h.paid[r] == 0 {
 			h.t.Fatalf("job %s: worker %.4x was not paid", r.job, r.worker)
 		}
 	}

@@ -45,7 +45,9 @@ func (l *load) next(n int, now time.Time) (batch []events.Record) {
 	output := sha256.Sum256([]byte{0, 0, 0, 0, 0, 0x1e, 0x84, 0x80}) // that of the fuel honest
 	for range n {
 		job := fmt.Sprintf("%026d", l.jobs)
-		add("job-"+job, submitted(job))
+		submission := submitted(job)
+		submission.AtUs = time.Now().UnixMicro()
+		add("job-"+job, submission)
 		slots := 2
 		if l.jobs%50 == 0 { // Results that earn nothing interrupt the runs of numbers that a range names.
 			slots++

@@ -100,7 +100,7 @@ func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) erro
 			}
 		}
 		// A result that was computed again after a restore is paid in a range.
-		if at == 0 || r.Check.Verdict == VerdictRestored {
+		if r.Check.Verdict == verdictOpen || r.Check.Verdict == VerdictRestored {
 			unpaid = append(unpaid, r)
 		}
 	}
@@ -166,7 +166,8 @@ func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (hei
 	return settled.Height, nil
 }
 
-// classify sets r.Check from the job's settlement in the block at the given height.
+// classify sets r.Check from the job's settlement in the block at the given height. If that belongs to another run, the
+// result is open.
 func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uint64) error {
 	b, err := x.fetchBlock(ctx, height)
 	if err != nil {
@@ -184,6 +185,12 @@ func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uin
 	if !ok {
 		return fmt.Errorf("%w: the state records that block %d settles job %s, but the block does not", ledger.ErrBlock, height, r.Job)
 	}
+	if !r.sameRun(at.settlement.Decision, b) {
+		*c = ReceiptResult{Verdict: verdictOpen, AsOf: c.AsOf}
+		c.noteOtherRun(b)
+		return nil
+	}
+	c.Proven = true
 	outcome := claim.JudgeReceipt(r.body, r.result, at.settlement.Decision)
 	c.setSettlement(outcome, b, at.actionPlace, at.settlement.Decision.Checksum)
 	switch outcome {
@@ -193,6 +200,19 @@ func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uin
 		return x.findSlash(ctx, r, height)
 	}
 	return nil
+}
+
+// sameRun reports whether a decision for the row's job ID in a block belongs to the row's run.
+func (r *ReceiptRow) sameRun(d *ledgerv1.Decision, b *verifiedBlock) bool {
+	return claim.SameRun(r.body, r.result, d, b.header.TimeUs)
+}
+
+// noteOtherRun mentions in an open result that a block settles another run with the same job ID.
+func (c *ReceiptResult) noteOtherRun(b *verifiedBlock) {
+	if c.Verdict == verdictOpen {
+		c.Detail = fmt.Sprintf("block %d settles this job ID, but the orchestrator states that it is another run of a repeated request",
+			b.header.Height)
+	}
 }
 
 // setSettlement records the outcome of a settlement.
@@ -341,11 +361,15 @@ func (x *receiptChecker) classifyAll(ctx context.Context, rows []*ReceiptRow, at
 	if b == nil {
 		return nil
 	}
-	if _, ok := b.settled[at]; !ok {
+	settled, ok := b.settled[at]
+	if !ok {
 		return nil
 	}
 	for _, r := range rows {
-		r.Check.Proven = true
+		if !r.sameRun(settled.settlement.Decision, b) {
+			r.Check.noteOtherRun(b)
+			continue
+		}
 		if err := x.classify(ctx, r, height); err != nil {
 			return err
 		}
@@ -362,7 +386,7 @@ const maxClockSkew = time.Hour
 func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled uint64) error {
 	req := &operatorv1.ListTransactionsRequest{Account: r.receipt.Worker, Job: r.Job}
 	return x.forEachTransaction(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
-		if !r.slashedBy(v.GetBody()) {
+		if !r.slashedBy(v.GetBody(), v.TimeUs) {
 			return v.Height > settled, nil
 		}
 		b, err := x.fetchBlock(ctx, v.Height)
@@ -374,7 +398,7 @@ func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled u
 			return v.Height > settled, nil
 		}
 		t, err := DecodeTransaction(txs[v.Index])
-		if err != nil || !r.slashedBy(t.Body) {
+		if err != nil || !r.slashedBy(t.Body, b.header.TimeUs) {
 			return v.Height > settled, err
 		}
 		r.Check.Verdict, r.Check.Slash = verdictSlashed, hex.EncodeToString(t.ID[:])
@@ -383,11 +407,12 @@ func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled u
 }
 
 // slashedBy reports whether t was sent by the receipt's orchestrator and slashes its worker for its
-// job.
-func (r *ReceiptRow) slashedBy(t *ledgerv1.Transaction) bool {
+// run of the job. The time is that of the transaction's block.
+func (r *ReceiptRow) slashedBy(t *ledgerv1.Transaction, blockUs int64) bool {
 	return bytes.Equal(t.GetSender(), r.receipt.Orchestrator) && slices.ContainsFunc(t.GetActions(), func(action *ledgerv1.Action) bool {
 		d := action.GetConsensusMismatch().GetDecision()
-		return d.GetJob() == r.Job && slices.ContainsFunc(d.GetContradicted(), func(c *ledgerv1.Result) bool {
+		own := d.GetJob() == r.Job && claim.SameRun(r.body, r.result, d, blockUs)
+		return own && slices.ContainsFunc(d.GetContradicted(), func(c *ledgerv1.Result) bool {
 			return bytes.Equal(c.GetWorker(), r.receipt.Worker)
 		})
 	})

@@ -264,6 +264,11 @@ func (x *receiptChecker) readPage(
 	for _, v := range page.Verdicts {
 		final := true
 		for _, r := range wanted[v.Job] {
+			if !claim.SameRunInRange(r.body, r.result, v, p.block.header.TimeUs) {
+				r.Check.noteOtherRun(p.block)
+				final = final && r.Check.Height != 0 && r.Check.Verdict != VerdictRestored
+				continue
+			}
 			outcome := claim.JudgeVerdict(r.body, r.result, v)
 			r.Check.Proven = true
 			r.Check.setSettlement(outcome, p.block, p.at, v.Checksum)

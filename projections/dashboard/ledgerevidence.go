@@ -143,7 +143,7 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 	if n := offer.PolicyVersion(d); n > 0 {
 		props = append(props, property{"Policy", textCell("version " + formatCount(n))})
 	}
-	if n := d.GetLogSize(); n > 0 {
+	if n := offer.LogSize(d); n > 0 {
 		props = append(props, property{"Log size", textCell(formatCount(n) + " events")})
 	}
 	return props

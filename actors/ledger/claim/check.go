@@ -70,6 +70,9 @@ func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 		return v, nil
 	}
 	settlement := action.GetTaskVerified()
+	if !SameRun(receipt, result, settlement.Decision, h.TimeUs) {
+		return Verdict{}, fmt.Errorf("%w: it settles another run of job %q", ErrSettlement, result.Job)
+	}
 	if outcome := JudgeReceipt(receipt, result, settlement.Decision); outcome != LeftOut {
 		return Verdict{}, fmt.Errorf("%w: its result is %s", ErrUnfounded, outcome)
 	}

@@ -14,15 +14,15 @@
 // (Decision.first_slot), and whether workers have forfeited their pay; a false statement can be
 // detected in its log, but not here. A quorum of validators, including former validators, can
 // certify a fabricated block. A receipt proves nothing against a settlement from the other side of a
-// restore, and the orchestrator itself states the time of its last restore in both. A job is known
-// only by its ID, so a claim can combine two runs if a request was repeated after its job was dropped
-// from the log.
+// restore, and the orchestrator itself states the time of its last restore in both. Nor does it prove
+// anything against the settlement of another run with the same job ID; see [SameRun].
 package claim
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
@@ -82,7 +82,7 @@ func (f Fate) String() string {
 }
 
 // Judge returns the outcome of the settled decision d for a worker's recorded result r. Both MUST
-// belong to the same job and orchestrator.
+// belong to the same job and orchestrator, and to the same run; see [SameRun].
 func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate {
 	requeued := r.GetSlot() < d.GetFirstSlot()
 	for _, paid := range d.GetAgreeing() {
@@ -116,6 +116,27 @@ func JudgeReceipt(receipt *workerv1.ReceiptsBody, r *workerv1.RecordedResult, d 
 		return Restored
 	}
 	return outcome
+}
+
+// maxClockSkewUs is the largest assumed difference between the clock of an orchestrator and the time of a block.
+const maxClockSkewUs = int64(time.Hour / time.Microsecond)
+
+// SameRun reports whether a recorded result can be compared with the decision for its job ID in a block with the given time.
+//
+// A request that is repeated after its job was dropped from the log runs again with the same job ID. Receipts and decisions
+// therefore state when the job was submitted. A false statement gains the orchestrator nothing that it would not gain by
+// never settling the job: the result stays unpaid for everyone to see, and the log shows whether the job was dropped.
+func SameRun(receipt *workerv1.ReceiptsBody, r *workerv1.RecordedResult, d *ledgerv1.Decision, blockUs int64) bool {
+	recorded, decided := r.GetSubmittedUs(), offer.SubmittedUs(d)
+	switch {
+	case receipt.GetRestoredUs() != offer.RestoredUs(d): // A lost job may have been submitted again; see Restored.
+		return true
+	case recorded == 0: // The receipt is from an earlier release.
+		return decided <= receipt.GetAtUs()
+	case decided == 0: // The decision is. Its job has stayed in the log for as long as the ledger remembered it.
+		return recorded <= blockUs+maxClockSkewUs
+	}
+	return recorded == decided
 }
 
 // Verdict holds the facts that a verified claim proves.

@@ -10,6 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/offer"
+	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -49,6 +51,36 @@ func TestOmittedWorkerCanProveClaim(t *testing.T) {
 					t.Fatalf("verdict %+v", v)
 				}
 			}
+		}
+	}
+}
+
+func TestClaimNeedsTheSameRun(t *testing.T) {
+	const days = 3 * 24 * 3600e6 // after the block
+	for name, c := range map[string]struct {
+		recordedUs, decidedUs int64 // the stated times of the submission
+		want                  error
+	}{
+		"same run":                  {50, 50, nil},
+		"earlier run":               {50, 51, ErrSettlement},
+		"later run":                 {50, 49, ErrSettlement},
+		"old receipt of this run":   {0, 50, nil},
+		"old receipt of an earlier": {0, 78, ErrSettlement},
+		"old payment of this run":   {50, 0, nil},
+		"old payment of an earlier": {days, 0, ErrSettlement},
+	} {
+		w := newWorld(t, 1)
+		d := decision("j", right, 10, 11)
+		offer.SetSubmittedUs(d, c.decidedUs)
+		offer.MarkRepeatable(d)
+		w.block(w.settle(0, d))
+		if c.recordedUs == days {
+			c.recordedUs += w.state.TimeUs()
+		}
+		result := proof.Recorded{Job: "j", Slot: 2, Token: 12, Checksum: checksum(right), Attested: true, SubmittedUs: c.recordedUs}
+		receipt := proof.SignRecorded(key(0), pub(12), 77, proof.AppendRecorded(nil, result))
+		if _, err := Check(w.claim(w.evidence(0, receipt, 0)), w.genesisClient); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
 }

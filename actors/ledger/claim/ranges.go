@@ -42,7 +42,13 @@ func decisionOf(v *ledgerv1.Verdict) *ledgerv1.Decision {
 		offer.Forfeit.Set(d)
 	}
 	offer.SetRestoredUs(d, v.RestoredUs)
+	offer.SetSubmittedUs(d, v.SubmittedUs)
 	return d
+}
+
+// SameRunInRange is like SameRun for a verdict in a range.
+func SameRunInRange(receipt *workerv1.ReceiptsBody, r *workerv1.RecordedResult, v *ledgerv1.Verdict, blockUs int64) bool {
+	return SameRun(receipt, r, decisionOf(v), blockUs)
 }
 
 // Owed returns the sum of the prices that a page promises a worker, or ledger.MaxSupply if that is less.
@@ -70,6 +76,8 @@ func PayeeOf(part *ledgerv1.RangeSettlement, worker []byte) (p *ledgerv1.Payee, 
 func judgeRange(c *ledgerv1.Claim, part *ledgerv1.RangeSettlement, receipt *workerv1.ReceiptsBody, v *Verdict) error {
 	var own *ledgerv1.Verdict
 	var owed uint64
+	result := receipt.Results[c.Result]
+	decides := func(x *ledgerv1.Verdict) bool { return x.Job == v.Job && SameRunInRange(receipt, result, x, v.TimeUs) }
 	for i, p := range c.Pages {
 		if i > 0 && p.Index <= c.Pages[i-1].Index {
 			return fmt.Errorf("%w: the pages are not in ascending order", ErrMalformed)
@@ -83,16 +91,16 @@ func judgeRange(c *ledgerv1.Claim, part *ledgerv1.RangeSettlement, receipt *work
 			return err
 		}
 		owed = min(owed+Owed(page, v.Worker), ledger.MaxSupply)
-		if at := slices.IndexFunc(page.Verdicts, func(x *ledgerv1.Verdict) bool { return x.Job == v.Job }); at >= 0 && own == nil {
+		if at := slices.IndexFunc(page.Verdicts, decides); at >= 0 && own == nil {
 			own = page.Verdicts[at]
 		}
 	}
 	if own == nil {
-		return fmt.Errorf("%w: the pages have no verdict for job %q", ErrSettlement, v.Job)
+		return fmt.Errorf("%w: the pages have no verdict for this run of job %q", ErrSettlement, v.Job)
 	}
 	v.Price = own.Price
 	v.Paid = own.Workers
-	outcome := JudgeVerdict(receipt, receipt.Results[c.Result], own)
+	outcome := JudgeVerdict(receipt, result, own)
 	payee, covered := PayeeOf(part, v.Worker)
 	switch {
 	case outcome == LeftOut:

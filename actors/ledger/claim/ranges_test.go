@@ -2,6 +2,7 @@ package claim
 
 import (
 	"crypto/sha256"
+	"errors"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -10,6 +11,29 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
+
+func TestRangeIsJudgedByTheVerdictOfTheSameRun(t *testing.T) {
+	worker, sum := []byte("worker"), []byte("sum")
+	page, err := proto.Marshal(&ledgerv1.VerdictPage{Verdicts: []*ledgerv1.Verdict{
+		{Job: "j", Checksum: sum, SubmittedUs: 1, Workers: [][]byte{worker}},
+		{Job: "j", Checksum: sum, SubmittedUs: 2},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	hash := sha256.Sum256(page)
+	hashes := [][]byte{hash[:]}
+	root := seal.Root(hashes)
+	c := &ledgerv1.Claim{Pages: []*ledgerv1.ProvenPage{ProvePage(hashes, 0, page)}}
+	for run, want := range map[int64]error{1: ErrUnfounded, 2: nil, 3: ErrSettlement} {
+		result := &workerv1.RecordedResult{Job: "j", Checksum: sum, Attested: true, SubmittedUs: run}
+		receipt := &workerv1.ReceiptsBody{Worker: worker, Results: []*workerv1.RecordedResult{result}}
+		err := judgeRange(c, &ledgerv1.RangeSettlement{Root: root[:], Pages: 1, Last: true}, receipt, &Verdict{Worker: worker, Job: "j"})
+		if !errors.Is(err, want) {
+			t.Errorf("run %d: %v, want %v", run, err, want)
+		}
+	}
+}
 
 // FuzzPage judges a range whose operator has committed to arbitrary bytes. An underpayment is proven only
 // if the page promises more than the amount.

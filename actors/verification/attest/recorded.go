@@ -37,6 +37,8 @@ type Recorded struct {
 	Token    uint64
 	Checksum [32]byte
 	Attested bool // whether it had a valid attestation
+	// SubmittedUs is the time of the job's submission in Unix microseconds. It tells apart two runs with the same job ID.
+	SubmittedUs int64
 }
 
 // These are the field numbers of ReceiptsBody and RecordedResult. A gateway encodes these messages
@@ -45,6 +47,7 @@ type Recorded struct {
 const (
 	fieldWorker, fieldAtUs, fieldResults, fieldRestoredUs         = 1, 2, 3, 4
 	fieldJob, fieldSlot, fieldToken, fieldChecksum, fieldAttested = 1, 2, 3, 4, 5
+	fieldSubmittedUs                                              = 6
 )
 
 // AppendRecorded appends r to the encoded results field of a ReceiptsBody. [SignRecorded] turns
@@ -62,6 +65,9 @@ func AppendRecorded(results []byte, r Recorded) []byte {
 	}
 	if r.Attested {
 		size += 2
+	}
+	if r.SubmittedUs != 0 {
+		size += 1 + protowire.SizeVarint(uint64(r.SubmittedUs))
 	}
 	b := protowire.AppendTag(results, fieldResults, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(size))
@@ -82,6 +88,10 @@ func AppendRecorded(results []byte, r Recorded) []byte {
 	if r.Attested {
 		b = protowire.AppendTag(b, fieldAttested, protowire.VarintType)
 		b = protowire.AppendVarint(b, 1)
+	}
+	if r.SubmittedUs != 0 {
+		b = protowire.AppendTag(b, fieldSubmittedUs, protowire.VarintType)
+		b = protowire.AppendVarint(b, uint64(r.SubmittedUs))
 	}
 	return b
 }

@@ -19,7 +19,7 @@ func publicOf(k ed25519.PrivateKey) []byte { return k.Public().(ed25519.PublicKe
 func drawRecorded(t *rapid.T, n int) Recorded {
 	r := Recorded{
 		Job: rapid.StringMatching("[a-z0-9]{1,40}").Draw(t, "job"), Slot: rapid.Uint32().Draw(t, "slot"), Token: uint64(n),
-		Attested: rapid.Bool().Draw(t, "attested"),
+		Attested: rapid.Bool().Draw(t, "attested"), SubmittedUs: rapid.Int64().Draw(t, "submitted"),
 	}
 	copy(r.Checksum[:], rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(t, "checksum"))
 	return r
@@ -35,7 +35,7 @@ func TestReceiptEncodingMatchesProtobuf(t *testing.T) {
 			r := drawRecorded(t, i)
 			results = AppendRecorded(results, r)
 			want.Results = append(want.Results, &workerv1.RecordedResult{
-				Job: r.Job, Slot: r.Slot, Token: r.Token, Checksum: r.Checksum[:], Attested: r.Attested,
+				Job: r.Job, Slot: r.Slot, Token: r.Token, Checksum: r.Checksum[:], Attested: r.Attested, SubmittedUs: r.SubmittedUs,
 			})
 		}
 		m := SignRecorded(key, worker, want.AtUs, results)

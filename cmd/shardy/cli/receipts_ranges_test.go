@@ -135,6 +135,26 @@ func TestOmissionFromRangeIsProven(t *testing.T) {
 	c.verifyOffline(core.ExitRefused, proven)
 }
 
+func TestAnotherRunOfAJobNeitherAccusesNorExcuses(t *testing.T) {
+	c := newRangesFixture(t)
+	a := chaintest.Key(1003)
+	const own, another = 5, 6
+	c.submittedUs = own
+	c.keepRecorded(0, agreed, true, "paid", "cheated", "open", "alone")
+	run := func(us int64, job string, paid ed25519.PrivateKey) *ledgerv1.Verdict {
+		v := verdictOf(job, paid)
+		v.SubmittedUs = us
+		return v
+	}
+	alone := decision("alone", 0, a)
+	offer.SetSubmittedUs(alone, another)
+	c.settle(0, alone)
+	c.settleRange(7, run(another, "paid", a), run(another, "cheated", c.worker), run(another, "open", a))
+	c.settleRange(14, run(own, "paid", c.worker), run(own, "cheated", a), run(own, "alone", c.worker))
+	c.expectVerdicts(core.ExitFailed, map[string]string{"paid": "paid", "cheated": "cheated", "open": "open", "alone": "paid"})
+	c.exportClaim("cheated")
+}
+
 func TestUnderpaidRangeIsProven(t *testing.T) {
 	c := newRangesFixture(t)
 	c.keepRecorded(0, agreed, true, "a", "b", "c")

@@ -45,8 +45,9 @@ type receiptsFixture struct {
 	genesis string // path of the genesis file
 	at      int64
 
-	restoredUs int64     // stated in new receipts
-	verdicts   *sync.Map // the content that the API serves, by its hash
+	restoredUs  int64     // stated in new receipts
+	submittedUs int64     // likewise
+	verdicts    *sync.Map // the content that the API serves, by its hash
 }
 
 const agreed, other = 100, 200 // fuel values, which also determine the checksums
@@ -95,7 +96,8 @@ func (c *receiptsFixture) keepRecorded(orchestrator int, fuel uint64, attested b
 	c.t.Helper()
 	var results []byte
 	for _, job := range jobs {
-		results = proof.AppendRecorded(results, proof.Recorded{Job: job, Slot: 0, Token: 1, Checksum: sumOf(fuel), Attested: attested})
+		r := proof.Recorded{Job: job, Slot: 0, Token: 1, Checksum: sumOf(fuel), Attested: attested, SubmittedUs: c.submittedUs}
+		results = proof.AppendRecorded(results, r)
 	}
 	c.at++
 	m := proof.SignRecorded(chaintest.Key(orchestrator), chaintest.Public(c.worker), c.at, attest.AppendRestored(results, c.restoredUs))

@@ -474,6 +474,7 @@ func encodeTask(t actors.Task) *clusterv1.Task {
 		AckDeadlineUs:      t.AckDeadlineUs,
 		ExecutionTimeoutMs: t.ExecutionTimeoutMs,
 		Acked:              t.Acked,
+		SubmittedUs:        t.SubmittedUs,
 		Spec:               t.Spec,
 		Policy:             t.Policy,
 	}
@@ -490,6 +491,7 @@ func decodeTask(t *clusterv1.Task) actors.Task {
 		AckDeadlineUs:      t.GetAckDeadlineUs(),
 		ExecutionTimeoutMs: t.GetExecutionTimeoutMs(),
 		Acked:              t.GetAcked(),
+		SubmittedUs:        t.GetSubmittedUs(),
 		Spec:               t.GetSpec(),
 		Policy:             t.GetPolicy(),
 	}

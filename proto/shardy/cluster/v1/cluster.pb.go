@@ -3007,6 +3007,7 @@ type Task struct {
 	Acked              bool                   `protobuf:"varint,9,opt,name=acked,proto3" json:"acked,omitempty"` // The worker has acknowledged the task.
 	Spec               *v1.JobSpec            `protobuf:"bytes,10,opt,name=spec,proto3" json:"spec,omitempty"`
 	Policy             *v1.JobPolicy          `protobuf:"bytes,11,opt,name=policy,proto3" json:"policy,omitempty"`
+	SubmittedUs        int64                  `protobuf:"varint,12,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"` // As in JobSubmitted.at_us.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3116,6 +3117,13 @@ func (x *Task) GetPolicy() *v1.JobPolicy {
 		return x.Policy
 	}
 	return nil
+}
+
+func (x *Task) GetSubmittedUs() int64 {
+	if x != nil {
+		return x.SubmittedUs
+	}
+	return 0
 }
 
 // Deliver asks the receiver to send a task to one of its workers.
@@ -3668,7 +3676,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\rportable_only\x18\x1a \x01(\bR\fportableOnly\x12\x1b\n" +
 	"\tcpu_share\x18\x1b \x01(\rR\bcpuShare\" \n" +
 	"\bGiveBack\x12\x14\n" +
-	"\x05loans\x18\x01 \x03(\x04R\x05loans\"\xdc\x02\n" +
+	"\x05loans\x18\x01 \x03(\x04R\x05loans\"\xff\x02\n" +
 	"\x04Task\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12\x18\n" +
@@ -3681,7 +3689,8 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x05acked\x18\t \x01(\bR\x05acked\x12,\n" +
 	"\x04spec\x18\n" +
 	" \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
-	"\x06policy\x18\v \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"6\n" +
+	"\x06policy\x18\v \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\x12!\n" +
+	"\fsubmitted_us\x18\f \x01(\x03R\vsubmittedUs\"6\n" +
 	"\aDeliver\x12+\n" +
 	"\x04task\x18\x01 \x01(\v2\x17.shardy.cluster.v1.TaskR\x04task\"N\n" +
 	"\x06Recall\x12\x16\n" +

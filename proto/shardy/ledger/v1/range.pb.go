@@ -783,13 +783,14 @@ func (x *VerdictPage) GetVerdicts() []*Verdict {
 type Verdict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Checksum      []byte                 `protobuf:"bytes,2,opt,name=checksum,proto3" json:"checksum,omitempty"`                        // Checksum of the accepted result.
-	FirstSlot     uint32                 `protobuf:"varint,3,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`    // As in Decision.
-	Price         uint64                 `protobuf:"varint,4,opt,name=price,proto3" json:"price,omitempty"`                             // The amount for each of workers.
-	Workers       [][]byte               `protobuf:"bytes,5,rep,name=workers,proto3" json:"workers,omitempty"`                          // Public keys.
-	Forfeit       bool                   `protobuf:"varint,6,opt,name=forfeit,proto3" json:"forfeit,omitempty"`                         // Workers that were caught or banned are omitted.
-	RestoredUs    int64                  `protobuf:"varint,7,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"` // Time of the log's last restore before the verdict, or 0.
-	PartlyPaid    bool                   `protobuf:"varint,8,opt,name=partly_paid,json=partlyPaid,proto3" json:"partly_paid,omitempty"` // Workers that an earlier transaction has paid for the job are omitted.
+	Checksum      []byte                 `protobuf:"bytes,2,opt,name=checksum,proto3" json:"checksum,omitempty"`                           // Checksum of the accepted result.
+	FirstSlot     uint32                 `protobuf:"varint,3,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`       // As in Decision.
+	Price         uint64                 `protobuf:"varint,4,opt,name=price,proto3" json:"price,omitempty"`                                // The amount for each of workers.
+	Workers       [][]byte               `protobuf:"bytes,5,rep,name=workers,proto3" json:"workers,omitempty"`                             // Public keys.
+	Forfeit       bool                   `protobuf:"varint,6,opt,name=forfeit,proto3" json:"forfeit,omitempty"`                            // Workers that were caught or banned are omitted.
+	RestoredUs    int64                  `protobuf:"varint,7,opt,name=restored_us,json=restoredUs,proto3" json:"restored_us,omitempty"`    // Time of the log's last restore before the verdict, or 0.
+	PartlyPaid    bool                   `protobuf:"varint,8,opt,name=partly_paid,json=partlyPaid,proto3" json:"partly_paid,omitempty"`    // Workers that an earlier transaction has paid for the job are omitted.
+	SubmittedUs   int64                  `protobuf:"varint,9,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"` // Time of the job's submission, or 0 if it is not stated.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -880,6 +881,13 @@ func (x *Verdict) GetPartlyPaid() bool {
 	return false
 }
 
+func (x *Verdict) GetSubmittedUs() int64 {
+	if x != nil {
+		return x.SubmittedUs
+	}
+	return 0
+}
+
 var File_shardy_ledger_v1_range_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_range_proto_rawDesc = "" +
@@ -941,7 +949,7 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\"D\n" +
 	"\vVerdictPage\x125\n" +
-	"\bverdicts\x18\x01 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\"\xe2\x01\n" +
+	"\bverdicts\x18\x01 \x03(\v2\x19.shardy.ledger.v1.VerdictR\bverdicts\"\x85\x02\n" +
 	"\aVerdict\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\bchecksum\x18\x02 \x01(\fR\bchecksum\x12\x1d\n" +
@@ -953,7 +961,8 @@ const file_shardy_ledger_v1_range_proto_rawDesc = "" +
 	"\vrestored_us\x18\a \x01(\x03R\n" +
 	"restoredUs\x12\x1f\n" +
 	"\vpartly_paid\x18\b \x01(\bR\n" +
-	"partlyPaidBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
+	"partlyPaid\x12!\n" +
+	"\fsubmitted_us\x18\t \x01(\x03R\vsubmittedUsBHZFgithub.com/shardy-network/orchestrator/proto/shardy/ledger/v1;ledgerv1b\x06proto3"
 
 var (
 	file_shardy_ledger_v1_range_proto_rawDescOnce sync.Once

@@ -124,6 +124,8 @@ type SettlerState struct {
 	Fence            bool                   `protobuf:"varint,22,opt,name=fence,proto3" json:"fence,omitempty"`                                                                               // A payment without result numbers may be in flight from another state.
 	Escrows          map[string]uint64      `protobuf:"bytes,23,rep,name=escrows,proto3" json:"escrows,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // By job, the amounts of the escrows that were sent ahead and may still be locked.
 	Pages            uint64                 `protobuf:"varint,24,opt,name=pages,proto3" json:"pages,omitempty"`                                                                               // Number of PaymentPages that were written.
+	HistoryDropped   bool                   `protobuf:"varint,25,opt,name=history_dropped,json=historyDropped,proto3" json:"history_dropped,omitempty"`                                       // History was dropped before the position, so a job ID may have been used before.
+	Abandoned        []*AbandonedResult     `protobuf:"bytes,26,rep,name=abandoned,proto3" json:"abandoned,omitempty"`                                                                        // Oldest first. Their jobs must stay in the log.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -333,6 +335,73 @@ func (x *SettlerState) GetPages() uint64 {
 	return 0
 }
 
+func (x *SettlerState) GetHistoryDropped() bool {
+	if x != nil {
+		return x.HistoryDropped
+	}
+	return false
+}
+
+func (x *SettlerState) GetAbandoned() []*AbandonedResult {
+	if x != nil {
+		return x.Abandoned
+	}
+	return nil
+}
+
+// AbandonedResult is a result that stays open after its job has ended without a verdict.
+type AbandonedResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // As in Arrival.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AbandonedResult) Reset() {
+	*x = AbandonedResult{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AbandonedResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AbandonedResult) ProtoMessage() {}
+
+func (x *AbandonedResult) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AbandonedResult.ProtoReflect.Descriptor instead.
+func (*AbandonedResult) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AbandonedResult) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *AbandonedResult) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 // Ranges is the state of range settlement.
 type Ranges struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -348,7 +417,7 @@ type Ranges struct {
 
 func (x *Ranges) Reset() {
 	*x = Ranges{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +429,7 @@ func (x *Ranges) String() string {
 func (*Ranges) ProtoMessage() {}
 
 func (x *Ranges) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +442,7 @@ func (x *Ranges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ranges.ProtoReflect.Descriptor instead.
 func (*Ranges) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Ranges) GetCursor() *Cursor {
@@ -435,7 +504,7 @@ type Numbering struct {
 
 func (x *Numbering) Reset() {
 	*x = Numbering{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +516,7 @@ func (x *Numbering) String() string {
 func (*Numbering) ProtoMessage() {}
 
 func (x *Numbering) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +529,7 @@ func (x *Numbering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Numbering.ProtoReflect.Descriptor instead.
 func (*Numbering) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Numbering) GetBranches() []*Branch {
@@ -533,7 +602,7 @@ type Branch struct {
 
 func (x *Branch) Reset() {
 	*x = Branch{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +614,7 @@ func (x *Branch) String() string {
 func (*Branch) ProtoMessage() {}
 
 func (x *Branch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +627,7 @@ func (x *Branch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Branch.ProtoReflect.Descriptor instead.
 func (*Branch) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Branch) GetId() uint64 {
@@ -620,7 +689,7 @@ type PendingRange struct {
 
 func (x *PendingRange) Reset() {
 	*x = PendingRange{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +701,7 @@ func (x *PendingRange) String() string {
 func (*PendingRange) ProtoMessage() {}
 
 func (x *PendingRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +714,7 @@ func (x *PendingRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRange.ProtoReflect.Descriptor instead.
 func (*PendingRange) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PendingRange) GetPages() [][]byte {
@@ -744,7 +813,7 @@ type PendingPayee struct {
 
 func (x *PendingPayee) Reset() {
 	*x = PendingPayee{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +825,7 @@ func (x *PendingPayee) String() string {
 func (*PendingPayee) ProtoMessage() {}
 
 func (x *PendingPayee) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +838,7 @@ func (x *PendingPayee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingPayee.ProtoReflect.Descriptor instead.
 func (*PendingPayee) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PendingPayee) GetPayee() *Payee {
@@ -808,7 +877,7 @@ type HeldPipeline struct {
 
 func (x *HeldPipeline) Reset() {
 	*x = HeldPipeline{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +889,7 @@ func (x *HeldPipeline) String() string {
 func (*HeldPipeline) ProtoMessage() {}
 
 func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +902,7 @@ func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPipeline.ProtoReflect.Descriptor instead.
 func (*HeldPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HeldPipeline) GetId() string {
@@ -882,7 +951,7 @@ type PaymentPage struct {
 
 func (x *PaymentPage) Reset() {
 	*x = PaymentPage{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +963,7 @@ func (x *PaymentPage) String() string {
 func (*PaymentPage) ProtoMessage() {}
 
 func (x *PaymentPage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +976,7 @@ func (x *PaymentPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentPage.ProtoReflect.Descriptor instead.
 func (*PaymentPage) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{7}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PaymentPage) GetPayments() []*Deed {
@@ -938,13 +1007,14 @@ type PendingJob struct {
 	Pipeline         string                 `protobuf:"bytes,9,opt,name=pipeline,proto3" json:"pipeline,omitempty"`                                          // Set if the job's pipeline has a bound.
 	Dead             bool                   `protobuf:"varint,10,opt,name=dead,proto3" json:"dead,omitempty"`                                                // The job is a dead letter.
 	Interrupted      bool                   `protobuf:"varint,11,opt,name=interrupted,proto3" json:"interrupted,omitempty"`                                  // A restore may have lost results of this job.
+	SubmittedUs      int64                  `protobuf:"varint,12,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`               // As in JobSubmitted.at_us, or 0 if an earlier release saw that.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PendingJob) Reset() {
 	*x = PendingJob{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1026,7 @@ func (x *PendingJob) String() string {
 func (*PendingJob) ProtoMessage() {}
 
 func (x *PendingJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1039,7 @@ func (x *PendingJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingJob.ProtoReflect.Descriptor instead.
 func (*PendingJob) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{8}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PendingJob) GetId() string {
@@ -1049,6 +1119,13 @@ func (x *PendingJob) GetInterrupted() bool {
 	return false
 }
 
+func (x *PendingJob) GetSubmittedUs() int64 {
+	if x != nil {
+		return x.SubmittedUs
+	}
+	return 0
+}
+
 type PendingSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -1060,7 +1137,7 @@ type PendingSlot struct {
 
 func (x *PendingSlot) Reset() {
 	*x = PendingSlot{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1072,7 +1149,7 @@ func (x *PendingSlot) String() string {
 func (*PendingSlot) ProtoMessage() {}
 
 func (x *PendingSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1085,7 +1162,7 @@ func (x *PendingSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSlot.ProtoReflect.Descriptor instead.
 func (*PendingSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{9}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PendingSlot) GetAttempt() uint32 {
@@ -1123,7 +1200,7 @@ type Arrival struct {
 
 func (x *Arrival) Reset() {
 	*x = Arrival{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1212,7 @@ func (x *Arrival) String() string {
 func (*Arrival) ProtoMessage() {}
 
 func (x *Arrival) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1225,7 @@ func (x *Arrival) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
 func (*Arrival) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{10}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Arrival) GetSlot() uint32 {
@@ -1217,7 +1294,7 @@ type Deed struct {
 
 func (x *Deed) Reset() {
 	*x = Deed{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1306,7 @@ func (x *Deed) String() string {
 func (*Deed) ProtoMessage() {}
 
 func (x *Deed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1319,7 @@ func (x *Deed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deed.ProtoReflect.Descriptor instead.
 func (*Deed) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{11}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Deed) GetKind() DeedKind {
@@ -1411,7 +1488,7 @@ type SentDeeds struct {
 
 func (x *SentDeeds) Reset() {
 	*x = SentDeeds{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[12]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1500,7 @@ func (x *SentDeeds) String() string {
 func (*SentDeeds) ProtoMessage() {}
 
 func (x *SentDeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[12]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1513,7 @@ func (x *SentDeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentDeeds.ProtoReflect.Descriptor instead.
 func (*SentDeeds) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{12}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SentDeeds) GetBody() []byte {
@@ -1464,7 +1541,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xd7\a\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/ledger/v1/range.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xc1\b\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -1495,10 +1572,15 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\tuncertain\x18\x15 \x01(\x04R\tuncertain\x12\x14\n" +
 	"\x05fence\x18\x16 \x01(\bR\x05fence\x12E\n" +
 	"\aescrows\x18\x17 \x03(\v2+.shardy.ledger.v1.SettlerState.EscrowsEntryR\aescrows\x12\x14\n" +
-	"\x05pages\x18\x18 \x01(\x04R\x05pages\x1a:\n" +
+	"\x05pages\x18\x18 \x01(\x04R\x05pages\x12'\n" +
+	"\x0fhistory_dropped\x18\x19 \x01(\bR\x0ehistoryDropped\x12?\n" +
+	"\tabandoned\x18\x1a \x03(\v2!.shardy.ledger.v1.AbandonedResultR\tabandoned\x1a:\n" +
 	"\fEscrowsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x97\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\";\n" +
+	"\x0fAbandonedResult\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x97\x02\n" +
 	"\x06Ranges\x120\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x18.shardy.ledger.v1.CursorR\x06cursor\x122\n" +
 	"\x04open\x18\x02 \x01(\v2\x1e.shardy.ledger.v1.PendingRangeR\x04open\x126\n" +
@@ -1554,7 +1636,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"Y\n" +
 	"\vPaymentPage\x122\n" +
 	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\xcf\x02\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xf2\x02\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1569,7 +1651,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bpipeline\x18\t \x01(\tR\bpipeline\x12\x12\n" +
 	"\x04dead\x18\n" +
 	" \x01(\bR\x04dead\x12 \n" +
-	"\vinterrupted\x18\v \x01(\bR\vinterrupted\"\x8e\x01\n" +
+	"\vinterrupted\x18\v \x01(\bR\vinterrupted\x12!\n" +
+	"\fsubmitted_us\x18\f \x01(\x03R\vsubmittedUs\"\x8e\x01\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\x123\n" +
@@ -1641,70 +1724,72 @@ func file_shardy_ledger_v1_settle_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_settle_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(DeedKind)(0),            // 0: shardy.ledger.v1.DeedKind
 	(*SettlerState)(nil),     // 1: shardy.ledger.v1.SettlerState
-	(*Ranges)(nil),           // 2: shardy.ledger.v1.Ranges
-	(*Numbering)(nil),        // 3: shardy.ledger.v1.Numbering
-	(*Branch)(nil),           // 4: shardy.ledger.v1.Branch
-	(*PendingRange)(nil),     // 5: shardy.ledger.v1.PendingRange
-	(*PendingPayee)(nil),     // 6: shardy.ledger.v1.PendingPayee
-	(*HeldPipeline)(nil),     // 7: shardy.ledger.v1.HeldPipeline
-	(*PaymentPage)(nil),      // 8: shardy.ledger.v1.PaymentPage
-	(*PendingJob)(nil),       // 9: shardy.ledger.v1.PendingJob
-	(*PendingSlot)(nil),      // 10: shardy.ledger.v1.PendingSlot
-	(*Arrival)(nil),          // 11: shardy.ledger.v1.Arrival
-	(*Deed)(nil),             // 12: shardy.ledger.v1.Deed
-	(*SentDeeds)(nil),        // 13: shardy.ledger.v1.SentDeeds
-	nil,                      // 14: shardy.ledger.v1.SettlerState.EscrowsEntry
-	(*Cursor)(nil),           // 15: shardy.ledger.v1.Cursor
-	(*BranchEnd)(nil),        // 16: shardy.ledger.v1.BranchEnd
-	(*Verdict)(nil),          // 17: shardy.ledger.v1.Verdict
-	(*RangeSettlement)(nil),  // 18: shardy.ledger.v1.RangeSettlement
-	(*Payee)(nil),            // 19: shardy.ledger.v1.Payee
-	(*Result)(nil),           // 20: shardy.ledger.v1.Result
-	(*Decision)(nil),         // 21: shardy.ledger.v1.Decision
-	(v1.DeadLetterReason)(0), // 22: shardy.event.v1.DeadLetterReason
-	(*Acknowledgement)(nil),  // 23: shardy.ledger.v1.Acknowledgement
+	(*AbandonedResult)(nil),  // 2: shardy.ledger.v1.AbandonedResult
+	(*Ranges)(nil),           // 3: shardy.ledger.v1.Ranges
+	(*Numbering)(nil),        // 4: shardy.ledger.v1.Numbering
+	(*Branch)(nil),           // 5: shardy.ledger.v1.Branch
+	(*PendingRange)(nil),     // 6: shardy.ledger.v1.PendingRange
+	(*PendingPayee)(nil),     // 7: shardy.ledger.v1.PendingPayee
+	(*HeldPipeline)(nil),     // 8: shardy.ledger.v1.HeldPipeline
+	(*PaymentPage)(nil),      // 9: shardy.ledger.v1.PaymentPage
+	(*PendingJob)(nil),       // 10: shardy.ledger.v1.PendingJob
+	(*PendingSlot)(nil),      // 11: shardy.ledger.v1.PendingSlot
+	(*Arrival)(nil),          // 12: shardy.ledger.v1.Arrival
+	(*Deed)(nil),             // 13: shardy.ledger.v1.Deed
+	(*SentDeeds)(nil),        // 14: shardy.ledger.v1.SentDeeds
+	nil,                      // 15: shardy.ledger.v1.SettlerState.EscrowsEntry
+	(*Cursor)(nil),           // 16: shardy.ledger.v1.Cursor
+	(*BranchEnd)(nil),        // 17: shardy.ledger.v1.BranchEnd
+	(*Verdict)(nil),          // 18: shardy.ledger.v1.Verdict
+	(*RangeSettlement)(nil),  // 19: shardy.ledger.v1.RangeSettlement
+	(*Payee)(nil),            // 20: shardy.ledger.v1.Payee
+	(*Result)(nil),           // 21: shardy.ledger.v1.Result
+	(*Decision)(nil),         // 22: shardy.ledger.v1.Decision
+	(v1.DeadLetterReason)(0), // 23: shardy.event.v1.DeadLetterReason
+	(*Acknowledgement)(nil),  // 24: shardy.ledger.v1.Acknowledgement
 }
 var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
-	9,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
-	12, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
-	13, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
-	12, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
-	7,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
-	2,  // 5: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
-	14, // 6: shardy.ledger.v1.SettlerState.escrows:type_name -> shardy.ledger.v1.SettlerState.EscrowsEntry
-	15, // 7: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
-	5,  // 8: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
-	5,  // 9: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
-	3,  // 10: shardy.ledger.v1.Ranges.numbering:type_name -> shardy.ledger.v1.Numbering
-	4,  // 11: shardy.ledger.v1.Numbering.branches:type_name -> shardy.ledger.v1.Branch
-	16, // 12: shardy.ledger.v1.Numbering.sent:type_name -> shardy.ledger.v1.BranchEnd
-	16, // 13: shardy.ledger.v1.Branch.end:type_name -> shardy.ledger.v1.BranchEnd
-	17, // 14: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
-	6,  // 15: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.PendingPayee
-	18, // 16: shardy.ledger.v1.PendingRange.part:type_name -> shardy.ledger.v1.RangeSettlement
-	19, // 17: shardy.ledger.v1.PendingPayee.payee:type_name -> shardy.ledger.v1.Payee
-	12, // 18: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
-	12, // 19: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
-	10, // 20: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
-	20, // 21: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
-	11, // 22: shardy.ledger.v1.PendingSlot.arrival:type_name -> shardy.ledger.v1.Arrival
-	0,  // 23: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
-	21, // 24: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
-	22, // 25: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
-	12, // 26: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
-	11, // 27: shardy.ledger.v1.Deed.arrivals:type_name -> shardy.ledger.v1.Arrival
-	18, // 28: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
-	23, // 29: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
-	12, // 30: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	10, // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
+	13, // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
+	14, // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
+	13, // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
+	8,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
+	3,  // 5: shardy.ledger.v1.SettlerState.ranges:type_name -> shardy.ledger.v1.Ranges
+	15, // 6: shardy.ledger.v1.SettlerState.escrows:type_name -> shardy.ledger.v1.SettlerState.EscrowsEntry
+	2,  // 7: shardy.ledger.v1.SettlerState.abandoned:type_name -> shardy.ledger.v1.AbandonedResult
+	16, // 8: shardy.ledger.v1.Ranges.cursor:type_name -> shardy.ledger.v1.Cursor
+	6,  // 9: shardy.ledger.v1.Ranges.open:type_name -> shardy.ledger.v1.PendingRange
+	6,  // 10: shardy.ledger.v1.Ranges.closed:type_name -> shardy.ledger.v1.PendingRange
+	4,  // 11: shardy.ledger.v1.Ranges.numbering:type_name -> shardy.ledger.v1.Numbering
+	5,  // 12: shardy.ledger.v1.Numbering.branches:type_name -> shardy.ledger.v1.Branch
+	17, // 13: shardy.ledger.v1.Numbering.sent:type_name -> shardy.ledger.v1.BranchEnd
+	17, // 14: shardy.ledger.v1.Branch.end:type_name -> shardy.ledger.v1.BranchEnd
+	18, // 15: shardy.ledger.v1.PendingRange.verdicts:type_name -> shardy.ledger.v1.Verdict
+	7,  // 16: shardy.ledger.v1.PendingRange.payees:type_name -> shardy.ledger.v1.PendingPayee
+	19, // 17: shardy.ledger.v1.PendingRange.part:type_name -> shardy.ledger.v1.RangeSettlement
+	20, // 18: shardy.ledger.v1.PendingPayee.payee:type_name -> shardy.ledger.v1.Payee
+	13, // 19: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
+	13, // 20: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
+	11, // 21: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
+	21, // 22: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
+	12, // 23: shardy.ledger.v1.PendingSlot.arrival:type_name -> shardy.ledger.v1.Arrival
+	0,  // 24: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
+	22, // 25: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
+	23, // 26: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
+	13, // 27: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
+	12, // 28: shardy.ledger.v1.Deed.arrivals:type_name -> shardy.ledger.v1.Arrival
+	19, // 29: shardy.ledger.v1.Deed.part:type_name -> shardy.ledger.v1.RangeSettlement
+	24, // 30: shardy.ledger.v1.Deed.acknowledgement:type_name -> shardy.ledger.v1.Acknowledgement
+	13, // 31: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_settle_proto_init() }
@@ -1720,7 +1805,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_settle_proto_rawDesc), len(file_shardy_ledger_v1_settle_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -806,7 +806,9 @@ type Decision struct {
 	// backup before the verdict, and bits 0 to 60 are the time of the restore in Unix microseconds.
 	PolicyVersion uint64 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"`
 	// Size of a checkpoint of the orchestrator's log that includes the verdict, or 0 if there is none
-	// yet.
+	// yet. If bit 55 is set, this is instead a statement of the sender, which validators ignore: bits 0
+	// to 53 are the time of the job's submission in Unix microseconds, and bit 54 means that bit 62 of
+	// policy_version is set only for earlier releases, which cannot tell two runs of a job apart.
 	LogSize uint64 `protobuf:"varint,9,opt,name=log_size,json=logSize,proto3" json:"log_size,omitempty"`
 	// The checksum rests on the sender's authority. Unless bit 63 of policy_version is set, the sender
 	// computed the job itself.

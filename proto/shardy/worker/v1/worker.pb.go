@@ -2375,12 +2375,14 @@ func (x *ReceiptsBody) GetRestoredUs() int64 {
 }
 
 type RecordedResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
-	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // The checksum by which results are compared (see Checksum in the Go package actors/verification/proof).
-	Attested      bool                   `protobuf:"varint,5,opt,name=attested,proto3" json:"attested,omitempty"` // The result had a valid attestation. The ledger pays only for attested results.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Job      string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Slot     uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	Token    uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
+	Checksum []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // The checksum by which results are compared (see Checksum in the Go package actors/verification/proof).
+	Attested bool                   `protobuf:"varint,5,opt,name=attested,proto3" json:"attested,omitempty"` // The result had a valid attestation. The ledger pays only for attested results.
+	// The time of the job's submission, or 0 if it is not stated. It tells apart two runs with the same job ID.
+	SubmittedUs   int64 `protobuf:"varint,6,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2448,6 +2450,13 @@ func (x *RecordedResult) GetAttested() bool {
 		return x.Attested
 	}
 	return false
+}
+
+func (x *RecordedResult) GetSubmittedUs() int64 {
+	if x != nil {
+		return x.SubmittedUs
+	}
+	return 0
 }
 
 // ReceiptRequest asks for the receipts of results that the worker has sent in any session. The
@@ -2903,13 +2912,14 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12:\n" +
 	"\aresults\x18\x03 \x03(\v2 .shardy.worker.v1.RecordedResultR\aresults\x12\x1f\n" +
 	"\vrestored_us\x18\x04 \x01(\x03R\n" +
-	"restoredUs\"\x84\x01\n" +
+	"restoredUs\"\xa7\x01\n" +
 	"\x0eRecordedResult\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x1a\n" +
 	"\bchecksum\x18\x04 \x01(\fR\bchecksum\x12\x1a\n" +
-	"\battested\x18\x05 \x01(\bR\battested\"H\n" +
+	"\battested\x18\x05 \x01(\bR\battested\x12!\n" +
+	"\fsubmitted_us\x18\x06 \x01(\x03R\vsubmittedUs\"H\n" +
 	"\x0eReceiptRequest\x126\n" +
 	"\aresults\x18\x01 \x03(\v2\x1c.shardy.worker.v1.SentResultR\aresults\"H\n" +
 	"\n" +
