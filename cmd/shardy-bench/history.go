@@ -193,16 +193,28 @@ func (h *historyRun) runPipeline(ctx context.Context, c *client, w workload) err
 	return nil
 }
 
-// runSingle runs a job outside pipelines, with the payload of the given number, until it is verified.
-func runSingle(ctx context.Context, c *client, payload int) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	l, err := c.streamed(ctx)
+// runSingle runs a job outside pipelines, with the payload of the given number. It may wait behind all their chunks.
+func runSingle(ctx context.Context, c *client, number int) error {
+	payload := make([]byte, payloadSize)
+	fillPayload(uint64(number), payload)
+	stream, err := c.streams.RunJobs(ctx)
 	if err != nil {
-		return err
+		return fmt.Errorf("single job: %w", err)
 	}
-	l.firstPayload = uint64(payload)
-	return l.submitMany(ctx, 1, 1, true)
+	defer func() { _ = errors.Join(stream.CloseRequest(), stream.CloseResponse()) }()
+	_ = stream.Send(&operatorv1.RunJobsRequest{Jobs: []*operatorv1.NewJob{c.newJob(payload)}}) // Receive reports a failure.
+	for {
+		res, err := stream.Receive()
+		for _, answer := range res.GetSubmitted() {
+			err = refused(answer)
+		}
+		if err != nil {
+			return fmt.Errorf("single job: %w", err)
+		}
+		if ended := res.GetEnded(); len(ended) > 0 {
+			return unverified(ended[0].GetUpdate())
+		}
+	}
 }
 
 // A visitor is the runner of a worker that leaves when it receives its first benchmark.
