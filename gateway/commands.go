@@ -109,7 +109,9 @@ func (cs *commandSender) workerCommand(w *workerIdentity, cmd *eventv1.Command) 
 	case errors.Is(err, worker.ErrInvalid):
 		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s", clip(err.Error()))
 	}
-	cs.log.Error("worker command failed", "worker", w.shortKey(), "error", err)
+	if cs.ctx.Err() == nil { // A shutdown cancels the commands that are under way.
+		cs.log.Error("worker command failed", "worker", w.shortKey(), "error", err)
+	}
 	return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
 }
 
