@@ -24,7 +24,7 @@ func (c *Client) Admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) 
 	var err error
 	send := len(req.Module) < minModuleLookup
 	if !send {
-		lookup := &operatorv1.AdmitModuleRequest{Sha256: sum[:], Program: req.Program, Reviewed: req.Reviewed}
+		lookup := &operatorv1.AdmitModuleRequest{Sha256: sum[:], Program: req.Program, Reviewed: req.Reviewed, Keep: req.Keep}
 		if req.Program != nil { // With new settings, the lookup is a first admission.
 			lookup.Canary, lookup.Shared = req.Canary, req.Shared
 		}

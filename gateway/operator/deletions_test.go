@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -124,6 +125,28 @@ func TestDeletedTenantLosesContentThatOthersKeep(t *testing.T) {
 	submit(t, bob, byHash)
 	await(t, alice, submit(t, alice, newJob(module, "private")), verified)
 	wantStored(t, w, map[string]bool{"private": true})
+}
+
+func TestWithoutTokensOnlyAKeptModuleOutlastsItsJobs(t *testing.T) {
+	for _, keep := range []bool{false, true} {
+		w := operatortest.Start(t, operator.Config{Listen: "127.0.0.1:0"})
+		c := dial(w, "")
+		res, err := c.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: operatortest.EchoModule, Keep: keep})
+		if err != nil {
+			t.Fatal(err)
+		}
+		module := res.Module.Name
+		ids := submit(t, c, newJob(module, "input"))
+		await(t, c, ids, verified)
+		deleteNow(t, w, "", ofJob(ids[0]))
+		deleteNow(t, w, "", ofTenant("default"))
+		if has, err := w.Blobs.Has(t.Context(), [32]byte(module)); has != keep || err != nil {
+			t.Fatalf("keep %t: the module is stored: %t, %v", keep, has, err)
+		}
+		if keep {
+			await(t, c, submit(t, c, newJob(module, "another input")), verified)
+		}
+	}
 }
 
 // A restore of an earlier backup can lack a module although its log has no deletion.

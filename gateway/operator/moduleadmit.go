@@ -291,9 +291,10 @@ var moduleReasons = []struct {
 }
 
 // claimModule records who may use a module that the caller has admitted: a client's tenants, or every tenant if an
-// admin or operator admitted it. Without tokens there are no clients, and nothing is recorded.
-func (ma *moduleAdmitter) claimModule(ctx context.Context, name []byte) error {
-	if ma.tokenless {
+// admin or operator admitted it. The latter claim keeps the module for good. Without tokens, every caller is an admin, and
+// the program of a run contains its arguments and files, which must remain deletable. The caller then has to ask for that.
+func (ma *moduleAdmitter) claimModule(ctx context.Context, name []byte, keep bool) error {
+	if ma.tokenless && !keep {
 		return nil
 	}
 	// The admission has its size.

@@ -126,7 +126,7 @@ func (svc *moduleService) admitModule(
 	release, err := svc.uploads.admitUpload(ctx, content) // Another tenant may have stored it.
 	defer release()
 	if err == nil {
-		err = svc.admitter.claimModule(ctx, admitted.Name)
+		err = svc.admitter.claimModule(ctx, admitted.Name, req.Keep)
 	}
 	if err == nil && claimsSource {
 		err = svc.owners.Claim(ctx, callerOf(ctx).owner, [32]byte(admitted.Source.Sha256), admitted.Source.Size)

@@ -3066,7 +3066,10 @@ type AdmitModuleRequest struct {
 	Sha256 []byte `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// The shared data for the trial run, as in JobSpec.shared. Without it, the trial of a program that has
 	// shared files ends before the program starts.
-	Shared        []*v1.BlobRef `protobuf:"bytes,6,rep,name=shared,proto3" json:"shared,omitempty"`
+	Shared []*v1.BlobRef `protobuf:"bytes,6,rep,name=shared,proto3" json:"shared,omitempty"`
+	// Makes the module outlast the deletion of the work that uses it, in a deployment without tokens. It can then never be
+	// erased. With tokens this has no effect: the modules of admins and operators always stay, and those of clients do not.
+	Keep          bool `protobuf:"varint,7,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3141,6 +3144,13 @@ func (x *AdmitModuleRequest) GetShared() []*v1.BlobRef {
 		return x.Shared
 	}
 	return nil
+}
+
+func (x *AdmitModuleRequest) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
 }
 
 // Program holds the settings with which a WASI program starts. See docs/reference/modules.md.
@@ -7305,14 +7315,15 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
 	"\bpipeline\x18\x03 \x01(\tR\bpipeline\"=\n" +
 	"\x0fPutBlobResponse\x12*\n" +
-	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"\xe1\x01\n" +
+	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"\xf5\x01\n" +
 	"\x12AdmitModuleRequest\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12\x16\n" +
 	"\x06canary\x18\x02 \x01(\fR\x06canary\x12\x1a\n" +
 	"\breviewed\x18\x03 \x01(\bR\breviewed\x125\n" +
 	"\aprogram\x18\x04 \x01(\v2\x1b.shardy.operator.v1.ProgramR\aprogram\x12\x16\n" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x120\n" +
-	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\xa4\x02\n" +
+	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\x12\x12\n" +
+	"\x04keep\x18\a \x01(\bR\x04keep\"\xa4\x02\n" +
 	"\aProgram\x12\x12\n" +
 	"\x04args\x18\x01 \x03(\tR\x04args\x12\x10\n" +
 	"\x03env\x18\x02 \x03(\tR\x03env\x120\n" +

@@ -31,7 +31,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 			"it and stores it. The command prints the module's name, which is the hash of the rewritten module.",
 		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
+			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed, Keep: true}
 			var err error
 			req.Module, err = submit.ReadModule(ctx, a.Workspace(), args[0])
 			if err != nil {
