@@ -11,7 +11,7 @@ import (
 
 // Standby is implemented by a projection that need not always follow the log, because another process does.
 //
-//	            a caller of WaitFor has to wait, Needed, or Refresh fails
+//	            a caller of WaitFor has to wait, Needed, or Refresh fails twice
 //	          ----------------------------------------------------------->
 //	resting                                                                 following
 //	          <-----------------------------------------------------------
@@ -49,16 +49,23 @@ func (r *projectionRun) rest(ctx context.Context, s Standby) {
 	// Another process may give a state that is slightly old, so one more Refresh follows after the log has stopped
 	// growing. These are the heads of the log in the last two rounds.
 	var last, beforeLast events.Position
+	failed := false // whether the previous round has failed
 	for ctx.Err() == nil && !s.Needed() {
 		began := time.Now()
 		head, err := r.log.Head(ctx)
 		if err == nil && head != beforeLast {
 			err = s.Refresh(ctx)
 		}
+		if err != nil && !failed { // The other process may be overloaded, and following would add to the log's load.
+			failed = true
+			_ = ctxtime.Sleep(ctx, r.opts.Watch) // The loop condition checks ctx.
+			continue
+		}
 		if err != nil {
 			r.opts.Logger.Debug("projection resumes following the log", "projection", r.p.Name(), "cause", err)
 			return
 		}
+		failed = false
 		beforeLast = last
 		last = head
 		r.recordRefresh()

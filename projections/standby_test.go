@@ -106,6 +106,24 @@ func TestStandbyFollowsTheLogIfItIsNeededOrCannotRefresh(t *testing.T) {
 	}
 }
 
+func TestStandbyRestsThroughOneFailedRefresh(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		_, s, l := startStandby(t)
+		for range 3 {
+			s.fails.Store(true)
+			appendN(t, l, "s", 1)
+			for before := s.refreshes.Load(); s.refreshes.Load() == before; synctest.Wait() {
+				time.Sleep(time.Second)
+			}
+			s.fails.Store(false)
+			time.Sleep(time.Minute)
+		}
+		if got := s.entries(); len(got) > 0 {
+			t.Errorf("the projection has received %q", got)
+		}
+	})
+}
+
 // filterLog records the filters of the running tails.
 type filterLog struct {
 	events.Log

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/cluster"
+	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -36,7 +39,17 @@ func (f fullMembers) addresses() (all []string) {
 	return all
 }
 
-func (f fullMembers) absent() bool { return len(f.addresses()) == 0 }
+// absent reports whether the cluster has no such member. One that is merely slow counts until the others remove it,
+// because the lean members would otherwise add their reads to the load that has slowed it down.
+func (f fullMembers) absent() bool {
+	if !f.o.hosting.Load() {
+		return true
+	}
+	state, _ := f.o.member.List()
+	return !slices.ContainsFunc(state.Members, func(m cluster.Member) bool {
+		return !m.Seat.GetLean() && m.Seat.GetRules() >= horizon.Rules
+	})
+}
 
 // tryEach calls try with one address after another until it succeeds, and otherwise returns the last error.
 func (f fullMembers) tryEach(ctx context.Context, try func(address string) error) error {
