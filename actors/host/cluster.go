@@ -45,6 +45,10 @@ type Cluster struct {
 	// Missed, if set, is called if facts of other members were dropped before the observers were notified of them. It
 	// must not block. The facts of deleted work no longer matter, but a worker's standing may have changed.
 	Missed func()
+	// WatchedVerdictsOnly lets the host leave out the verdicts of other members while [Host.CountWatchers] shows that no
+	// observer waits for one. When one does again, they may also get verdicts from the seconds before. It has no effect
+	// without Config.Fence.
+	WatchedVerdictsOnly bool
 }
 
 // Gateway holds the methods of the worker gateway that a cluster member needs in addition to

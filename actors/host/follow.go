@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -17,8 +18,9 @@ import (
 // too.
 
 // observedTypes are the event types, or prefixes of them, that observers need no matter which member wrote them.
+// The follower adds the verdicts, which are the only ones that every job has.
 var observedTypes = []string{
-	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
+	"JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
 	"Deletion", "Erasure",
 	"Pipeline", "Stage", "JobsSettled", "Chunks", "Sample", "Recomputation", "WorkersDistrusted",
 	"PolicyChanged", "Module",
@@ -27,6 +29,8 @@ var observedTypes = []string{
 	"TokenCreated", "TokenRevoked",
 	"Pool", "TenantChanged",
 }
+
+const typeShardTaken = "ShardTaken"
 
 // retryDelay is the wait before the log is tailed again after an error.
 const retryDelay = 250 * time.Millisecond
@@ -43,17 +47,62 @@ type follower struct {
 	Written func(entity actors.Address, pos events.Position)
 	// Missed, if set, is called when the follower meets a gap, unless it has met one of the same or a later drop.
 	Missed func()
+	// Watchers, if set, makes the follower leave out the verdicts while nobody needs them.
+	Watchers *watcherTable
 
 	drops logread.Drops // the latest drop for which Missed was called
 }
 
 // Run follows the log after the given position until ctx is done.
 func (f *follower) Run(ctx context.Context, after events.Position) {
-	filter := events.Filter{Types: observedTypes}
-	if f.Written != nil {
-		filter.Types = append(slices.Clone(observedTypes), typeJobSubmitted)
+	if f.Watchers == nil {
+		f.follow(ctx, after, f.handle, "TaskVerified")
+		return
 	}
-	logread.Follower{Log: f.Log, Filter: filter.WithGaps(), Pause: retryDelay, Handle: f.handle}.Run(ctx, after)
+	for ctx.Err() == nil {
+		after = f.followWatched(ctx, after)
+	}
+}
+
+// follow passes the observed types and some further ones to handle, until ctx is done.
+func (f *follower) follow(ctx context.Context, after events.Position, handle func(events.Tick), further ...string) {
+	filter := events.Filter{Types: slices.Concat(observedTypes, further)}
+	if f.Written != nil {
+		filter.Types = append(filter.Types, typeJobSubmitted)
+	}
+	logread.Follower{Log: f.Log, Filter: filter.WithGaps(), Pause: retryDelay, Handle: handle}.Run(ctx, after)
+}
+
+// followWatched follows the log with or without the verdicts until that has to change, and returns its position.
+func (f *follower) followWatched(ctx context.Context, after events.Position) events.Position {
+	withVerdicts := f.Watchers.needVerdicts()
+	types := []string{typeShardTaken}
+	awaitChange := f.Watchers.awaitNeed
+	if withVerdicts {
+		types = append(types, "TaskVerified")
+		awaitChange = f.Watchers.awaitNoNeed
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		awaitChange(ctx)
+		stop()
+	})
+	f.follow(ctx, after, func(tick events.Tick) {
+		if !withVerdicts && f.Watchers.needVerdicts() { // The log may have left out a verdict before this tick.
+			stop()
+			return
+		}
+		after = tick.Pos
+		if tick.Event != nil {
+			f.Watchers.apply(tick.Event, f.Node)
+		}
+		if tick.Event != nil && tick.Event.Type != typeShardTaken {
+			f.handle(tick)
+		}
+	}, types...)
+	waiting.Wait()
+	return after
 }
 
 func (f *follower) handle(tick events.Tick) {

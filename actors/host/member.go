@@ -48,6 +48,7 @@ type member struct {
 	queries   forward.Questions[*clusterv1.QueryAnswer]
 	tasks     *tracking.Tracker
 	rules     commonRules
+	watchers  *watcherTable // nil if the observers get all verdicts
 }
 
 // watchPeer asks the actor that runs member.receiveOrders to watch the connection to another
@@ -59,6 +60,9 @@ func newMember(h *Host) *member {
 	m.outbox = forward.NewOutbox(h.ctx, m, h.cfg.Shards, h.cfg.EntityMailbox)
 	m.content = forward.SyncQueue{Sync: m.syncContent, Drop: m.outbox.Undelivered, Send: m.transmit, Go: h.wg.Go}
 	m.tasks = tracking.New(h.ctx, m, h.cfg.Courier, h.cfg.Cluster.Door)
+	if h.cfg.Cluster.WatchedVerdictsOnly && h.cfg.Fence != nil {
+		m.watchers = newWatcherTable(h.cfg.Shards)
+	}
 	return m
 }
 
@@ -78,6 +82,7 @@ func (m *member) start() {
 	h := m.host
 	follower := &follower{Log: h.cfg.Log, Node: h.cfg.Node, Logger: h.cfg.Logger, Notify: h.observers.notify}
 	follower.Missed = h.cfg.Cluster.Missed
+	follower.Watchers = m.watchers
 	if h.cfg.Fence == nil {
 		follower.Written = m.reloadAfterLateWrite
 	}

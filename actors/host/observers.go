@@ -12,7 +12,7 @@ import (
 // Observe registers fn to be called with the facts of every decision once they are durable. The
 // facts of one entity arrive in order. fn must not block. In a cluster, fn also receives, one at a
 // time, the facts of other members that end or requeue a job, or that concern pipelines, modules,
-// the policy, a tenant or a worker's status.
+// the policy, a tenant or a worker's status. Cluster.WatchedVerdictsOnly restricts the verdicts.
 func (h *Host) Observe(fn func(to actors.Address, facts []events.Fact)) (stop func()) {
 	return h.observers.add(fn)
 }

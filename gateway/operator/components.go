@@ -45,6 +45,9 @@ func newComponents(closed context.Context, cfg Config, deps Deps) *components {
 		policies:   &policyCache{log: deps.Log},
 		jobTenants: newTenantCache(),
 	}
+	if deps.CountWatchers != nil {
+		c.hub.count = deps.CountWatchers
+	}
 	c.tokens = newTokenFollower(closed, deps.Log, c.auth)
 	if deps.Cluster != nil {
 		c.auth.catchUp = c.tokens.catchUp

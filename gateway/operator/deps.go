@@ -101,6 +101,8 @@ type Deps struct {
 	// Deleter deletes content. Blobs must then be the store of its gate. Optional: without it,
 	// DeletionService returns CodeUnimplemented.
 	Deleter *deleter.Deleter
+	// CountWatchers is the method of host.Host. It is needed if Orchestrator reports only the verdicts that are watched.
+	CountWatchers func(job string, n int)
 	// ContentUser takes the place of the method User of the deleter's index. Optional.
 	ContentUser func(ctx context.Context, sum [32]byte, tenants []string) (string, error)
 	// Quotas enforces the quotas of tenants and knows their usage. Its Settings must be Tenants. Optional: without it, no

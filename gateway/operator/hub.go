@@ -14,6 +14,8 @@ const minFlushInterval = time.Millisecond
 // hub fans out the facts that this process appends to watchers. It never blocks on a slow watcher.
 type hub struct {
 	limit int // updates by which a watch may fall behind
+	// count is Deps.CountWatchers. It is not nil, and is not changed after the first watch.
+	count func(job string, n int)
 
 	mu        sync.RWMutex // guards the maps; each watch has its own lock
 	all       map[*jobWatch]struct{}
@@ -27,6 +29,7 @@ type jobWatcher interface{ push(*operatorv1.JobUpdate) }
 func newHub(limit int) *hub {
 	return &hub{
 		limit: limit, all: map[*jobWatch]struct{}{}, byJob: map[string][]jobWatcher{}, pipelines: map[string][]*wakeup{},
+		count: func(string, int) {},
 	}
 }
 
@@ -56,16 +59,20 @@ func (h *hub) watchJobs(ids []string) (w *jobWatch, end func()) {
 	defer h.mu.Unlock()
 	if len(ids) == 0 {
 		h.all[w] = struct{}{}
+		h.count("", 1)
 	}
 	for _, id := range ids {
-		h.byJob[id] = append(h.byJob[id], w)
+		h.addJobWatcher(id, w)
 	}
 	return w, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		delete(h.all, w)
+		if _, watching := h.all[w]; watching {
+			delete(h.all, w)
+			h.count("", -1)
+		}
 		for _, id := range ids {
-			removeSubscriber(h.byJob, id, jobWatcher(w))
+			h.removeJobWatcher(id, w)
 		}
 	}
 }
@@ -73,13 +80,26 @@ func (h *hub) watchJobs(ids []string) (w *jobWatch, end func()) {
 func (h *hub) watchJob(id string, w jobWatcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.byJob[id] = append(h.byJob[id], w)
+	h.addJobWatcher(id, w)
 }
 
 func (h *hub) unwatchJob(id string, w jobWatcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	removeSubscriber(h.byJob, id, w)
+	h.removeJobWatcher(id, w)
+}
+
+// addJobWatcher subscribes to a job. h.mu must be held.
+func (h *hub) addJobWatcher(id string, w jobWatcher) {
+	h.byJob[id] = append(h.byJob[id], w)
+	h.count(id, 1)
+}
+
+// removeJobWatcher ends a subscription, if it exists. h.mu must be held.
+func (h *hub) removeJobWatcher(id string, w jobWatcher) {
+	if removeSubscriber(h.byJob, id, w) {
+		h.count(id, -1)
+	}
 }
 
 // watchPipeline subscribes to notifications that a pipeline has changed. The caller MUST call end.
@@ -95,21 +115,24 @@ func (h *hub) watchPipeline(id string) (w *wakeup, end func()) {
 	}
 }
 
-// removeSubscriber removes w from a key's list, and deletes the key if the list becomes empty.
-func removeSubscriber[W comparable](m map[string][]W, key string, w W) {
+// removeSubscriber removes w from a key's list, and deletes the key if the list becomes empty. It reports whether
+// w was in the list.
+func removeSubscriber[W comparable](m map[string][]W, key string, w W) (found bool) {
 	list := m[key]
 	for i := range list {
 		if list[i] == w {
 			list[i] = list[len(list)-1]
 			list = list[:len(list)-1]
+			found = true
 			break
 		}
 	}
 	if len(list) == 0 {
 		delete(m, key)
-		return
+		return found
 	}
 	m[key] = list
+	return found
 }
 
 // wakeup wakes one goroutine. Signals that arrive before it runs are coalesced.

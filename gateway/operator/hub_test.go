@@ -42,6 +42,8 @@ func TestWatchThatLagsIsEnded(t *testing.T) {
 func TestHubRemovesEndedWatches(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHub(1000)
+		counts := map[string]int{}
+		h.count = func(job string, n int) { counts[job] += n }
 		type sub struct {
 			w    *jobWatch
 			ids  []string
@@ -66,6 +68,10 @@ func TestHubRemovesEndedWatches(t *testing.T) {
 			},
 			"update": func(t *rapid.T) {
 				job := id.Draw(t, "job")
+				h.unwatchJob(job, new(runJob)) // A job that was refused has no subscription.
+				if counts[job] != len(h.byJob[job]) || counts[""] != len(h.all) {
+					t.Fatalf("the counts are %v for %d watchers of %s and %d of all jobs", counts, len(h.byJob[job]), job, len(h.all))
+				}
 				h.publishJob(&operatorv1.JobUpdate{Id: job})
 				for _, s := range subs {
 					named := len(s.ids) == 0

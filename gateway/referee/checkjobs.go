@@ -37,13 +37,14 @@ const (
 // submitted as a job with one replica that only those workers may run, so it survives lost
 // connections like any other job.
 type checkJobs struct {
-	host      Host // set by Referee.Attach
-	trusted   [][]byte
-	secret    []byte
-	connected func(worker []byte, pool string) bool
-	policy    func() *eventv1.Policy
-	logger    *slog.Logger
-	localCPU  func() time.Duration // see Config.CPUPerMinute
+	host          Host // set by Referee.Attach
+	trusted       [][]byte
+	secret        []byte
+	connected     func(worker []byte, pool string) bool
+	policy        func() *eventv1.Policy
+	logger        *slog.Logger
+	localCPU      func() time.Duration    // see Config.CPUPerMinute
+	countWatchers func(job string, n int) // may be nil
 
 	// numWaiting is the number of goroutines that wait for a job. It lets observe, which is called
 	// for every job's events, skip the lock in the common case that there are none.
@@ -56,6 +57,7 @@ func newCheckJobs(cfg Config) *checkJobs {
 	return &checkJobs{
 		trusted: cfg.TrustedWorkers, connected: cfg.Connected, policy: cfg.Policy, logger: cfg.Logger,
 		localCPU: cfg.CPUPerMinute, secret: cfg.Secret, waiting: map[string][]chan struct{}{},
+		countWatchers: cfg.CountWatchers,
 	}
 }
 
@@ -154,6 +156,10 @@ func (j *checkJobs) submit(
 ) (ruling *eventv1.RecordReferee, deleted bool) {
 	done, unsubscribe := j.subscribe(to.ID)
 	defer unsubscribe()
+	if j.countWatchers != nil {
+		j.countWatchers(to.ID, 1)
+		defer j.countWatchers(to.ID, -1)
+	}
 	reply, err := j.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
 		deleted = errors.Is(err, actors.ErrDeleted)

@@ -53,6 +53,8 @@ type Config struct {
 	Connected func(worker []byte, pool string) bool
 	// Policy returns the deployment's current policy.
 	Policy func() *eventv1.Policy
+	// CountWatchers is the method of host.Host. It is needed if the host reports only the verdicts that are watched.
+	CountWatchers func(job string, n int)
 	// Logger receives warnings about check jobs that cannot be submitted.
 	Logger *slog.Logger
 }

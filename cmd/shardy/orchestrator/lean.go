@@ -25,8 +25,10 @@ import (
 //	usage       copies a full member's state       while a tenant has a quota, and for a report
 //	holdings    a full member answers in its place during an upgrade, if deletions fall to this member
 //
-// Each of them also follows the log while no full member answers, so a lean member depends on none. The holdings can
+// Each of them also follows the log while there is no full member, so a lean member depends on none. The holdings can
 // be far behind by then, so deletions and questions go to a full member as soon as there is one again.
+//
+// The host receives the verdicts of other members only while they are watched (host.Cluster.WatchedVerdictsOnly).
 
 // A standby is a projection of a lean member. It implements projections.Standby.
 type standby struct {

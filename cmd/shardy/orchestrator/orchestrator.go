@@ -221,7 +221,8 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 			Retire:   o.cluster.retire,
 			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
 
-			PaidBeforeRestore: o.ledger.paidBeforeRestore,
+			PaidBeforeRestore:   o.ledger.paidBeforeRestore,
+			WatchedVerdictsOnly: o.cfg.lean(),
 		}
 	}
 	o.host, err = host.New(cfg)
@@ -343,6 +344,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		deps.Restore = r.Origin
 	}
 	if o.cfg.lean() {
+		deps.CountWatchers = o.host.CountWatchers
 		deps.ContentUser = o.leanHoldings().User
 	} else {
 		deps.Prover = o.views.prover()

@@ -59,6 +59,7 @@ func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.R
 		},
 		Cache:          o.refereeCache(),
 		Blobs:          content,
+		CountWatchers:  func(job string, n int) { o.host.CountWatchers(job, n) }, // The host is built later.
 		Policy:         o.policy.Load,
 		Logger:         o.cfg.Logger,
 		Secret:         secret,

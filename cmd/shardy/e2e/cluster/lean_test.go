@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -241,6 +243,52 @@ func TestRestingLeanMemberEnforcesQuotasAndTakesOver(t *testing.T) {
 			c.other.Kill()
 			c.checkContentAndFinish(tasks)
 		})
+	}
+}
+
+// A lean member receives the verdicts of other members only while one of its clients waits for them.
+func TestLeanMemberReceivesOnlyWatchedVerdicts(t *testing.T) {
+	t.Parallel()
+	c := startRestingCluster(t, false)
+	c.Addr = c.full.addr
+	c.UseHTTPClient(operatortest.Client("root"))
+	tasks := site.SmallTasks(site.Rand(t), 130)
+	watched, unwatched := tasks[:30], tasks[30:]
+	c.Must(site.RecordIDs(unwatched, c.submit(c.full, "unwatched", unwatched)))
+	received := func() float64 { return c.metrics(c.lean)["shardy_log_events_received_total"] }
+	before := received()
+	workers := []*site.Worker{c.StartWorker("worker-a", c.full.addr), c.StartWorker("worker-b", c.full.addr)}
+	c.AwaitVerified(unwatched)
+	if n := received() - before; n >= float64(len(unwatched)) {
+		t.Errorf("the lean member has received %v events for %d verdicts that it does not need", n, len(unwatched))
+	}
+
+	for _, w := range workers {
+		w.Kill()
+	}
+	c.Must(site.RecordIDs(watched, c.submit(c.full, "watched", watched)))
+	open := map[string]bool{}
+	for _, task := range watched {
+		open[task.ID] = true
+	}
+	watch, err := op.NewJobServiceClient(operatortest.Client("ann"), "http://"+c.lean.addr).
+		WatchJobs(c.Context(), &operatorv1.WatchJobsRequest{Ids: slices.Collect(maps.Keys(open))})
+	c.Must(err)
+	defer watch.Close()
+	for started := false; len(open) > 0; {
+		if !watch.Receive() {
+			t.Fatalf("the watch has ended with %d open jobs: %v", len(open), watch.Err())
+		}
+		for _, u := range watch.Msg().Updates {
+			if u.State == operatorv1.JobState_JOB_STATE_VERIFIED {
+				delete(open, u.Id)
+			}
+		}
+		if !started && len(watch.Msg().Updates) > 0 { // The watch has read the states.
+			started = true
+			c.StartWorker("worker-c", c.full.addr)
+			c.StartWorker("worker-d", c.full.addr)
+		}
 	}
 }
 
