@@ -80,6 +80,9 @@ type Config struct {
 	// KeepVerdicts is the disk space in bytes for the verdicts of the latest ranges. The default is 1 GiB.
 	// Those of unpaid ranges and of the last 15 minutes are kept even if they exceed it, and an error is logged.
 	KeepVerdicts int64
+	// VerdictAge, if it is not 0, is the time after their payment at which verdicts are removed although there is space
+	// for them. They stay for 15 minutes all the same.
+	VerdictAge time.Duration
 
 	// Linger is how long a payment or other ledger operation waits for others to share its
 	// transaction. The default is 1 s.
@@ -109,7 +112,7 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: CPU share is %g, want 0 to 1", ErrConfig, c.Share)
 	case c.KeepVerdicts != 0 && c.KeepVerdicts < minKeepVerdicts:
 		return fmt.Errorf("%w: the space for verdicts is %d bytes, want at least 64 MiB", ErrConfig, c.KeepVerdicts)
-	case c.RefereeTime < 0 || c.AnchorEvery < 0 || c.Linger < 0 || c.Resubmit < 0 || c.SaveEvery < 0:
+	case c.RefereeTime < 0 || c.AnchorEvery < 0 || c.Linger < 0 || c.Resubmit < 0 || c.SaveEvery < 0 || c.VerdictAge < 0:
 		return fmt.Errorf("%w: durations must not be negative", ErrConfig)
 	}
 	return nil

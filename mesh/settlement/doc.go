@@ -11,7 +11,7 @@
 // If the ledger's rules allow it, jobs are paid in ranges of the log. A range closes Config.Linger after
 // a short run, and once a minute under a long load. Its verdicts are stored in the directory
 // Config.File + ".verdicts" before it is sent. They stay for at least 15 minutes after its payment, and
-// then until Config.KeepVerdicts is reached.
+// then until Config.KeepVerdicts or Config.VerdictAge is reached.
 //
 // # Durability
 //

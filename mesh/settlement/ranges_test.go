@@ -718,7 +718,7 @@ func TestVerdictsOfUnpaidAndJustPaidRangesAreKept(t *testing.T) {
 }
 
 func TestOldestVerdictsAreRemoved(t *testing.T) {
-	v := newVerdictDir(t.TempDir(), 16*blockBytes)
+	v := newVerdictDir(t.TempDir(), 16*blockBytes, 0)
 	for n := range byte(40) {
 		must(t, v.write([32]byte{n}, []byte{n}))
 		at := time.Unix(int64(n), 0)
@@ -729,5 +729,30 @@ func TestOldestVerdictsAreRemoved(t *testing.T) {
 		if _, err := v.dir.read([32]byte{n}); (err == nil) != (n >= 25) {
 			t.Errorf("file %d: %v", n, err)
 		}
+	}
+}
+
+func TestVerdictsAreRemovedWithTheHistory(t *testing.T) {
+	for _, age := range []time.Duration{time.Second, 24 * time.Hour} {
+		h := newRangeHistory(t)
+		h.conf.VerdictAge = age
+		h.start()
+		h.complete("j", "", 3, 4)
+		h.applyLog(100)
+		h.clock = h.clock.Add(time.Minute)
+		h.sendOnce()
+		_, names := h.s.settler.UnpaidVerdicts()
+		expect := func(after time.Duration, kept bool) {
+			t.Helper()
+			h.clock = h.clock.Add(after)
+			must(t, h.s.pruneVerdicts())
+			if _, err := h.s.Verdicts(names[0]); kept != (err == nil) {
+				t.Fatalf("with an age of %s, want kept = %t, got %v", age, kept, err)
+			}
+		}
+		expect(48*time.Hour, true)
+		h.settleAll()
+		expect(max(age, disclosureTime)-2*time.Minute, true)
+		expect(age/16+3*time.Minute, false)
 	}
 }

@@ -104,7 +104,7 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 		config: c, settlerConfig: rules, storage: store, now: now,
 		pages:        pageDir(c.File + ".held"),
 		pace:         newPacer(0, now, spent),
-		verdicts:     newVerdictDir(c.File+".verdicts", c.KeepVerdicts),
+		verdicts:     newVerdictDir(c.File+".verdicts", c.KeepVerdicts, c.VerdictAge),
 		acknowledged: acknowledgements{requests: map[string]request{}, jobs: map[string]string{}},
 		lost:         make(chan struct{}),
 		wakeSender:   make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),

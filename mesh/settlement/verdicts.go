@@ -20,7 +20,8 @@ const (
 	// disclosureTime is the least time for which the verdicts of a paid range are kept. A worker that is paid
 	// too little reads them within 12 minutes, and stops if it cannot.
 	disclosureTime = 15 * time.Minute
-	// excessInterval is the time between two attempts to prune a directory that exceeds its limit.
+	// excessInterval is the time between two attempts to prune a directory that exceeds its limit, and the least time
+	// between two searches for files that are too old.
 	excessInterval = time.Minute
 )
 
@@ -29,14 +30,15 @@ const (
 // It is safe for concurrent use, except that calls of prune MUST NOT overlap.
 type verdictDir struct {
 	dir   pageDir
-	limit int64        // in bytes
-	added atomic.Int64 // bytes written since the last call of prune
-	// retry is the time of the next prune while the limit is exceeded, and otherwise zero.
+	limit int64         // in bytes
+	age   time.Duration // at which a file is removed; 0 for no limit
+	added atomic.Int64  // bytes written since the last call of prune
+	// retry is the time of the next prune while the limit is exceeded or age is set, and otherwise zero.
 	retry time.Time
 }
 
-func newVerdictDir(path string, limit int64) *verdictDir {
-	v := &verdictDir{dir: pageDir(path), limit: limit}
+func newVerdictDir(path string, limit int64, age time.Duration) *verdictDir {
+	v := &verdictDir{dir: pageDir(path), limit: limit, age: age}
 	v.added.Store(limit) // An earlier process may have had a higher limit.
 	return v
 }
@@ -54,9 +56,11 @@ func (v *verdictDir) markPaid(names [][32]byte, now time.Time) (err error) {
 	return err
 }
 
-// prune removes the oldest files, if a sixteenth of the limit has been written since the last time. It
-// leaves space for as much again. It keeps the files that unpaid returns and those within their disclosure
-// time, and returns an error if they exceed the limit.
+// prune removes the oldest files, if a sixteenth of the limit has been written or a sixteenth of the age has passed
+// since the last time. It leaves space for as much again.
+//
+// It keeps the files that unpaid returns and those within their disclosure time, and returns an error if they
+// exceed the limit.
 func (v *verdictDir) prune(now time.Time, unpaid func() [][32]byte) error {
 	step := v.limit / 16
 	if v.added.Load() < step && (v.retry.IsZero() || now.Before(v.retry)) {
@@ -64,6 +68,9 @@ func (v *verdictDir) prune(now time.Time, unpaid func() [][32]byte) error {
 	}
 	v.added.Store(0)
 	v.retry = time.Time{}
+	if v.age > 0 {
+		v.retry = now.Add(max(v.age/16, excessInterval))
+	}
 	// This precedes the listing, so a range that is paid meanwhile is either named here or has a new time.
 	needed := map[string]bool{}
 	for _, name := range unpaid() {
@@ -94,14 +101,14 @@ func (v *verdictDir) prune(now time.Time, unpaid func() [][32]byte) error {
 	slices.SortFunc(old, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	for _, f := range old {
 		total += max(f.Size(), blockBytes)
-		if total > v.limit-step {
+		if total > v.limit-step || v.age > 0 && now.Sub(f.ModTime()) > v.age {
 			failure = cmp.Or(failure, os.Remove(filepath.Join(string(v.dir), f.Name())))
 		}
 	}
 	return failure
 }
 
-// pruneVerdicts removes old verdicts if they take too much space.
+// pruneVerdicts removes old verdicts if they take too much space or are too old.
 func (s *Settlement) pruneVerdicts() error {
 	return s.verdicts.prune(s.now(), func() [][32]byte {
 		s.mu.Lock()

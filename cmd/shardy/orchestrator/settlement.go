@@ -44,6 +44,7 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		AnchorEvery:  c.AnchorEvery,
 		Share:        c.Share,
 		KeepVerdicts: c.KeepVerdicts,
+		VerdictAge:   l.cfg.History.Keep,
 		Logger:       l.cfg.Logger,
 		LogCopied:    l.storage.move.State == storage.Arrived,
 		Since:        l.settledSince(),
