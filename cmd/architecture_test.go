@@ -277,7 +277,10 @@ var logLoops = map[string][]string{
 	"Tail": {"gateway/operator/events.go", "events/esdbserver/hub.go", "cmd/internal/storage/times.go"},
 	// These search, copy or verify the log in one pass. An index that continues from a position uses a Scanner.
 	"ReadAll": {
-		"actors/host/horizon",
+		// The horizon reads the gaps that a Scanner hides, and stops in the middle of the log.
+		"actors/host/horizon/gaps.go",
+		"actors/host/horizon/survey.go",
+		"actors/host/horizon/sweep.go",
 		"actors/host/recovery.go",
 		"cmd/shardy/cli/internal/auditcmd",
 		"cmd/internal/storage",

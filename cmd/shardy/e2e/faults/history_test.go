@@ -50,23 +50,26 @@ func TestHistoryIsDroppedThroughKills(t *testing.T) {
 		}
 	})
 	var retained []*site.Task
-	started := time.Now()
 	for i := range max(*historyKills, soaktest.Size(2, 2, 10)) {
 		tasks := site.SmallTasks(rng, 3)
 		s.Submit(primes, fmt.Sprint("retained-", i), tasks, nil)
 		retained = append(retained, tasks...)
+		head := s.Head()
 		s.MustRun("tenant", "delete", "brief", "--cancel", "--reason", "test", "--yes")
-		// A checkpoint covers the deletion after five seconds. The next round of drops begins six seconds after the
-		// start, and takes some milliseconds.
-		delay := 6*time.Second + time.Duration(rng.IntN(80_000))*time.Microsecond
+		// The announcement is in the middle of a drop. The log's index, its files, the tree and the read model follow
+		// within milliseconds. Every fourth kill aims at the first half of the next round instead.
+		s.AwaitEvent("a drop is announced", head, []string{"HorizonMoved"}, func(*site.Event) bool { return true })
+		delay := time.Duration(rng.Int64N(1<<rng.IntN(16))) * time.Microsecond
+		if i%4 == 3 {
+			delay += 3 * time.Second
+		}
 		select {
-		case <-time.After(time.Until(started.Add(delay))):
+		case <-time.After(delay):
 		case <-s.Server.Done():
 			t.Fatal("the orchestrator exited unexpectedly")
 		}
 		s.Server.Kill()
 		s.Start()
-		started = time.Now()
 	}
 	stopLoad()
 	load.Wait()
