@@ -95,7 +95,7 @@ func (x *Index) read(ctx context.Context, answer func(state)) error {
 
 func (x *Index) readAt(ctx context.Context, head events.Position, answer func(state)) error {
 	return x.table.Update(ctx, func(tx *saved.Tx) error {
-		err := x.catchUp(ctx, tx, head)
+		err := x.catchUpForQuestion(ctx, tx, head)
 		if err == nil {
 			answer(state{Rows: &tx.Rows})
 		}
@@ -109,8 +109,18 @@ func (x *Index) view(ctx context.Context, answer func(state)) error {
 	if err != nil {
 		return err
 	}
-	catchUp := func(tx *saved.Tx) error { return x.catchUp(ctx, tx, head) }
+	catchUp := func(tx *saved.Tx) error { return x.catchUpForQuestion(ctx, tx, head) }
 	return x.table.View(ctx, catchUp, func(rows *saved.Rows) { answer(state{Rows: rows}) })
+}
+
+// catchUpForQuestion is catchUp for a head that was the end of the log when a question was asked. An index that reaches
+// it is not far behind, so the events so far no longer count towards the limit on a full disk.
+func (x *Index) catchUpForQuestion(ctx context.Context, tx *saved.Tx, head events.Position) error {
+	err := x.catchUp(ctx, tx, head)
+	if err == nil {
+		x.space.unchecked = 0
+	}
+	return err
 }
 
 // catchUp applies the log at least up to head.

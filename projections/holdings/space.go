@@ -21,7 +21,7 @@ const (
 // A spaceLimit keeps the index from filling the disk, which would stop the event log. It is guarded by the table.
 type spaceLimit struct {
 	left func() int64 // nil if there is no limit
-	// unchecked counts the events since left was last positive.
+	// unchecked counts the events since left was last positive, or a question was last answered.
 	unchecked int
 }
 
