@@ -1,16 +1,19 @@
 package holdings
 
 import (
+	"context"
 	"errors"
 	"fmt"
+
+	"github.com/shardy-network/orchestrator/events/saved"
 )
 
 // ErrNoSpace means that the index is far behind the log, and that catching up would fill the disk.
 var ErrNoSpace = errors.New("the disk has no space for the index that deletions need")
 
 const (
-	// BytesPerEvent is a generous estimate of the disk space that building the index takes for each event of the log.
-	BytesPerEvent = 64
+	// bytesPerEvent is a generous estimate of the disk space that building the index takes for each event of the log.
+	bytesPerEvent = 64
 	// eventsPerSpaceCheck is the number of events between two looks at the disk.
 	eventsPerSpaceCheck = 256
 	// maxEventsWithoutSpace is the number of events that are indexed however full the disk is, so that the deletion of
@@ -29,6 +32,25 @@ type spaceLimit struct {
 // before the first question.
 func (x *Index) LimitSpace(left func() (bytes int64)) { x.space.left = left }
 
+// Prepare catches up with a log of some number of events, if that fits into the free bytes now but soon will not.
+func (x *Index) Prepare(ctx context.Context, events uint64, free int64) error {
+	whole := float64(events) * bytesPerEvent
+	if float64(free) >= 2*whole || free <= 0 {
+		return nil
+	}
+	head, err := x.log.Head(ctx)
+	if err != nil || head == 0 {
+		return err
+	}
+	return x.table.Update(ctx, func(tx *saved.Tx) error {
+		needed := whole * (1 - float64(tx.Position)/float64(head)) // Positions grow about evenly.
+		if needed > float64(free) || 2*needed < float64(free) {
+			return nil
+		}
+		return x.catchUpForQuestion(ctx, tx, head)
+	})
+}
+
 // admit is called before an event is indexed.
 func (l *spaceLimit) admit() error {
 	if l.left == nil {
@@ -38,7 +60,7 @@ func (l *spaceLimit) admit() error {
 		l.unchecked = 0
 	}
 	if l.unchecked >= maxEventsWithoutSpace {
-		return fmt.Errorf("%w; enlarge the disk, or mount another one on the directory holdings", ErrNoSpace)
+		return fmt.Errorf("%w; enlarge the disk, or stop the orchestrator and move the directory holdings to another one", ErrNoSpace)
 	}
 	l.unchecked++
 	return nil

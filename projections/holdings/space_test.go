@@ -37,3 +37,18 @@ func TestCurrentIndexKeepsAnsweringOnAFullDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestPrepareCatchesUpOnlyAtTheLastChance(t *testing.T) {
+	x := newFixture(t)
+	x.verified("first", "ann", "in", "out")
+	const events = 3
+	for _, c := range []struct {
+		free     int64
+		advances bool
+	}{{events*bytesPerEvent - 1, false}, {2 * events * bytesPerEvent, false}, {events * bytesPerEvent, true}} {
+		err := x.Prepare(t.Context(), events, c.free)
+		if at, _ := x.Reading(); err != nil || (at > 0) != c.advances {
+			t.Errorf("with %d free bytes, the index is at position %d: %v", c.free, at, err)
+		}
+	}
+}

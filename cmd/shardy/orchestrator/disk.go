@@ -12,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/diskspace"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
-	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 )
 
@@ -66,17 +65,16 @@ func (o *Orchestrator) pauseIfFull(full error) {
 	o.host.PauseDispatch(reason)
 }
 
-// prepareDeletions keeps the holdings current while the disk is short of space, until ctx is done. They are otherwise
-// built by the first deletion, and those of a long history would not fit into the reserve of a full disk.
+// prepareDeletions advances the holdings while they still fit on the disk, until ctx is done. They are otherwise built by
+// the first deletion, and those of a long history would not fit into the reserve of a full disk.
 func (o *Orchestrator) prepareDeletions(ctx context.Context) {
 	if o.views.tree == nil || o.cfg.DataDir == "" { // A lean member has no data that grows with the history.
 		return
 	}
 	for ctxtime.Sleep(ctx, time.Second) == nil {
-		needed := int64(o.views.tree.PublishedSize()) * holdings.BytesPerEvent
-		// The index must still fit when it has been built, and the log has grown meanwhile.
-		if o.storage.disk.ForIndexes() < 2*needed {
-			_, _ = o.views.holdings.Postponed(ctx) // A deletion reports the same error.
+		if d := o.storage.disk.Disks()[0]; d.Reserve > 0 {
+			// A deletion reports the same error.
+			_ = o.views.holdings.Prepare(ctx, o.views.tree.PublishedSize(), d.Free+d.Ballast-d.Reserve)
 		}
 	}
 }
