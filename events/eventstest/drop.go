@@ -119,6 +119,12 @@ func testDropper(t *testing.T, l events.Log) {
 	}
 
 	cuts := []events.Cut{{Stream: "old", Keep: 2, Whole: true}, {Stream: "long", Keep: 2}, {Stream: "copied", Keep: 7}}
+	limited, ok := l.(interface{ DropsPermanently() bool })
+	permanent := ok && limited.DropsPermanently()
+	if permanent {
+		wantErr(t, "a cut of a missing stream", dropper.Drop(ctx, DropOf(t, l, 1, cuts...)), events.ErrUnsupported)
+		cuts = cuts[:2]
+	}
 	for what, c := range map[string]struct {
 		change func(*events.Drop)
 		err    error
@@ -162,12 +168,20 @@ func testDropper(t *testing.T, l events.Log) {
 	if err := dropper.Drop(ctx, DropOf(t, l, 2, events.Cut{Stream: "live", Keep: 1, Whole: true})); err != nil {
 		t.Fatal(err)
 	}
-	mustAppend(t, l, "old", events.Absent, Draft("O"))
-	mustAppend(t, l, "long", events.At(2), Draft("L"))
-	mustAppend(t, l, "copied", events.At(6), Draft("C"))
-	wantLog("HistoryGap2 L2 Dropped0 Dropped1 O0 L3 C7")
-	wantStream("copied", "C7")
-	wantStreams(t, l, "L2 O0 L3 C7", "old", "live", "long", "copied")
+	if permanent {
+		_, err := l.Append(ctx, "old", events.Absent, Draft("O"))
+		wantErr(t, "an append to a dropped stream", err, events.ErrDeleted)
+		mustAppend(t, l, "long", events.At(2), Draft("L"))
+		wantLog("HistoryGap2 L2 Dropped0 Dropped1 L3")
+		wantStreams(t, l, "L2 L3", "old", "live", "long", "copied")
+	} else {
+		mustAppend(t, l, "old", events.Absent, Draft("O"))
+		mustAppend(t, l, "long", events.At(2), Draft("L"))
+		mustAppend(t, l, "copied", events.At(6), Draft("C"))
+		wantLog("HistoryGap2 L2 Dropped0 Dropped1 O0 L3 C7")
+		wantStream("copied", "C7")
+		wantStreams(t, l, "L2 O0 L3 C7", "old", "live", "long", "copied")
+	}
 	wantStream(events.BaseStream, "HistoryBase0")
 	// A reader that has stopped at a dropped record must learn of the gap.
 	if got := readAll(t, l, live.Pos, events.Filter{}); !got[0].IsGap() {
@@ -175,6 +189,10 @@ func testDropper(t *testing.T, l events.Log) {
 	}
 
 	unannounced := events.Drop{Number: 1, Base: [][]byte{{1}, {2}, {3}}}
+	if permanent {
+		wantErr(t, "an unannounced drop", dropper.Drop(ctx, unannounced), events.ErrUnsupported)
+		return
+	}
 	if err := dropper.Drop(ctx, unannounced); !errors.Is(err, events.ErrConflict) {
 		t.Fatalf("an unannounced drop with an earlier number: %v", err)
 	}

@@ -29,13 +29,16 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 		return events.Appended{}, err
 	}
 	defer l.calls.Done()
+	if err := l.refuseDropped(ctx, stream, want); err != nil {
+		return events.Appended{}, err
+	}
 	c, cancel := l.callContext(ctx)
 	defer cancel()
 	got, err := l.append(c, stream, want, evs)
 	if err == nil {
 		l.opts.Guard.observe(stream, got, &evs[len(evs)-1])
 	}
-	return got, l.callerError(ctx, err)
+	return got, l.callerError(ctx, l.explainDeleted(c, stream, err))
 }
 
 func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {

@@ -138,11 +138,25 @@ func (n nodeReader) has(ctx context.Context, w wantedEvent) (bool, error) {
 	if found || err != nil || w.pos == 0 {
 		return found, err
 	}
-	horizon, err := logread.Horizon(ctx, n)
+	horizon, err := n.horizon(ctx)
 	if hidesBase(err) {
 		return false, nil
 	}
-	return horizon.GetPosition() >= uint64(w.pos), err
+	return horizon >= w.pos, err
+}
+
+// horizon returns a position after which no drop has removed anything from the node's log.
+func (n nodeReader) horizon(ctx context.Context) (events.Position, error) {
+	base, err := logread.Horizon(ctx, n)
+	if base != nil || err != nil && !hidesBase(err) {
+		return events.Position(base.GetPosition()), err
+	}
+	last, found, err := logread.Optional(n, DropJournal).Last(ctx)
+	if !found {
+		return 0, err
+	}
+	entry, err := parseEntry(last.Data)
+	return entry.End, err
 }
 
 // Read yields the first event of a span, if there is one.
@@ -151,7 +165,7 @@ func (n nodeReader) Read(ctx context.Context, stream string, span events.Span) i
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		var trailer metadata.MD
-		q := query{stream: stream, rev: span.From, limit: 1}
+		q := query{stream: stream, rev: span.From, back: span.Back, fromEnd: span.Back, limit: 1}
 		s, err := streams.NewStreamsClient(n.cc).Read(leaderOnly(ctx), q.request(), grpc.Trailer(&trailer))
 		for err == nil {
 			var resp *streams.ReadResp

@@ -72,8 +72,11 @@ func (l linkedLog) CheckDrop(ctx context.Context) error {
 	return l.callerError(ctx, err)
 }
 
-// mayDrop reports whether the server may be one that drops history. Other servers are spared the checks for that.
-func (l *Log) mayDrop() bool { return l.linked || l.opts.Plain }
+// serverMayDrop reports whether the server may be one that drops history itself.
+func (l *Log) serverMayDrop() bool { return l.linked || l.opts.Plain }
+
+// mayDrop reports whether history may have been dropped. Other logs are spared the checks for that.
+func (l *Log) mayDrop() bool { return l.serverMayDrop() || l.journal.latest.Load().state.Number > 0 }
 
 // readNextPage is readStreamPage for a read that has yielded the record previous, or none if that is nil.
 func (l *Log) readNextPage(ctx context.Context, q *query, previous *events.Record) ([]events.Record, bool, error) {
@@ -92,10 +95,11 @@ func (l *Log) readNextPage(ctx context.Context, q *query, previous *events.Recor
 	return rs, more, err
 }
 
-// horizon returns the position of the log's horizon, or 0.
+// horizon returns the position of the horizon of a server that drops history itself, or 0. It also brings the cached
+// state of the journal up to date.
 func (l *Log) horizon(ctx context.Context) (events.Position, error) {
-	if !l.mayDrop() {
-		return 0, nil
+	if _, err := l.currentDrops(ctx); err != nil || !l.serverMayDrop() {
+		return 0, err
 	}
 	base, err := logread.Horizon(ctx, l)
 	return events.Position(base.GetPosition()), err
@@ -108,11 +112,13 @@ func hidesBase(err error) bool {
 	return errors.Is(err, events.ErrDenied) && !errors.Is(err, errUnauthenticated)
 }
 
-// readStreamPage is readPageWithRetry for one stream. A base that the server hides counts as missing.
+// readStreamPage reads a page of one stream.
 func (l *Log) readStreamPage(ctx context.Context, q *query) ([]events.Record, bool, error) {
-	if q.stream != events.BaseStream {
-		return l.readPageWithRetry(ctx, q)
-	}
+	return l.readOverlaid(ctx, q, l.overlayStreamPage)
+}
+
+// readServerBase reads a page of the server's own events.BaseStream. A base that the server hides counts as missing.
+func (l *Log) readServerBase(ctx context.Context, q *query) ([]events.Record, bool, error) {
 	if l.baseHidden.Load() {
 		return nil, false, events.ErrNotFound
 	}
@@ -125,7 +131,7 @@ func (l *Log) readStreamPage(ctx context.Context, q *query) ([]events.Record, bo
 	case firstErr == nil: // There is a base, and the user may read only its description.
 		return nil, false, err
 	case hidesBase(firstErr):
-		l.baseHidden.Store(!l.mayDrop()) // A log server may be upgraded while this process runs.
+		l.baseHidden.Store(!l.serverMayDrop()) // A log server may be upgraded while this process runs.
 		return nil, false, events.ErrNotFound
 	}
 	return nil, false, firstErr

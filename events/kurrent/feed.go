@@ -166,7 +166,7 @@ func (f *feed) subscribe(ctx context.Context, cancel context.CancelCauseFunc, su
 	if !f.l.linked || status.Code(err) == codes.Unimplemented { // Older Shardy log servers lack the method.
 		invalid, err = f.receiveEvents(ctx, cc.ClientConn, sub, &trailer, confirmed)
 	}
-	if invalid != nil {
+	if invalid != nil && ctx.Err() == nil {
 		return up, invalid
 	}
 	switch cause := context.Cause(ctx); {
@@ -192,7 +192,7 @@ func (f *feed) receiveEvents(
 			break
 		}
 		if r, ok := linkwire.ParseReadEvent(b); ok {
-			f.store(r)
+			invalid = f.accept(ctx, r)
 			continue
 		}
 		resp := new(streams.ReadResp)
@@ -202,7 +202,7 @@ func (f *feed) receiveEvents(
 		if resp.GetConfirmation() != nil {
 			confirmed()
 		}
-		invalid = f.handleResponse(resp)
+		invalid = f.handleResponse(ctx, resp)
 	}
 	return invalid, err
 }
@@ -277,11 +277,14 @@ func (s subscription) request() *streams.ReadReq {
 }
 
 // handleResponse stores the event or checkpoint in a message of the subscription.
-func (f *feed) handleResponse(resp *streams.ReadResp) error {
+func (f *feed) handleResponse(ctx context.Context, resp *streams.ReadResp) error {
 	if c := resp.GetCheckpoint(); c != nil {
 		// Accepting a position this large would make the feed skip all later events.
 		if c.GetCommitPosition() > maxRev {
 			return unavailable("the server sent a checkpoint whose position is out of range")
+		}
+		if err := f.l.noteReceived(ctx); err != nil {
+			return err
 		}
 		at := events.Position(c.GetCommitPosition())
 		f.update(func() {
@@ -297,8 +300,16 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	if err != nil || !ok {
 		return err
 	}
-	f.store(r)
-	return nil
+	return f.accept(ctx, r)
+}
+
+// accept stores an event of a subscription in EventStoreDB's protocol.
+func (f *feed) accept(ctx context.Context, r events.Record) error {
+	err := f.l.noteReceived(ctx)
+	if err == nil {
+		f.store(r)
+	}
+	return err
 }
 
 // store adds records to the window, and wakes the waiting tails.

@@ -86,8 +86,11 @@ func (g *Guard) observe(stream string, at events.Appended, d *events.Draft) {
 	}
 }
 
+// observeRecord ignores a tombstone, which no read of its stream finds.
 func (g *Guard) observeRecord(r *events.Record) {
-	g.observe(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
+	if r.Type != tombstoneType {
+		g.observe(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
+	}
 }
 
 // A wantedEvent is an event that the server must have.

@@ -12,7 +12,8 @@
 //
 // Atomic appends to several streams and staged blobs work only on Shardy's own log server. They use
 // the "log link" (loglink.go), an additional gRPC service that is also cheaper for both sides. If
-// EventStoreDB scavenges events before a tail has reached them, the tail never sees them.
+// EventStoreDB scavenges events before a tail has reached them, the tail never sees them. If a drop has
+// deleted them, every reader gets a gap in their place, whether they are scavenged or not (journal.go).
 //
 // This is one of the four packages that other programs should use: gateway/client calls the API, gateway/agent embeds
 // a worker, and events and events/kurrent read the log. Their messages are below proto.
@@ -50,6 +51,7 @@ type Log struct {
 	linked        bool        // whether the server offered the log link; set once by Open
 	links         logLinks
 	fetches       fetchQueue
+	journal       *journal // stays empty if the server offers the log link
 
 	lifetime context.Context // cancelled when Close begins
 	cancel   context.CancelFunc
@@ -62,6 +64,7 @@ type Log struct {
 var (
 	_ events.Log      = (*Log)(nil)
 	_ events.Backward = (*Log)(nil)
+	_ events.Dropper  = (*Log)(nil)
 )
 
 // Open connects to the server in a connection string with the scheme esdb, esdb+discover, kurrentdb
@@ -72,7 +75,7 @@ var (
 // never contain the password.
 //
 // On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager],
-// [events.Eraser], [events.Forgetter], [events.Chainer] and [events.Dropper].
+// [events.Eraser], [events.Forgetter] and [events.Chainer], and its drops lack the limits of [Log.Drop].
 func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -89,7 +92,7 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{opts: o, log: o.Logger, readSlots: make(chan struct{}, o.Reads)}
+	l := &Log{opts: o, log: o.Logger, readSlots: make(chan struct{}, o.Reads), journal: newJournal()}
 	l.lifetime, l.cancel = context.WithCancel(context.Background())
 	l.leader = newLeaderTracker(l.lifetime, dialer, l.log, func() {
 		l.writes.dropStale()

@@ -1,6 +1,7 @@
 package kurrent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -35,7 +36,8 @@ type query struct {
 	limit   int // the maximum number of events; 0 means a full page
 
 	filter *events.Filter  // for the whole log, an optional filter that the server applies if it can
-	seen   events.Position // set by readPage to the position up to which a filtering server has scanned
+	seen   events.Position // for the whole log, the position that the page has reached, or 0 if only its records tell
+	drops  uint64          // for the whole log, set to the number of the journal's drop that the page reflects
 }
 
 // size returns the number of events to request.
@@ -264,7 +266,7 @@ func (l *Log) yieldAll(ctx context.Context, rs []events.Record, yield func(event
 }
 
 // ReadAll yields the events after the given position that exist when the read begins. It includes
-// the events of deleted streams.
+// the events of deleted streams, unless a drop has deleted them.
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		head, err := l.Head(ctx)
@@ -279,7 +281,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 		q := &query{after: after, filter: &f}
 		for more := true; more && q.after < head; {
 			var rs []events.Record
-			rs, more, err = l.readPageWithRetry(ctx, q)
+			rs, more, err = l.readLogPage(ctx, q)
 			if len(rs) > 0 {
 				q.after = rs[len(rs)-1].Pos
 			}
@@ -333,12 +335,19 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 			yield(events.Record{}, err)
 			return
 		}
-		for more := true; more && q.before > 0; {
+		var drops uint64 // the number of the latest drop at the first page
+		for first, more := true, true; more && q.before > 0; first = false {
 			var rs []events.Record
-			rs, more, err = l.readPageWithRetry(ctx, q)
+			rs, more, err = l.readLogPage(ctx, q)
+			if first {
+				drops = q.drops
+			} else if passed := l.checkPassed(ctx, drops, q.before); passed != nil {
+				rs, err = nil, passed
+			}
 			if len(rs) > 0 {
 				q.before = rs[len(rs)-1].Pos
 			}
+			q.before = cmp.Or(q.seen, q.before)
 			if !l.yieldAll(ctx, keepMatching(rs, before-1, &f), yield) {
 				return
 			}

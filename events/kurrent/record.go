@@ -109,7 +109,7 @@ func parseRecord(e *streams.ReadResp_ReadEvent) (events.Record, error) {
 	if err != nil || ticks < 0 || ticks > math.MaxInt64/100 {
 		return events.Record{}, malformed("the invalid date %.40q", meta[keyCreated])
 	}
-	if w.GetStreamRevision() > maxRev {
+	if w.GetStreamRevision() > maxRev && meta[keyType] != tombstoneType { // A tombstone has a special revision.
 		return events.Record{}, malformed("an invalid revision")
 	}
 	pos := w.GetCommitPosition()
@@ -121,7 +121,7 @@ func parseRecord(e *streams.ReadResp_ReadEvent) (events.Record, error) {
 			ID: id, Type: meta[keyType], JSON: meta[keyContentType] == linkwire.JSONContent,
 			Data: w.GetData(), Meta: w.GetCustomMetadata(),
 		},
-		Stream: stream, Rev: w.GetStreamRevision(), Pos: events.Position(pos),
+		Stream: stream, Rev: min(w.GetStreamRevision(), maxRev), Pos: events.Position(pos),
 		Time: time.Unix(ticks/1e7, ticks%1e7*100).UTC(),
 	}, nil
 }

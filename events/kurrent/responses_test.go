@@ -117,21 +117,21 @@ func TestReadResponses(t *testing.T) {
 			t.Errorf("%s: %+v, %v, %v", name, r, ok, err)
 		}
 	}
-	f := newFeed(&Log{opts: Options{}.withDefaults()})
+	f := newFeed(&Log{opts: Options{}.withDefaults(), linked: true})
 	f.window.Reset(5)
 	beyond := &streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: &streams.ReadResp_Checkpoint{CommitPosition: math.MaxUint64}}}
-	if err := f.handleResponse(beyond); !errors.Is(err, events.ErrUnavailable) || f.window.End() != 5 {
+	if err := f.handleResponse(t.Context(), beyond); !errors.Is(err, events.ErrUnavailable) || f.window.End() != 5 {
 		t.Errorf("checkpoint out of range: got %v, and the feed is at %d", err, f.window.End())
 	}
 }
 
 func TestAnEventAtTheLatestCheckpointIsNotSkipped(t *testing.T) {
-	f := newFeed(&Log{opts: Options{}.withDefaults()})
+	f := newFeed(&Log{opts: Options{}.withDefaults(), linked: true})
 	f.window.Reset(5)
 	f.started = true
 	for _, at := range []uint64{7, 9} {
 		checkpoint := &streams.ReadResp_Checkpoint{CommitPosition: at}
-		if err := f.handleResponse(&streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: checkpoint}}); err != nil {
+		if err := f.handleResponse(t.Context(), &streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: checkpoint}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -139,7 +139,7 @@ func (f *feed) closeGap(ctx context.Context, head events.Position, filter events
 		if len(rs) > 0 {
 			reached = max(reached, rs[len(rs)-1].Pos)
 		}
-		if reached <= end {
+		if reached <= end || f.l.noteReceived(ctx) != nil {
 			return false
 		}
 		rs = keepMatching(rs, reached, &filter)

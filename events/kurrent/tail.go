@@ -68,12 +68,14 @@ func (t *tail) findHorizon(ctx context.Context) (err error) {
 
 // step yields the next events from the feed or from history, or waits for new ones.
 func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (more bool, err error) {
+	rs, g := t.l.feed.read(t.at, t.batch[:0])
 	// The feed may still have events that were dropped before the tail began. The tail would yield a part of a
-	// dropped stream, and its reader could not tell that from the numbers of the gaps.
-	if t.at < t.horizon {
+	// dropped stream, and its reader could not tell that from the numbers of the gaps. The feed may also lack events
+	// that were scavenged, which only a state that is loaded after its records shows.
+	if t.at < max(t.horizon, t.l.journal.latest.Load().state.end()) {
+		clear(rs)
 		return t.readHistory(ctx, yield)
 	}
-	rs, g := t.l.feed.read(t.at, t.batch[:0])
 	switch {
 	case g.err != nil && len(rs) == 0:
 		return false, g.err
@@ -104,11 +106,11 @@ func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (m
 // the feed keeps in memory.
 func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) bool) (bool, error) {
 	q := &query{after: t.at, filter: &t.f}
-	rs, _, err := t.l.readPageWithRetry(ctx, q)
+	rs, _, err := t.l.readLogPage(ctx, q)
 	if more, endErr := t.yield(ctx, rs, false, yield); !more || endErr != nil {
 		return more, endErr
 	}
-	if q.seen > t.at { // The server has filtered out the remaining events up to q.seen.
+	if q.seen > t.at { // The remaining events up to q.seen are filtered out or hidden.
 		t.at, t.stuckSince = q.seen, time.Time{}
 		return t.yield(ctx, nil, false, yield)
 	}
@@ -137,8 +139,10 @@ func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) b
 // If the tail is catching up and the last record was filtered out, it also yields a tick with only
 // that position.
 func (t *tail) yield(ctx context.Context, rs []events.Record, shared bool, yield func(events.Tick, error) bool) (bool, error) {
+	drops := t.l.journal.latest.Load().state
 	for i := range rs {
-		if t.at = rs[i].Pos; !t.f.Match(rs[i].Stream, rs[i].Type) {
+		t.at = rs[i].Pos
+		if !t.f.Match(rs[i].Stream, rs[i].Type) || drops.hides(&rs[i]) {
 			continue
 		}
 		if err := t.l.doneErr(ctx); err != nil {

@@ -61,6 +61,7 @@ type Cluster struct {
 	nodes   []*node
 	store   *store
 	backend *grpc.ClientConn // serves the leader's reads, and all writes and subscriptions
+	direct  Listener         // of backend
 	cert    tls.Certificate
 	caFile  string
 	usersAt time.Time // calls are Unauthenticated until then
@@ -92,10 +93,10 @@ func New(t testing.TB, cfg Config) *Cluster {
 		cancel()
 		c.work.Wait()
 	})
-	c.backend = c.serveLog(t, c.Log())
+	c.backend, c.direct = c.serveLog(t, c.Log())
 	for id := range cmp.Or(cfg.Nodes, 3) {
 		n := &node{c: c, id: id, addr: fmt.Sprintf("node%d.%s", id, clusterAddress)}
-		n.replica = c.serveLog(t, view{c.store, n.replicated})
+		n.replica, _ = c.serveLog(t, view{c.store, n.replicated})
 		c.nodes = append(c.nodes, n)
 	}
 	c.change(func() {
@@ -137,9 +138,20 @@ func (c *Cluster) Nodes() int { return len(c.nodes) }
 // It implements events.Backward and events.Tombstoner. Closing it does nothing.
 func (c *Cluster) Log() events.Log { return view{c.store, everything} }
 
-// Scavenge removes the events that the $maxCount or $tb of their stream hides, except for the last
-// event of each stream. The other events keep their positions.
-func (c *Cluster) Scavenge() { c.store.scavenge() }
+// Scavenge removes the events that the $maxCount or $tb of their stream hides, the events and the metadata of
+// hard-deleted streams, and metadata that was replaced. The last event of each stream stays, which may be its
+// tombstone. The other events keep their positions.
+func (c *Cluster) Scavenge() { c.store.scavenge(func(events.Position) bool { return true }) }
+
+// ScavengePart is like Scavenge, but skips a random half of the log's chunks. A real node also skips some, and the nodes
+// scavenge separately, so a reader may find any part of the deleted events.
+func (c *Cluster) ScavengePart() {
+	const chunkEvents = 8
+	c.mu.Lock()
+	chosen := c.random.Uint64()
+	c.mu.Unlock()
+	c.store.scavenge(func(index events.Position) bool { return chosen>>(index/chunkEvents%64)&1 == 1 })
+}
 
 // SetLag sets how long an event takes to become readable on a follower. The default is 0.
 func (c *Cluster) SetLag(d time.Duration) { c.change(func() { c.lag = d }) }

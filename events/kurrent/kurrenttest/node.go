@@ -96,8 +96,19 @@ func (n *node) stop() {
 	}
 }
 
+// A Listener is a server in memory. It implements kurrent.Network, and ignores the address.
+type Listener struct{ listener *bufconn.Listener }
+
+// Dial connects to the server.
+func (l Listener) Dial(ctx context.Context, _ string) (net.Conn, error) {
+	return l.listener.DialContext(ctx)
+}
+
+// Direct returns a way to the cluster's log that no fault affects. It has neither TLS nor a password.
+func (c *Cluster) Direct() Listener { return c.direct }
+
 // serveLog serves a log in memory until the end of the test, and returns a connection to it.
-func (c *Cluster) serveLog(t testing.TB, log events.Log) *grpc.ClientConn {
+func (c *Cluster) serveLog(t testing.TB, log events.Log) (*grpc.ClientConn, Listener) {
 	// The server's keepalive would only cost time in a synctest bubble.
 	s, err := esdbserver.New(log, esdbserver.Config{
 		MaxStreamsPerConn: 1 << 20, MaxMessageBytes: maxMessage, KeepaliveAfter: 24 * time.Hour, Logger: slog.New(slog.DiscardHandler),
@@ -117,7 +128,7 @@ func (c *Cluster) serveLog(t testing.TB, log events.Log) *grpc.ClientConn {
 		<-c.ctx.Done()
 		_, _ = cc.Close(), s.Close()
 	})
-	return cc
+	return cc, Listener{ln}
 }
 
 func (c *Cluster) authenticate(ctx context.Context) error {

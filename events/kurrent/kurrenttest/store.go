@@ -6,6 +6,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -89,33 +90,42 @@ func (s *store) place(r *events.Record) bool {
 	return !s.scavenged[index]
 }
 
-func (s *store) scavenge() {
-	type limits struct {
-		MaxCount uint64 `json:"$maxCount"`
-		Before   uint64 `json:"$tb"`
-	}
-	indexes, metadata := map[string][]events.Position{}, map[string][]byte{}
+// scavenge removes the events that their stream no longer shows, as far as remove accepts their index.
+func (s *store) scavenge(remove func(index events.Position) bool) {
+	indexes, last := map[string][]events.Position{}, map[string]events.Record{}
 	for r := range s.mem.ReadAll(context.Background(), 0, allEvents) {
 		indexes[r.Stream] = append(indexes[r.Stream], r.Pos)
-		if r.Type == "$metadata" {
-			metadata[r.Stream] = r.Data
-		}
+		last[r.Stream] = r
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for stream, all := range indexes {
-		var l limits
-		if json.Unmarshal(metadata["$$"+stream], &l) != nil {
-			continue
-		}
-		count, first := uint64(len(all)), l.Before
-		if l.MaxCount > 0 && count > l.MaxCount {
-			first = max(first, count-l.MaxCount)
-		}
-		for _, index := range all[:min(first, count-1)] {
-			s.scavenged[index] = true
+		for _, index := range all[:obsolete(stream, uint64(len(all)), last)] {
+			s.scavenged[index] = s.scavenged[index] || remove(index)
 		}
 	}
+}
+
+// obsolete returns how many of a stream's events a scavenge removes, given the last event of every stream.
+func obsolete(stream string, count uint64, last map[string]events.Record) uint64 {
+	const tombstone = "$streamDeleted"
+	of, isMetadata := strings.CutPrefix(stream, "$$")
+	switch {
+	case isMetadata && last[of].Type == tombstone:
+		return count
+	case isMetadata, last[stream].Type == tombstone:
+		return count - 1
+	}
+	var limits struct {
+		MaxCount uint64 `json:"$maxCount"`
+		Before   uint64 `json:"$tb"`
+	}
+	_ = json.Unmarshal(last["$$"+stream].Data, &limits) // Servers treat malformed metadata as empty.
+	first := limits.Before
+	if limits.MaxCount > 0 && count > limits.MaxCount {
+		first = max(first, count-limits.MaxCount)
+	}
+	return min(first, count-1)
 }
 
 // view is the events.Log of a store, with offsets as positions. Its reads show only the events that
