@@ -196,6 +196,9 @@ func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision
 		switch outcome, err := e.append(req, d, commit, leave); {
 		case outcome == notAttempted:
 			return nil, err
+		case outcome == streamDropped:
+			e.loaded = false
+			return nil, e.replyWithoutFacts(req, d, fmt.Errorf("%w: %s", actors.ErrDeleted, err))
 		case outcome == unknown:
 			return new(d), err
 		case outcome == appended:
@@ -243,6 +246,7 @@ const (
 	conflicted                   // Another writer changed the stream. The entity was reloaded.
 	notAttempted                 // An error occurred before the facts were sent to the log.
 	unknown                      // The facts may be in the log, or may still arrive there.
+	streamDropped                // The log has dropped the stream with old history, and cannot begin it again.
 )
 
 var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
@@ -275,6 +279,8 @@ func (e *entityActor) append(
 	case unavailable(err):
 		e.noteInFlight(d.Facts, drafts)
 		return unknown, err
+	case isNotFound(err) && errors.Is(err, events.ErrDeleted):
+		return streamDropped, err
 	default:
 		return e.examineFailure(req, err)
 	}

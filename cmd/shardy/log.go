@@ -145,6 +145,8 @@ func logServeCommand() *cobra.Command {
 					events.Backward
 					events.Tombstoner
 				}{Log: log, Backward: log, Tombstoner: log}
+			} else if err := storage.RefusePlainDrops(cmd.Context(), log); err != nil {
+				return err
 			}
 			s, err := logserver.Start(cmd.Context(), served, f.Listen, cfg)
 			if err != nil {

@@ -51,6 +51,15 @@ func firstFact[T events.Fact](ctx context.Context, er *entityReader, at actors.A
 	return first, err
 }
 
+// isUsed reports whether an entity exists, or its stream is gone and cannot begin again.
+func (er *entityReader) isUsed(ctx context.Context, at actors.Address) (bool, error) {
+	_, found, err := logread.Required(er.log, at.Stream()).First(ctx)
+	if deleted := errors.Is(err, events.ErrDeleted); deleted || errors.Is(err, events.ErrNotFound) {
+		return deleted, nil
+	}
+	return found, err
+}
+
 // lastFact returns the newest fact of an entity, or nil if it has none.
 func (er *entityReader) lastFact(ctx context.Context, at actors.Address) (events.Fact, error) {
 	e, err := logread.Deletable(er.log, at.Stream()).LastFact(ctx)

@@ -3,15 +3,16 @@ package operator
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/segment"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -51,8 +52,7 @@ func (svc pipelineRunService) FindRun(ctx context.Context, req *operatorv1.FindR
 	}
 	requestID := func(n int) string { return fmt.Sprintf("run_%x_%d", req.Key, n) }
 	last, err := lastUsed(func(n int) (bool, error) {
-		spec, err := svc.outcomes.entities.earlierSpec(ctx, &eventv1.PipelineSpec{Tenant: tenant, RequestId: requestID(n)})
-		return spec != nil, err
+		return svc.outcomes.entities.isUsed(ctx, actors.PipelineAddress(repeatableID("pipeline", tenant, requestID(n))))
 	})
 	if err != nil {
 		return nil, err
@@ -62,6 +62,9 @@ func (svc pipelineRunService) FindRun(ctx context.Context, req *operatorv1.FindR
 		return res, nil
 	}
 	v, err := svc.outcomes.entities.readPipeline(ctx, c, repeatableID("pipeline", tenant, requestID(last)))
+	if errors.Is(err, errNotFound) { // The pipeline was dropped with old history.
+		return res, nil
+	}
 	if err != nil {
 		return nil, err
 	}

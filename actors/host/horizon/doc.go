@@ -16,6 +16,9 @@
 // The stream of any other worker is truncated before a snapshot, that of a node's balances before a fact that lists
 // all accounts, and those of the shards and the horizon before their latest facts. Everything else stays.
 //
+// On EventStoreDB, a dropped stream cannot begin again. Uploads and visitors therefore stay there, and so does a job
+// to which something can still be appended (permanent.go).
+//
 // # What replaces the events
 //
 // Each run of dropped records becomes a gap (see events.Gap), which has the hashes that the Merkle tree needs and the

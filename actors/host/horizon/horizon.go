@@ -73,6 +73,9 @@ func New(log Log, logger *slog.Logger) *Horizon { return &Horizon{log: log, logg
 
 // Step makes one drop of limited size, and returns its fact. It returns nil if nothing can be dropped now.
 func (h *Horizon) Step(ctx context.Context, p Policy) (moved *eventv1.HorizonMoved, err error) {
+	if err := Finish(ctx, h.log); err != nil {
+		return nil, err
+	}
 	defer h.forgetAfter(&err)
 	if err := h.load(ctx); err != nil {
 		return nil, err
@@ -120,6 +123,9 @@ func (h *Horizon) Repeat(ctx context.Context, r events.Record) (err error) {
 	moved, ok := fact.(*eventv1.HorizonMoved)
 	if err != nil || !ok {
 		return errors.Join(fmt.Errorf("%s revision %d does not move the horizon", r.Stream, r.Rev), err)
+	}
+	if err := CheckPermanent(moved); err != nil && IsPermanent(h.log) {
+		return err
 	}
 	if err := h.load(ctx); err != nil {
 		return err

@@ -23,7 +23,8 @@ var usingTypes = deletion.UsingTypes()
 // A jobUnit is the unit of a job with the job's state. It has no positions if the job does not exist.
 type jobUnit struct {
 	*unit
-	state job.State
+	state     job.State
+	openSlots int // counted only for a permanent log
 }
 
 // readJobs returns the units of some jobs by their IDs. It reads the jobs first, because only they know their slots.
@@ -42,7 +43,8 @@ func readJobs(ctx context.Context, log Log, ids []string) (map[string]*jobUnit, 
 	for id, j := range jobs {
 		j.pipeline = j.state.Spec.GetPipeline()
 		for slot := range j.state.First + uint32(len(j.state.Slots)) {
-			streams[actors.SlotAddress(id, slot).Stream()] = &wholeStream{unit: j.unit}
+			at := actors.SlotAddress(id, slot)
+			streams[at.Stream()] = &wholeStream{unit: j.unit, each: j.watchSlot(log, at)}
 		}
 	}
 	return jobs, readStreams(ctx, log, streams)

@@ -126,7 +126,9 @@ func (c *chooser) run(ctx context.Context) error {
 	return c.removeUnpaid(ctx)
 }
 
-func (c *chooser) isFull() bool { return c.listedBytes >= maxListedBytes || c.records >= maxRecords>>c.horizon.failures }
+func (c *chooser) isFull() bool {
+	return c.listedBytes >= maxListedBytes || c.records >= maxRecords>>c.horizon.failures
+}
 
 func (c *chooser) add(u *unit) {
 	c.units = append(c.units, u)
@@ -208,6 +210,7 @@ func (c *chooser) examine(ctx context.Context, r *events.Record) error {
 	case r.Type == typeDrawsOpened:
 		c.follows[at] = c.after // One look for each node is enough.
 		return c.truncateBalances(ctx, at.ID)
+	case !endsForGood(at.Room) && IsPermanent(c.horizon.log):
 	case at.Room == actors.PipelineType:
 		if c.pipelines == nil {
 			c.pipelines = map[string]events.Position{}
@@ -238,6 +241,9 @@ func (c *chooser) examineJob(ctx context.Context, j *jobUnit) (verdict, error) {
 		return keep, nil
 	}
 	if !c.isOld(j.unit) || survey.retains(j.pipeline) || slices.ContainsFunc(j.reusedBy, survey.retains) {
+		return dropLater, nil
+	}
+	if j.mayGrow() && IsPermanent(c.horizon.log) {
 		return dropLater, nil
 	}
 	waits, err := c.waitsForChain(ctx, &j.state)

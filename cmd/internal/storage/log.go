@@ -31,6 +31,17 @@ func NewGuard() *kurrent.Guard {
 	})
 }
 
+// RefusePlainDrops returns an error for a local log from which history was dropped through `log serve --plain`. Only a
+// client of such a server can read the gaps and the base.
+func RefusePlainDrops(ctx context.Context, log events.Log) error {
+	dropped, err := logread.Optional(log, kurrent.DropJournal).Exists(ctx)
+	if dropped {
+		return fmt.Errorf("%w: history was dropped from the log through `shardy log serve --plain`; serve it in that way, "+
+			"and move the deployment with `shardy log copy --from` if you need another log", events.ErrUnsupported)
+	}
+	return err
+}
+
 // Identified reports whether a log contains a deployment identity.
 func Identified(ctx context.Context, log events.Log) (bool, error) {
 	id, _, err := readIdentity(ctx, log)

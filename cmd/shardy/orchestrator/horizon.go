@@ -51,8 +51,10 @@ func (o *Orchestrator) openHorizon(ctx context.Context) error {
 	}
 	log, ok := o.storage.log.(horizon.Log)
 	if !ok {
-		return fmt.Errorf("%w: --keep-history requires the local log or `shardy log serve` without --plain; it cannot drop "+
-			"history from EventStoreDB or KurrentDB. Remove the flag, or move the deployment with `shardy log copy`", ErrConfig)
+		return fmt.Errorf("%w: --keep-history: this log cannot drop history", ErrConfig)
+	}
+	if horizon.IsPermanent(log) {
+		o.cfg.Logger.Info("the database frees the space of dropped history only when you scavenge each node")
 	}
 	if remote, ok := log.(interface{ CheckDrop(context.Context) error }); ok {
 		if err := remote.CheckDrop(ctx); err != nil {

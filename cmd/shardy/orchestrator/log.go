@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
@@ -34,6 +35,9 @@ func (s *stores) openLog(ctx context.Context) (events.Log, error) {
 	log, err := pebblelog.Open(LogDir(s.cfg.DataDir), opts)
 	if err != nil {
 		return nil, fmt.Errorf("event log: %w", err)
+	}
+	if err := storage.RefusePlainDrops(ctx, log); err != nil {
+		return nil, errors.Join(err, log.Close())
 	}
 	s.archiveErr = storage.CheckArchives(LogDir(s.cfg.DataDir))
 	if s.archiveErr != nil {

@@ -96,7 +96,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 		return Restored{}, err
 	}
 	if r.backup.Drops > 0 && cfg.Copy.Target.Remote {
-		if err := logcopy.CheckDropper(ctx, cfg.Copy.Target, r.archive.name); err != nil {
+		if err := r.checkDrops(ctx); err != nil {
 			return Restored{}, err
 		}
 	}
@@ -146,6 +146,18 @@ func (r *restorer) selectBackup(ctx context.Context) (err error) {
 	}
 	r.result = Restored{Deployment: r.archive.header.Deployment, Number: r.backup.Number, Missing: r.backup.Complete.Missing}
 	return nil
+}
+
+// checkDrops refuses a remote target that cannot repeat the drops of the backup.
+func (r *restorer) checkDrops(ctx context.Context) error {
+	if err := logcopy.CheckDropper(ctx, r.Copy.Target, r.archive.name); err != nil {
+		return err
+	}
+	history, err := r.catalogue.history(r.backup)
+	if err != nil {
+		return err
+	}
+	return r.explainDamage(logcopy.CheckDrops(r.Copy.Target, r.archive.name, r.archive.records(ctx, history, 0)))
 }
 
 // claimTarget marks an empty data directory as the target, or checks that it is the target of the same restore.

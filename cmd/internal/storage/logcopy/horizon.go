@@ -66,6 +66,28 @@ func CheckDropper(ctx context.Context, target Side, source string) error {
 	return err
 }
 
+// CheckDrops refuses a target that cannot repeat one of the drops among some records.
+func CheckDrops(target Side, source string, records iter.Seq2[events.Record, error]) error {
+	if !horizon.IsPermanent(target.Log) {
+		return nil
+	}
+	for r, err := range records {
+		if err != nil {
+			return err
+		}
+		if !r.IsGap() && DropNumber(&r) == 0 {
+			continue
+		}
+		fact, _ := events.Decode(r) // The repetition reports a malformed fact.
+		moved, _ := fact.(*eventv1.HorizonMoved)
+		if r.IsGap() || horizon.CheckPermanent(moved) != nil {
+			return refuse("%s has drops of history that %s cannot repeat, because it takes only a whole history, and keeps "+
+				"uploads and visitors. Use the local log, or a Shardy log server", source, target.Name)
+		}
+	}
+	return nil
+}
+
 func (c *copier) checkDropper(ctx context.Context) error {
 	return c.retry(ctx, func() error { return CheckDropper(ctx, c.Target, c.Source.Name) })
 }
@@ -108,6 +130,10 @@ func (c *copier) setBase(ctx context.Context, records [][]byte, source iter.Seq2
 	slices.Sort(b.positions)
 	b.positions = slices.Compact(b.positions)
 	c.base = b
+	if horizon.IsPermanent(c.Target.Log) { // Its streams cannot begin at a later revision.
+		return refuse("%s lacks the events that were dropped from it, and %s can take only a whole history. "+
+			"Use the local log or a Shardy log server, or restore a backup that has all events", c.Source.Name, c.Target.Name)
+	}
 	return c.checkDropper(ctx)
 }
 
@@ -162,16 +188,19 @@ func (c *copier) beginBase(ctx context.Context) error {
 	})
 }
 
-// truncations returns a cut for each of the source's streams whose beginning was dropped. It holds the names of the
-// workers' streams in memory.
+// neverTruncated lists the entity types with many streams, which are dropped only as a whole.
+var neverTruncated = []string{actors.JobType, actors.AssignmentType, actors.PipelineType, actors.ContentType, actors.DeletionType}
+
+// truncations returns a cut for each of the source's streams whose beginning was dropped. It holds the names of all
+// streams in memory that may be truncated.
 func (c *copier) truncations() (cuts []events.Cut, _ error) {
 	seen := map[string]bool{}
-	horizonStream := actors.HorizonAddress.Stream()
 	for r, err := range c.base.source {
 		if err != nil {
 			return nil, err
 		}
-		if !seen[r.Stream] && (r.Stream == horizonStream || strings.HasPrefix(r.Stream, actors.WorkerType+"-")) {
+		entityType, _, _ := strings.Cut(r.Stream, "-")
+		if !seen[r.Stream] && !r.IsGap() && !slices.Contains(neverTruncated, entityType) {
 			stream := strings.Clone(r.Stream)
 			seen[stream] = true
 			if r.Rev > 0 {
@@ -295,6 +324,9 @@ func (c *copier) repeatDrop(ctx context.Context, announcement events.Record) err
 		c.horizon = horizon.New(c.Target.Log.(horizon.Log), slog.New(slog.DiscardHandler))
 	}
 	return c.retry(ctx, func() error {
+		if err := horizon.Finish(ctx, c.Target.Log); err != nil {
+			return err
+		}
 		base, err := logread.Horizon(ctx, c.Target.Log)
 		if err != nil || base.GetNumber() == DropNumber(&announcement) { // An attempt may have lost only its answer.
 			return err

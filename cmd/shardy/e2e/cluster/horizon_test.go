@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"encoding/hex"
+	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,12 +92,93 @@ func TestMemberReturnsFromBehindTheHorizon(t *testing.T) {
 	c.CheckOutputs(c.stopAndCheck(), retained)
 }
 
-func TestHorizonIsRefusedOnAPlainLog(t *testing.T) {
+// TestHorizonOnAPlainLog drops history with the means of EventStoreDB, and then takes the deployment to other logs.
+func TestHorizonOnAPlainLog(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, true)
-	x := c.addNode(dropHistory...)
-	r := site.Command(t, nil, c.nodeArgs(x)...)
-	if r.Code == 0 || !strings.Contains(r.ErrOut, "cannot drop history from EventStoreDB") {
-		t.Errorf("exit %d\n%s", r.Code, r.ErrOut)
+	c, backups := newCluster(t, true), filepath.Join(t.TempDir(), "backups")
+	first := c.addNode("--keep-history", "1s", "--backup-to", backups, "--backup-every", "0")
+	c.addNode("--lean")
+	c.start()
+	c.startWorkers(2)
+	logURL, bucket := "esdb://"+c.logAddr+"?tls=false", filepath.Join(c.logDataDir, "..", "blobs")
+	log, err := kurrent.Open(t.Context(), logURL, kurrent.Options{})
+	c.Must(err)
+	defer log.Close()
+	rng := site.Rand(t)
+	retained, expired := site.SmallTasks(rng, 3), site.SmallTasks(rng, 1)
+	primes := c.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
+	c.Submit(primes, "retained", retained, nil)
+	c.Submit(primes, "expired", expired, nil)
+	c.AwaitVerified(slices.Concat(retained, expired))
+	once := c.NewMarkedRun(rng, "--request-id", "once")
+	c.RunMarked(once)
+	run := c.NewMarkedRun(rng) // It replaces the input files of the first.
+	c.RunMarked(run)
+	c.MustRun("pipeline", "delete", run.ID, "--yes")
+	c.MustRun("pipeline", "delete", once.ID, "--yes")
+	c.MustRun("job", "delete", expired[0].ID, "--yes")
+	c.Poll("only the retained work is left", func() bool {
+		c.Shardy("backup", "now") // It is refused while another backup is running.
+		deleted := 0
+		for _, err := range log.ReadAll(t.Context(), 0, events.Filter{Types: []string{"ContentDeleted"}}) {
+			c.Must(err)
+			deleted++
+		}
+		return deleted == 0
+	})
+	c.Must(log.(*kurrent.Log).FinishDrop(t.Context()))
+
+	if r := c.Shardy("job", "describe", expired[0].ID); !strings.Contains(r.ErrOut, "were dropped from the log") {
+		t.Errorf("a dropped job is described as:\n%s%s", r.Out, r.ErrOut)
+	}
+	repeated, err := c.Jobs.SubmitJobs(t.Context(), site.NewSubmitRequest(primes, "expired", expired, nil))
+	if answer := fmt.Sprint(repeated, err); !strings.Contains(answer, "was dropped with old history") {
+		t.Errorf("a repeated request gets the answer %s", answer)
+	}
+	if r := c.Shardy(once.Args()...); r.Code == 0 || !strings.Contains(r.ErrOut+r.Out, "was dropped with old history") {
+		t.Errorf("a repeated run: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
+	}
+	c.RunMarked(run) // The streams of its uploads are used again.
+	c.addNode()      // This member builds its indexes from the gaps.
+	c.startNode(c.nodes[2])
+	c.awaitFullMembership()
+	c.Addr = c.nodes[2].addr
+	c.AwaitListed(retained[0].ID, "job", "list")
+	c.MustRun("audit", "explain", retained[0].ID)
+	info, err := c.System.GetStatus(t.Context(), &operatorv1.GetStatusRequest{})
+	c.Must(err)
+	c.MustRun("backup", backups+"-late")
+	c.Poll("the backup has the drops", func() bool { return c.Shardy("backup", "now", "--address", "http://"+first.addr).Code == 0 })
+	for _, x := range c.nodes {
+		c.Must(x.Stop(t.Context()))
+	}
+	dir := filepath.Join(c.Dir, first.name)
+	audit := func(args ...string) {
+		t.Helper()
+		r := c.MustRun(append([]string{"audit"}, args...)...)
+		if text := r.Out + r.ErrOut; strings.Contains(text, "scavenge") {
+			t.Errorf("audit %s warns of the drop:\n%s", args[0], text)
+		}
+	}
+	audit("replay", "--log", logURL, "--blobs", bucket)
+	audit("verify", "--log", logURL, "--tiles", filepath.Join(dir, "tree"), "--key", hex.EncodeToString(info.ServerKey))
+
+	_, target := c.StartServer("target", "log", "serve", "--data-dir", t.TempDir(), "--listen", site.FreeAddress(t), "--plain")
+	targetURL, targetBucket := "esdb://"+target+"?tls=false", filepath.Join(t.TempDir(), "blobs")
+	restore := func(from string) site.Result {
+		return c.Shardy("restore", from, "--data-dir", t.TempDir(), "--log", targetURL, "--blobs", targetBucket)
+	}
+	if r := restore(backups + "-late"); r.Code == 0 || !strings.Contains(r.ErrOut, "only a whole history") {
+		t.Errorf("the restore of a backup with gaps: exit %d\n%s", r.Code, r.ErrOut)
+	}
+	if r := restore(backups); r.Code != 0 {
+		t.Fatalf("the restore of the whole history: exit %d\n%s", r.Code, r.ErrOut)
+	}
+	audit("replay", "--log", targetURL, "--blobs", targetBucket)
+	c.MustRun("restore", backups+"-late", "--data-dir", t.TempDir())
+	c.MustRun("log", "copy", "--data-dir", dir, "--from", logURL, "--blobs", bucket)
+	c.Must(c.log.Stop(t.Context()))
+	if r := site.Command(t, nil, "log", "serve", "--data-dir", c.logDataDir, "--listen", c.logAddr); !strings.Contains(r.ErrOut, "--plain") {
+		t.Errorf("the log server without --plain: exit %d\n%s", r.Code, r.ErrOut)
 	}
 }

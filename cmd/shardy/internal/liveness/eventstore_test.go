@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -22,6 +23,16 @@ type eventStore struct {
 	// onlyElections restricts the faults to those of the log's nodes. No member may then be lost.
 	onlyElections bool
 	faulty        atomic.Bool // one node is faulty, so a further fault would leave no majority
+	reader        events.Log  // shows the drops, and is not subject to faults
+}
+
+func (e *eventStore) openReader(t *testing.T) {
+	log, err := kurrent.Open(t.Context(), "esdb://log:2113?tls=false", kurrent.Options{Network: e.Direct()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = log.Close() })
+	e.reader = log
 }
 
 // maxLeaderDelay is how much later than the others a process may reach a new leader.

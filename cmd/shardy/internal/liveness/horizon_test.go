@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/events"
@@ -31,9 +32,10 @@ func (c *logClient) Drop(ctx context.Context, d events.Drop) error {
 
 // dropsHistory reports whether the simulation has a horizon. The simulated crash of an embedded log cannot keep gaps, so
 // the tests of pebblelog and those with real processes cover that case.
-func (s *simulation) dropsHistory() bool { return s.topology != embedded && s.eventStore == nil }
+func (s *simulation) dropsHistory() bool { return s.topology != embedded }
 
 // expireJobs lets a few jobs expire during the faults. It returns when all have been dropped, and submitted again.
+// EventStoreDB must refuse that.
 func (s *simulation) expireJobs(random *rand.Rand) {
 	var jobs sync.WaitGroup
 	for range 1 + random.IntN(4) {
@@ -54,6 +56,10 @@ func (s *simulation) expireJob(random *rand.Rand) {
 		Deleted: &eventv1.ContentDeleted{Deletion: deletion.Address(1).ID, By: "test"},
 	}}}
 	deleted := s.eventually(func() bool { return s.call(random, to, deleteContent) == nil })
+	if s.eventStore != nil { // A dead letter would stay there.
+		discard := &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: "test", Reason: "test"}}}
+		_ = s.call(random, to, discard) // Most jobs are verified.
+	}
 	dropped := deleted && s.eventually(func() bool {
 		s.moveHorizon(random)
 		exists, err := logread.Optional(s.storedLog(), to.Stream()).Exists(s.t.Context())
@@ -64,7 +70,14 @@ func (s *simulation) expireJob(random *rand.Rand) {
 		return
 	}
 	s.note("%s was dropped", to.Stream())
-	s.submit(random, to, proto.CloneOf(submission)) // It must run as new work.
+	if s.eventStore == nil {
+		s.submit(random, to, proto.CloneOf(submission)) // It must run as new work.
+		return
+	}
+	s.eventStore.ScavengePart()
+	if err := s.call(random, to, submission); !errors.Is(err, actors.ErrDeleted) {
+		s.t.Errorf("%s was submitted again: %v", to.Stream(), err)
+	}
 }
 
 // eventually polls a condition for as long as work may be held up by the faults, and reports whether it came true.
@@ -85,7 +98,7 @@ func (s *simulation) moveHorizon(random *rand.Rand) {
 		return
 	}
 	limit := horizon.Limit{Before: time.Now().Add(-time.Second), Position: p.open.Position(), Leaves: math.MaxUint64}
-	_, err := horizon.New(p.client, p.logger).Step(p.alive, horizon.Policy{Limit: limit})
+	_, err := horizon.New(p.log.(horizon.Log), p.logger).Step(p.alive, horizon.Policy{Limit: limit})
 	expected := errors.Is(err, events.ErrUnavailable) || errors.Is(err, events.ErrConflict) || errors.Is(err, events.ErrDropped)
 	if err != nil && !expected && p.alive.Err() == nil {
 		s.t.Errorf("%s cannot move the horizon: %v", p.address, err)

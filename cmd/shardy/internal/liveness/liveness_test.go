@@ -141,6 +141,7 @@ func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation 
 	if shape == eventStoreCluster {
 		s.eventStore = &eventStore{Cluster: kurrenttest.New(t, kurrenttest.Config{Seed: random.Uint64()}), onlyElections: random.IntN(2) == 0}
 		s.eventStore.SetIndexDelay(between(random, 0, 5*time.Millisecond))
+		s.eventStore.openReader(t)
 		pick(random, s.nodes).leaderDelay = between(random, 0, maxLeaderDelay)
 	}
 	for i := range 4 + random.IntN(2) {
@@ -200,7 +201,7 @@ func (s *simulation) shutDown() {
 // storedLog returns the log without any faults.
 func (s *simulation) storedLog() events.Log {
 	if s.eventStore != nil {
-		return s.eventStore.Log()
+		return s.eventStore.reader
 	}
 	return s.log.Load()
 }

@@ -45,7 +45,14 @@ func OpenLog(dataDir string) (*pebblelog.Log, error) {
 	if err := requireLog(dataDir); err != nil {
 		return nil, err
 	}
-	return pebblelog.Open(LogDir(dataDir), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
+	log, err := pebblelog.Open(LogDir(dataDir), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	if err := storage.RefusePlainDrops(context.Background(), log); err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	return log, nil
 }
 
 // DataDirFlag adds the required --data-dir flag.
