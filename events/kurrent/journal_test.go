@@ -443,11 +443,15 @@ func TestTailThatWasAwayGetsTheGap(t *testing.T) {
 				away = true
 				network.Block(0)
 				network.Reset()
+				time.Sleep(time.Second) // The subscription ends.
 				db.add("other", 1)
 				db.add("job-b", 2)
 				db.add("job-c", 1)
 				db.drop(db.reader, events.Cut{Stream: "job-a", Keep: 1, Whole: true}, events.Cut{Stream: "job-b", Keep: 2, Whole: true})
 				db.Scavenge()
+				for range 20 { // These events displace the scavenged ones from the server's memory.
+					mustAppend(db.t, db.Log(), "large", events.Any, events.Draft{ID: eventstest.NewID(), Type: "B", Data: make([]byte, 1e6)})
+				}
 				network.Unblock(0)
 			}
 			if want := []string{"job-a", "other", events.GapStream, "job-c"}; !slices.Equal(got, want) {
