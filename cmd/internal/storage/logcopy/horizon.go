@@ -66,14 +66,20 @@ func CheckDropper(ctx context.Context, target Side, source string) error {
 	return err
 }
 
-// CheckDrops refuses a target that cannot repeat one of the drops among some records.
+// CheckDrops refuses a target that cannot repeat one of the drops among some records, or cannot begin a dropped stream
+// again. For such a target, it holds the names of all dropped jobs and pipelines in memory.
 func CheckDrops(target Side, source string, records iter.Seq2[events.Record, error]) error {
 	if !horizon.IsPermanent(target.Log) {
 		return nil
 	}
+	dropped := map[string]bool{}
 	for r, err := range records {
 		if err != nil {
 			return err
+		}
+		if dropped[r.Stream] {
+			return refuse("%s has work that ran again after it was dropped (%s), but %s cannot use the name of a dropped "+
+				"stream again. Use the local log, or a Shardy log server", source, r.Stream, target.Name)
 		}
 		if !r.IsGap() && DropNumber(&r) == 0 {
 			continue
@@ -83,6 +89,12 @@ func CheckDrops(target Side, source string, records iter.Seq2[events.Record, err
 		if r.IsGap() || horizon.CheckPermanent(moved) != nil {
 			return refuse("%s has drops of history that %s cannot repeat, because it takes only a whole history, and keeps "+
 				"uploads and visitors. Use the local log, or a Shardy log server", source, target.Name)
+		}
+		for _, id := range moved.GetJobs() {
+			dropped[actors.JobAddress(id).Stream()] = true
+		}
+		for _, stream := range moved.GetStreams() {
+			dropped[stream] = true
 		}
 	}
 	return nil
