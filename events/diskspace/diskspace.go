@@ -61,6 +61,9 @@ type Disk struct {
 
 func (d Disk) available() int64 { return d.Free + d.Ballast }
 
+// NearlyFull reports whether less than twice the reserve is available.
+func (d Disk) NearlyFull() bool { return d.Reserve > 0 && d.available() < 2*d.Reserve }
+
 func (d Disk) refusal() error {
 	return fmt.Errorf("%w: its %s directory has %d MiB left, and %d MiB are reserved; "+
 		"delete work (shardy pipeline delete), or have its operator free space; "+

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"iter"
 	"path/filepath"
@@ -155,7 +154,7 @@ func addHole(holes []extent, next extent) []extent {
 }
 
 // copy writes a segment, up to the address end, to a new file with the given name and syncs it.
-// Each extent in holes is replaced by a frameErased, whose body is left unwritten.
+// Each extent in holes is replaced by a frameErased, whose body is left unwritten unless it is small.
 //
 // Unwritten bytes read as zeros, which is what the frame's checksum covers. A segment's last group
 // ends with a commit frame and never with a hole, so the copy gets its full length.
@@ -170,25 +169,13 @@ func (s *segments) copy(name string, end address, holes []extent) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	at := address{segment: end.segment}
-	copyUpTo := func(to address) error {
-		_, err := io.CopyN(io.NewOffsetWriter(file, int64(at.offset)), seg.readerAt(at), int64(to.offset-at.offset))
-		return err
-	}
+	c := newHoleCopier(seg, file)
 	for _, hole := range holes {
-		if err := copyUpTo(hole.address); err != nil {
+		if err := errors.Join(c.copyUpTo(hole.offset), c.erase(hole.size)); err != nil {
 			return err
 		}
-		erased := appendFrame(nil, frameErased, func(b []byte) []byte {
-			return append(b, make([]byte, hole.size-frameHeader)...)
-		})
-		sealFrames(erased, seg.salt, hole.offset)
-		if _, err := file.WriteAt(erased[:frameHeader], int64(hole.offset)); err != nil {
-			return err
-		}
-		at = hole.plus(len(erased))
 	}
-	if err := copyUpTo(end); err != nil {
+	if err := errors.Join(c.copyUpTo(end.offset), c.flush()); err != nil {
 		return err
 	}
 	return file.Sync()

@@ -117,9 +117,12 @@ func search(known uint64, holds func(number uint64) (bool, error)) (uint64, erro
 
 // Running reports whether a deletion has been requested and has not finished, as far as this process has read the log.
 // A postponed deletion counts at the member that retries it.
-func (d *Deleter) Running() bool {
+func (d *Deleter) Running() bool { return d.Working() || d.postponed.Load() }
+
+// Working is like Running, but ignores a postponed deletion between its retries.
+func (d *Deleter) Working() bool {
 	_, s, _ := d.gate.snapshot()
-	return s.Phase != deletion.Absent || d.postponed.Load()
+	return s.Phase != deletion.Absent
 }
 
 // Leads reports whether new deletions fall to this member, which then needs Config.Holdings to be current.

@@ -62,6 +62,7 @@ func (o *Orchestrator) buildDeleter() {
 func (o *Orchestrator) startDeleter(ctx context.Context, working *sync.WaitGroup) (stopExecuting func()) {
 	working.Go(func() { o.deleter.Follow(ctx) })
 	working.Go(func() { o.prepareDeletions(ctx) })
+	working.Go(func() { o.pauseForDeletions(ctx) })
 	executing, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	working.Go(func() {

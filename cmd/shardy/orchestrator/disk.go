@@ -56,15 +56,6 @@ func (s *stores) diskNotice() (text string, warning bool) {
 	return f.String(), f.Days < diskWarningDays
 }
 
-// pauseIfFull keeps workers from computing outputs that cannot be stored.
-func (o *Orchestrator) pauseIfFull(full error) {
-	reason := ""
-	if full != nil {
-		reason = full.Error()
-	}
-	o.host.PauseDispatch(reason)
-}
-
 // prepareDeletions advances the holdings while they still fit on the disk, until ctx is done. They are otherwise built by
 // the first deletion, and those of a long history would not fit into the reserve of a full disk.
 func (o *Orchestrator) prepareDeletions(ctx context.Context) {

@@ -47,6 +47,7 @@ type Orchestrator struct {
 	reloader reloader
 	backups  backups
 	history  history
+	pauses   diskPauses
 	cluster  *clusterNode // nil outside a cluster
 
 	member     *membership.Membership // nil unless the log is remote
