@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/eventstest"
@@ -219,10 +220,28 @@ type olderLog struct {
 }
 
 func (l olderLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
-	if stream == events.BaseStream {
+	if stream == events.BaseStream || stream == kurrent.DropJournal {
 		return func(yield func(events.Record, error) bool) { yield(events.Record{}, events.ErrDenied) }
 	}
 	return l.Log.Read(ctx, stream, span)
+}
+
+func TestUserWhoCannotSeeTheDropsIsRefused(t *testing.T) {
+	log := logOf(t, eventstest.Draft("A"))
+	server := serve(t, olderLog{Log: log, Backward: log}, esdbserver.Config{})
+	read := func() (err error) {
+		for _, err = range server.open(kurrent.Options{}).ReadAll(t.Context(), 0, events.Filter{}) {
+			break
+		}
+		return err
+	}
+	if err := read(); err != nil {
+		t.Fatalf("before any drop: %v", err)
+	}
+	mustAppend(t, log, actors.HorizonAddress.Stream(), events.Absent, eventstest.Draft("HorizonMoved"))
+	if err := read(); !errors.Is(err, events.ErrDenied) {
+		t.Errorf("after a drop: %v, want ErrDenied", err)
+	}
 }
 
 func TestServerThatHidesTheBaseHasNoHorizon(t *testing.T) {

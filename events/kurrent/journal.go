@@ -100,7 +100,6 @@ type dropState struct {
 	dropManifest
 	id         objectID // of the manifest
 	unfinished bool     // whether the server may still have streams that the drop has cut
-	denied     bool     // whether the user may not read the journal
 
 	work atomic.Pointer[dropWork] // nil until it is needed
 }
@@ -196,13 +195,16 @@ func (l *Log) readJournal(ctx context.Context, known *dropState) (*journalView, 
 	v := &journalView{entry: journalEntry{Phase: phaseIdle}, asOf: time.Now()}
 	var err error
 	v.record, err = l.lastEvent(ctx, DropJournal)
-	s := &dropState{denied: hidesBase(err)}
-	if v.record != nil {
+	switch {
+	case hidesBase(err):
+		err = l.checkNothingHidden(ctx)
+	case v.record != nil:
 		v.entry, err = parseEntry(v.record.Data)
 	}
-	if err != nil && !s.denied {
+	if err != nil {
 		return nil, err
 	}
+	s := new(dropState)
 	current := v.entry.Current
 	if v.entry.Phase == phasePrepared {
 		s.unfinished, err = l.isAnnounced(ctx, v.entry.Announcement)
@@ -219,7 +221,7 @@ func (l *Log) readJournal(ctx context.Context, known *dropState) (*journalView, 
 	v.pending = v.entry.Phase == phaseBegun || v.entry.Phase == phasePrepared && !s.unfinished
 	v.state = s
 	switch {
-	case s.id == known.id && s.unfinished == known.unfinished && s.denied == known.denied:
+	case s.id == known.id && s.unfinished == known.unfinished:
 		v.state = known
 	case s.id == known.id:
 		s.dropManifest = known.dropManifest
@@ -227,6 +229,27 @@ func (l *Log) readJournal(ctx context.Context, known *dropState) (*journalView, 
 		return v, l.readJSON(ctx, s.id, &s.dropManifest)
 	}
 	return v, nil
+}
+
+// horizonStream has the announcements of an orchestrator's drops. Unlike the journal, it is an ordinary stream.
+const horizonStream = "deployment-4726a1bce9706083939a56b88b657a4c6fe83d9ae0543889df2938517ed1e4f5"
+
+// checkNothingHidden is for a user who may not read the journal. It fails if history was dropped through it, because the
+// user would miss the scavenged events without finding their gaps.
+func (l *Log) checkNothingHidden(ctx context.Context) error {
+	announced, err := l.lastEvent(ctx, horizonStream)
+	if hidesBase(err) {
+		return nil
+	}
+	if announced == nil {
+		return err
+	}
+	// A Shardy log server makes its drops without a journal, and shows this record to every reader.
+	_, _, err = l.readPage(ctx, &query{stream: events.BaseStream, limit: 1})
+	if hidesBase(err) || errors.Is(err, events.ErrNotFound) {
+		return fmt.Errorf("%w: history was dropped, so the user must be allowed to read the streams $shardy-drop*", events.ErrDenied)
+	}
+	return err
 }
 
 func parseEntry(data []byte) (e journalEntry, err error) {

@@ -99,9 +99,6 @@ func (l *Log) overlayLogPage(ctx context.Context, s *dropState, q *query) (rs []
 	if len(rs) == 0 && (err != nil || !q.back) {
 		return nil, false, err
 	}
-	if s.denied && slices.ContainsFunc(rs, func(r events.Record) bool { return r.Stream == DropJournal }) {
-		return nil, false, fmt.Errorf("%w: history was dropped, so the user must be allowed to read the streams $shardy-drop*", events.ErrDenied)
-	}
 	var gaps []storedGap
 	var cut bool
 	var gapErr error

@@ -2,6 +2,7 @@ package horizon
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -27,6 +28,8 @@ func (h *Horizon) Run(ctx context.Context, keep time.Duration, policy func(conte
 		p.Before = before
 		if err == nil {
 			err = h.round(ctx, p)
+		} else {
+			err = errors.Join(err, Finish(ctx, h.log)) // An interrupted drop slows down all readers.
 		}
 		if ctx.Err() == nil {
 			report(err)
