@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -95,4 +96,28 @@ func TestLogServerSurvivesFullDisk(t *testing.T) {
 	}
 	s.MustRun("tenant", "delete", "default", "--cancel", "--yes", timeout)
 	s.Poll("new work is accepted", func() bool { return submit().Code == 0 })
+}
+
+// The reserve makes the disk count as nearly full from the start. The deletion lasts while the blob store is broken.
+func TestDeletionComesFirstOnANearlyFullDisk(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	store := filepath.Join(t.TempDir(), "blobs")
+	s := site.New(t, site.QuickPolicy(), "--disk-reserve=150", "--blob-url", store, "--keep-history=1h", "--discard-history")
+	s.Must(os.MkdirAll(s.Dir, 0o700))
+	startWithDiskLimit(s, `mount -t tmpfs -o size=256m shardy "$KEEP" || exit 77; exec "$@"`, true)
+	input := s.WriteFile("input", bytes.Repeat([]byte("a"), 1<<20))
+	old := strings.TrimSpace(s.MustRun("run", echoProgram, "--input", input, "--chunk-size=2000000", "--detach").Out)
+	waiting := site.SmallTasks(site.Rand(t), 1)
+	s.Submit(s.AdmitModule("primes", waiting[0].Chunk()), "waiting", waiting, nil)
+	s.Must(os.Rename(store, store+".away"))
+	s.Must(os.WriteFile(store, nil, 0o600))
+	s.MustRun("pipeline", "delete", old, "--cancel", "--yes", "--no-wait")
+	s.AwaitListed("a running deletion comes first", "job", "describe", waiting[0].ID)
+
+	s.Must(os.Remove(store))
+	s.Must(os.Rename(store+".away", store))
+	s.StartWorker("a", s.Addr)
+	s.StartWorker("b", s.Addr)
+	s.AwaitVerified(waiting)
 }
