@@ -113,7 +113,7 @@ func TestDeletionComesFirstOnANearlyFullDisk(t *testing.T) {
 	s.Must(os.Rename(store, store+".away"))
 	s.Must(os.WriteFile(store, nil, 0o600))
 	s.MustRun("pipeline", "delete", old, "--cancel", "--yes", "--no-wait")
-	s.AwaitListed("a running deletion comes first", "job", "describe", waiting[0].ID)
+	s.AwaitListed("a running deletion comes first", "job", "explain", waiting[0].ID)
 
 	s.Must(os.Remove(store))
 	s.Must(os.Rename(store+".away", store))
