@@ -129,14 +129,15 @@ const maxClockSkewUs = int64(time.Hour / time.Microsecond)
 func SameRun(receipt *workerv1.ReceiptsBody, r *workerv1.RecordedResult, d *ledgerv1.Decision, blockUs int64) bool {
 	recorded, decided := r.GetSubmittedUs(), offer.SubmittedUs(d)
 	switch {
+	case recorded != 0 && decided != 0:
+		return recorded == decided
 	case receipt.GetRestoredUs() != offer.RestoredUs(d): // A lost job may have been submitted again; see Restored.
 		return true
 	case recorded == 0: // The receipt is from an earlier release.
 		return decided <= receipt.GetAtUs()
-	case decided == 0: // The decision is. Its job has stayed in the log for as long as the ledger remembered it.
-		return recorded <= blockUs+maxClockSkewUs
 	}
-	return recorded == decided
+	// The decision is. Its job has stayed in the log for as long as the ledger remembered it.
+	return recorded <= blockUs+maxClockSkewUs
 }
 
 // Verdict holds the facts that a verified claim proves.

@@ -85,6 +85,17 @@ func TestClaimNeedsTheSameRun(t *testing.T) {
 	}
 }
 
+func TestRestoreDoesNotJoinTwoRuns(t *testing.T) {
+	d := decision("j", right, 10)
+	offer.SetSubmittedUs(d, 50)
+	afterRestore := &workerv1.ReceiptsBody{RestoredUs: 60e6}
+	for submitted, want := range map[int64]bool{50: true, 70e6: false} {
+		if got := SameRun(afterRestore, &workerv1.RecordedResult{SubmittedUs: submitted}, d, 55); got != want {
+			t.Errorf("a result of the job that was submitted at %d belongs to the run: %t", submitted, got)
+		}
+	}
+}
+
 // TestClaimsFollowTheValidators checks that a claim can prove a block certified by validators other
 // than those of genesis.
 func TestClaimsFollowTheValidators(t *testing.T) {
