@@ -34,11 +34,17 @@ type replayer struct {
 	streams, events, commands, undecidable uint64
 }
 
+// longStream is the number of records from which a stream is not read again; see streamState.staysOpen. Jobs have fewer.
+const longStream = 16
+
 // streamState is the replay state of one stream.
 type streamState struct {
 	entity       actors.Entity
 	next         uint64 // expected revision of the next record
 	stateUnknown bool   // the entity's state could not be rebuilt, so its commands cannot be replayed
+	// staysOpen is set for a long stream that has continued after its entity was done. Some entities are done after every
+	// fact, and reading such a stream again each time would take quadratic time.
+	staysOpen bool
 	// snapshot is the first fact of a truncated stream until its decision is replayed, and otherwise nil.
 	snapshot events.Fact
 
@@ -110,7 +116,7 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 		return nil
 	}
 	s.facts = nil
-	if !s.stateUnknown && s.entity.Done() {
+	if !s.stateUnknown && s.entity.Done() && !s.staysOpen {
 		j.open.remove(r.Stream)
 		j.closeStream(r.Stream, s)
 	}
@@ -190,6 +196,7 @@ func (j *replayer) reload(ctx context.Context, name string, s *streamState) erro
 		n++
 	}
 	s.stateUnknown = n != s.next
+	s.staysOpen = n >= longStream
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -170,6 +171,36 @@ func TestShardsAndBalancesAreTruncated(t *testing.T) {
 		if !remaining.Clean() || !whole.Clean() {
 			t.Fatalf("the log has %v, and its backup %v", remaining.Found, whole.Found)
 		}
+	}
+}
+
+// A readCounter counts the records that reads of single streams yield.
+type readCounter struct {
+	events.Log
+	records atomic.Int64
+}
+
+func (l *readCounter) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		for r, err := range l.Log.Read(ctx, stream, span) {
+			l.records.Add(1)
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+func TestReplayDoesNotReadALongStreamForEachFact(t *testing.T) {
+	w := newDroppingWorld(t)
+	const starts = 500
+	take := &eventv1.Command_TakeShard{TakeShard: &eventv1.TakeShard{Node: "n"}}
+	for range starts {
+		w.Do(actors.Address{Room: actors.ShardType, ID: "7"}, &eventv1.Command{Kind: take})
+	}
+	log := &readCounter{Log: w.Log}
+	if report := replay(t, log, audit.Options{}); !report.Clean() || log.records.Load() > starts {
+		t.Errorf("the replay has read %d records again, and found %v", log.records.Load(), report.Found)
 	}
 }
 
