@@ -59,7 +59,7 @@ type Index struct {
 	store Blobs
 	table *saved.Table
 
-	space      spaceLimit
+	space      *spaceLimit
 	maxEffects int // the constant of that name, except in tests
 
 	scanner *logread.Scanner // guarded by the table
@@ -74,7 +74,7 @@ func New(log Log, store Blobs) *Index { return NewSaved("", log, store, slog.Def
 func NewSaved(dir string, log Log, store Blobs, logger *slog.Logger) *Index {
 	table := saved.NewTable(saved.Config{Path: dir, Format: format, Log: log, Logger: logger})
 	scanner := &logread.Scanner{Log: log, Owns: rooms.Owns, Logger: logger, For: "holdings"}
-	return &Index{log: log, store: store, table: table, maxEffects: maxEffects, scanner: scanner}
+	return &Index{log: log, store: store, table: table, maxEffects: maxEffects, scanner: scanner, space: new(spaceLimit)}
 }
 
 // Close saves the index. Later questions fail with events.ErrClosed.
