@@ -8,8 +8,6 @@ import (
 	"slices"
 
 	"golang.org/x/mod/sumdb/tlog"
-
-	"github.com/shardy-network/orchestrator/events"
 )
 
 // ErrAhead means that an external checkpoint covers more records than the tree has. Either the log
@@ -68,14 +66,10 @@ func (t *Tree) compareStored(ctx context.Context, s *storedTree, c Checkpoint) (
 func (t *Tree) flushIfReached(size int64, root tlog.Hash) (*storedTree, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch {
-	case t.key == nil:
-		return nil, ErrReadOnly
-	case t.closed:
-		return nil, events.ErrClosed
-	case t.stopped != nil:
-		return nil, t.stopped
-	case size > t.live.size:
+	if err := cmp.Or(t.writable(), t.stopped); err != nil {
+		return nil, err
+	}
+	if size > t.live.size {
 		if t.ahead == nil {
 			t.opts.Logger.Error("the log is shorter than a signed checkpoint; signing is suspended until the log reaches that size", "records", t.live.size, "signed_before", size)
 		}

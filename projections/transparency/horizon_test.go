@@ -419,6 +419,28 @@ func TestSignedSizesOutliveTheirCheckpoints(t *testing.T) {
 	}
 }
 
+func TestSignedSizesIncludeThoseOfTheCluster(t *testing.T) {
+	t.Parallel()
+	l, tree, disk := signedLog(t, 10, 20)
+	for _, sizes := range [][]uint64{{5, 10, 30}, {5, 12, 25}, {12, 40}, {7}, nil} { // Slow members report smaller sizes later.
+		_, err := tree.AddClusterSizes(sizes)
+		must(t, err)
+	}
+	for _, bad := range [][]uint64{{0, 3}, {9, 8}, {MaxSize + 1}} {
+		if _, err := tree.AddClusterSizes(bad); err == nil {
+			t.Errorf("%v was accepted", bad)
+		}
+	}
+	abandon(tree)
+	tree = reopen(t, disk, l)
+	if got, err := tree.SignedSizes(t.Context(), 6, 30); err != nil || !slices.Equal(got, []uint64{7, 10, 12, 20, 25, 30}) {
+		t.Errorf("sizes %v, %v", got, err)
+	}
+	if largest, err := tree.AddClusterSizes(nil); largest != 40 || err != nil {
+		t.Errorf("the largest size is %d: %v", largest, err)
+	}
+}
+
 func TestSignedSizesIncludeThoseBeforeRestore(t *testing.T) {
 	t.Parallel()
 	l, old, disk := signedLog(t, 10, 20, 30)

@@ -22,16 +22,18 @@ import (
 //	edge           the tree's size and its partial tiles
 //	checkpoints    the signed checkpoints
 //	sizes          the size of every checkpoint that was published
+//	cluster-sizes  the same for all members of a cluster
 //	scope          states that the tree has no foreign leaves
 //	2/             the same files for the successor of a tree that has foreign leaves
 //	restore-<ID>/  the same files for the tree of a restored log
 //	lock           locked by the writing process
 const (
-	edgeFile        = "edge"
-	positionsFile   = "positions"
-	checkpointsFile = "checkpoints"
-	sizesFile       = "sizes"
-	scopeFile       = "scope"
+	edgeFile         = "edge"
+	positionsFile    = "positions"
+	checkpointsFile  = "checkpoints"
+	sizesFile        = "sizes"
+	clusterSizesFile = "cluster-sizes"
+	scopeFile        = "scope"
 )
 
 // ErrLocked is returned when another process has the directory open for writing.

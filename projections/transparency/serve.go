@@ -38,13 +38,8 @@ func (t *Tree) Kept() []Kept {
 func (t *Tree) Sign(context.Context) (Kept, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch {
-	case t.key == nil:
-		return Kept{}, ErrReadOnly
-	case t.closed:
-		return Kept{}, events.ErrClosed
-	case t.signingError() != nil:
-		return Kept{}, t.signingError()
+	if err := cmp.Or(t.writable(), t.signingError()); err != nil {
+		return Kept{}, err
 	}
 	if err := t.flushAndSign(); err != nil {
 		return Kept{}, fmt.Errorf("tree: %w", err)

@@ -120,7 +120,7 @@ func copyTree(from, to storage, size int64) error {
 		return err
 	}
 	// A crash must not leave a part of one of these, because a successor may start without a copy.
-	for _, name := range []string{positionsFile, edgeFile, checkpointsFile, sizesFile} {
+	for _, name := range []string{positionsFile, edgeFile, checkpointsFile, sizesFile, clusterSizesFile} {
 		data, err := from.read(name)
 		if err == nil {
 			err = to.replace(name, data)

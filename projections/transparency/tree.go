@@ -1,6 +1,7 @@
 package transparency
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -200,6 +201,17 @@ func (t *Tree) Err() error {
 	return t.signingError()
 }
 
+// writable returns the reason why the directory must not be written, or nil. The caller must hold t.mu.
+func (t *Tree) writable() error {
+	switch {
+	case t.key == nil:
+		return ErrReadOnly
+	case t.closed:
+		return events.ErrClosed
+	}
+	return nil
+}
+
 // stop ends applying and signing. The caller must hold t.mu or have exclusive access to t.
 func (t *Tree) stop(err error) {
 	if t.stopped == nil {
@@ -221,14 +233,10 @@ func (t *Tree) Apply(ctx context.Context, batch []events.Record, upTo events.Pos
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch {
-	case t.key == nil:
-		return ErrReadOnly
-	case t.closed:
-		return events.ErrClosed
-	case t.stopped != nil:
-		return t.stopped
-	case t.live.size-t.written+int64(len(leaves)) > t.opts.MaxPending:
+	if err := cmp.Or(t.writable(), t.stopped); err != nil {
+		return err
+	}
+	if t.live.size-t.written+int64(len(leaves)) > t.opts.MaxPending {
 		if err := t.write(); err != nil {
 			return fmt.Errorf("tree: %w", err)
 		}

@@ -67,6 +67,7 @@ func (o *Orchestrator) openHorizon(ctx context.Context) error {
 
 // startHorizon drops history until ctx is done.
 func (o *Orchestrator) startHorizon(ctx context.Context, working *sync.WaitGroup) {
+	working.Go(func() { o.copySizes(ctx) }) // The horizon may be set later, or at another member.
 	if h := o.history.horizon; h != nil {
 		working.Go(func() { h.Run(ctx, o.cfg.History.Keep, o.horizonPolicy, o.reportHorizon) })
 	}

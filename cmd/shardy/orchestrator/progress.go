@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
@@ -111,6 +113,35 @@ func (o *Orchestrator) signedForBackup(ctx context.Context, first uint64) []uint
 		return nil
 	}
 	return slices.DeleteFunc(common.Signed, func(size uint64) bool { return size > common.GetPublishedSize() })
+}
+
+// copySizesEvery is the interval at which a full member copies the sizes of the others' checkpoints. A member that
+// leaves for good can take those of its last interval with it.
+const copySizesEvery = 2 * time.Second
+
+// copySizes keeps the sizes of all members' checkpoints in this member's tree, until ctx is done. A drop then keeps
+// them comparable even if their signer is absent.
+func (o *Orchestrator) copySizes(ctx context.Context) {
+	tree := o.views.tree
+	if tree == nil || o.cluster == nil {
+		return
+	}
+	copied, _ := tree.AddClusterSizes(nil) // After an error, everything is copied again.
+	for ctxtime.Sleep(ctx, copySizesEvery) == nil {
+		common, err := o.askAll(ctx, signedQuery(copied+1, math.MaxUint64))
+		var largest uint64
+		if err == nil {
+			largest, err = tree.AddClusterSizes(common.Signed)
+		}
+		if err != nil {
+			o.cfg.Logger.Debug("cannot copy the sizes of the other members' checkpoints", "error", err)
+			continue
+		}
+		if len(common.Signed) == transparency.MaxSignedSizes {
+			largest = common.Signed[len(common.Signed)-1]
+		}
+		copied = max(copied, min(largest, common.GetPublishedSize())) // A slower member can still sign above its size.
+	}
 }
 
 // reviewStandings implements host.Cluster.Missed.

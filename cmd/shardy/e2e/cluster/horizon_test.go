@@ -1,13 +1,17 @@
 package cluster
 
 import (
+	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events"
@@ -90,6 +94,59 @@ func TestMemberReturnsFromBehindTheHorizon(t *testing.T) {
 	}
 	c.nodes = c.nodes[1:]
 	c.CheckOutputs(c.stopAndCheck(), retained)
+}
+
+// TestCheckpointOutlivesItsSigner drops the end of a checkpoint after the only member that has signed it is gone.
+func TestCheckpointOutlivesItsSigner(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, false)
+	first, second := c.addNode(dropHistory...), c.addNode()
+	c.start()
+	c.startWorkers(2)
+	logURL, tree := "esdb://"+c.logAddr+"?tls=false", filepath.Join(c.Dir, first.name, "tree")
+	log, err := kurrent.Open(t.Context(), logURL, kurrent.Options{})
+	c.Must(err)
+	defer log.Close()
+	hasSize := func(file string, size int64) bool {
+		sizes, _ := os.ReadFile(filepath.Join(tree, file))
+		return bytes.Contains(sizes, binary.BigEndian.AppendUint64(nil, uint64(size)))
+	}
+
+	// The members sign at different times while the log grows. A drop always keeps the root at a multiple of 256.
+	rng, primes := site.Rand(t), c.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
+	var saved string
+	var size int64
+	c.Addr = second.addr
+	for size%256 == 0 || hasSize("sizes", size) {
+		c.Poll("the second member signs again", func() bool {
+			tasks := site.SmallTasks(rng, 1)
+			c.Submit(primes, fmt.Sprint("job ", rng.Uint64()), tasks, nil)
+			c.AwaitVerified(tasks)
+			previous := saved
+			saved = c.AwaitPage("/checkpoint", "shardy/")
+			return saved != previous
+		})
+		head, err := checkpoint.Read([]byte(saved))
+		c.Must(err)
+		size = head.Size
+	}
+	c.Poll("the first member knows the checkpoint", func() bool { return hasSize("cluster-sizes", size) })
+	second.Kill()
+
+	c.Addr = first.addr
+	c.MustRun("tenant", "delete", "default", "--yes")
+	c.Poll("the jobs are dropped", func() bool {
+		for _, err := range log.ReadAll(t.Context(), 0, events.Filter{Streams: []string{"job-"}}) {
+			c.Must(err)
+			return false
+		}
+		return true
+	})
+	info, err := c.System.GetStatus(t.Context(), &operatorv1.GetStatusRequest{})
+	c.Must(err)
+	c.Must(first.Stop(t.Context()))
+	c.MustRun("audit", "verify", "--log", logURL, "--tiles", tree, "--key", hex.EncodeToString(info.ServerKey),
+		"--checkpoint", c.WriteFile("checkpoint", []byte(saved)))
 }
 
 // TestHorizonOnAPlainLog drops history with the means of EventStoreDB, and then takes the deployment to other logs.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
-	"net/http"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -37,7 +35,7 @@ func TestHistoryIsDroppedThroughKills(t *testing.T) {
 	s.Stop()
 	proof := s.MustRun("audit", "prove", "--data-dir", s.Dir, "--stream", "job-"+first[0].ID, "--revision", "0", "--key", status.Key).Out
 	s.Start()
-	proofFile, checkpointFile := s.WriteFile("proof", []byte(proof)), s.WriteFile("checkpoint", []byte(fetch(s, "/checkpoint")))
+	proofFile, checkpointFile := s.WriteFile("proof", []byte(proof)), s.WriteFile("checkpoint", []byte(s.AwaitPage("/checkpoint", "shardy/")))
 
 	loading, stopLoad := context.WithCancel(t.Context())
 	var load sync.WaitGroup
@@ -102,19 +100,4 @@ func submitBrief(ctx context.Context, s *site.Site, module []byte, key string, t
 		return err
 	}
 	return site.RecordIDs(tasks, res)
-}
-
-// fetch returns the content of one of the orchestrator's pages.
-func fetch(s *site.Site, path string) string {
-	req, err := http.NewRequestWithContext(s.Context(), http.MethodGet, s.URL()+path, nil)
-	s.Must(err)
-	res, err := http.DefaultClient.Do(req)
-	s.Must(err)
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	s.Must(err)
-	if res.StatusCode != http.StatusOK {
-		s.Fatalf("%s: %s", path, res.Status)
-	}
-	return string(body)
 }

@@ -2,7 +2,6 @@ package single
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,21 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-// awaitPage waits until a page of the orchestrator contains the text, and returns the page.
-func awaitPage(s *site.Site, path, text string) (page string) {
-	s.Helper()
-	s.Poll(path+" shows "+text, func() bool {
-		res, err := http.Get(s.URL() + path)
-		s.Must(err)
-		defer res.Body.Close()
-		body, err := io.ReadAll(res.Body)
-		s.Must(err)
-		page = string(body)
-		return res.StatusCode == http.StatusOK && strings.Contains(page, text)
-	})
-	return page
-}
-
 // TestBackupUnderLoadAndRestore makes backups while jobs and a pipeline run, loses the machine, and
 // finishes the work after a restore.
 func TestBackupUnderLoadAndRestore(t *testing.T) {
@@ -41,7 +25,7 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	deleted := []*site.Task{{Low: 5_000_000, High: 5_001_000}}
 	s.Submit(primes, "deleted", deleted, nil)
 	s.AwaitVerified(deleted)
-	early := s.WriteFile("early.checkpoint", []byte(awaitPage(s, "/checkpoint", "shardy/")))
+	early := s.WriteFile("early.checkpoint", []byte(s.AwaitPage("/checkpoint", "shardy/")))
 
 	tasks, program := site.SmallTasks(site.Rand(t), 100), examples.NewCNN(true)
 	pipeline := s.SubmitProgram(program)
@@ -59,8 +43,8 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	if s.RunJSON(0, "backup", to, "--passphrase-file", passphrase).JSON(t, &last); last.Removed == 0 || last.Missing > 0 {
 		t.Errorf("the last backup is %+v, want removed content and none missing", last)
 	}
-	awaitPage(s, "/metrics", "shardy_backup_last_success_timestamp_seconds 1.")
-	awaitPage(s, "/metrics", "shardy_backup_unfinished_runs 0")
+	s.AwaitPage("/metrics", "shardy_backup_last_success_timestamp_seconds 1.")
+	s.AwaitPage("/metrics", "shardy_backup_unfinished_runs 0")
 	s.Stop() // It signs the record of the backup, which the backup lacks.
 	old := filepath.Join(t.TempDir(), "old")
 	s.Must(os.Rename(s.Dir, old))
@@ -78,12 +62,12 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	if examples.Digest(s.Assemble(program, s.PipelineOutput(pipeline))) != s.Reference(program, true) {
 		t.Error("the pipeline's output is wrong")
 	}
-	awaitPage(s, "/metrics", "shardy_backup_unfinished_runs 1") // A backup has its own start, but not its end.
-	awaitPage(s, "/checkpoint", "/restore-")
+	s.AwaitPage("/metrics", "shardy_backup_unfinished_runs 1") // A backup has its own start, but not its end.
+	s.AwaitPage("/checkpoint", "/restore-")
 	if out := s.MustRun("status").Out; !strings.Contains(out, "lost event") || strings.Contains(out, "not signing") {
 		t.Errorf("status does not show the restore, or a problem:\n%s", out)
 	}
-	awaitPage(s, "/backups", "the disk has failed")
+	s.AwaitPage("/backups", "the disk has failed")
 	res, err := http.Post(s.URL()+"/backups/now", "application/x-www-form-urlencoded", nil)
 	s.Must(err)
 	s.Must(res.Body.Close())

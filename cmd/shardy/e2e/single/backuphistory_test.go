@@ -19,7 +19,7 @@ func TestBackupHasTheDroppedHistory(t *testing.T) {
 	s.Submit(primes, "dropped", tasks, nil)
 	s.AwaitVerified(tasks)
 	job := tasks[0].ID
-	early := s.WriteFile("early.checkpoint", []byte(awaitPage(s, "/checkpoint", "shardy/")))
+	early := s.WriteFile("early.checkpoint", []byte(s.AwaitPage("/checkpoint", "shardy/")))
 	s.MustRun("job", "delete", job, "--reason", "test", "--yes")
 	s.Stop()
 	s.Flags = append(s.Flags, "--keep-history", "1s", "--backup-to", own, "--backup-every", "1s")
@@ -63,7 +63,7 @@ func TestBackupHasTheDroppedHistory(t *testing.T) {
 	s.Must(os.Rename(s.Dir, filepath.Join(t.TempDir(), "old")))
 	s.MustRun("restore", own, "--data-dir", s.Dir)
 	s.Start()
-	awaitPage(s, "/checkpoint", "/restore-")
+	s.AwaitPage("/checkpoint", "/restore-")
 	primes = s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk()) // The deletion has erased it.
 	more := []*site.Task{{Low: 6_000_000, High: 6_001_000}}
 	s.Submit(primes, "after", more, nil)

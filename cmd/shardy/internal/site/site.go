@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -284,6 +285,21 @@ func (s *Site) Poll(condition string, done func() bool) {
 		// A call may start a process, so the pauses grow with the wait.
 		time.Sleep(min(10*time.Millisecond+waited/4, 100*time.Millisecond))
 	}
+}
+
+// AwaitPage requests a page of the orchestrator until it contains a text, and returns it.
+func (s *Site) AwaitPage(path, text string) (page string) {
+	s.Helper()
+	s.Poll(path+" shows "+text, func() bool {
+		res, err := http.Get(s.URL() + path)
+		s.Must(err)
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		s.Must(err)
+		page = string(body)
+		return res.StatusCode == http.StatusOK && strings.Contains(page, text)
+	})
+	return page
 }
 
 // CheckLog checks the data directory of a stopped orchestrator: the log passes fsck, and replaying
