@@ -61,6 +61,17 @@ type Disk struct {
 
 func (d Disk) available() int64 { return d.Free + d.Ballast }
 
+// Spare returns the available bytes beyond the reserve. It is negative for a full disk.
+func (d Disk) Spare() int64 { return d.available() - d.Reserve }
+
+// forEvents returns the number of bytes that events and indexes may take before they reach the space for erasures.
+func (d Disk) forEvents() int64 {
+	if d.Reserve == 0 {
+		return math.MaxInt64
+	}
+	return max(d.available()-d.Reserve/4, 0)
+}
+
 // NearlyFull reports whether less than twice the reserve is available.
 func (d Disk) NearlyFull() bool { return d.Reserve > 0 && d.available() < 2*d.Reserve }
 
@@ -137,8 +148,8 @@ func (g *Guard) Disks() []Disk {
 func (g *Guard) ForEvents() int64 {
 	bytes := int64(math.MaxInt64)
 	for i, d := range g.Disks() {
-		if d.Reserve > 0 && (i == 0 || d.Dir == "") {
-			bytes = min(bytes, max(d.available()-d.Reserve/4, 0))
+		if i == 0 || d.Dir == "" {
+			bytes = min(bytes, d.forEvents())
 		}
 	}
 	return bytes
@@ -146,11 +157,10 @@ func (g *Guard) ForEvents() int64 {
 
 // ForIndexes is like ForEvents for the first disk alone, on which the indexes are even if the log is remote.
 func (g *Guard) ForIndexes() int64 {
-	disks := g.Disks()
-	if len(g.cfg.Disks) == 0 || disks[0].Reserve == 0 {
+	if len(g.cfg.Disks) == 0 {
 		return math.MaxInt64
 	}
-	return max(disks[0].available()-disks[0].Reserve/4, 0)
+	return g.Disks()[0].forEvents()
 }
 
 // Take admits the write of some content, or returns ErrFull. After a success, the caller must call done when the write

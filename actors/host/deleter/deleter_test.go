@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -302,6 +303,33 @@ func TestRetention(t *testing.T) {
 			t.Errorf("%d deletions, %v; want 3", last, err)
 		}
 	})
+}
+
+func TestSlowRetentionIsOverdue(t *testing.T) {
+	for period, after := range map[time.Duration]time.Duration{time.Minute: time.Minute, 48 * time.Hour: time.Hour} {
+		bubbletest.Run(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.retention = period
+			began, proceed := make(chan struct{}, 1), make(chan struct{})
+			w.beforeErasure(func(context.Context, [][32]byte) error {
+				began <- struct{}{}
+				<-proceed
+				return nil
+			})
+			m := w.start("a", true)
+			m.ended("old", "ann", "old")
+			<-began
+			time.Sleep(after - time.Second)
+			early := m.Overdue()
+			time.Sleep(2 * time.Second)
+			late := m.Overdue()
+			close(proceed)
+			synctest.Wait()
+			if early || !late || m.Overdue() {
+				t.Errorf("with a period of %s: overdue before %s: %t; after it: %t; at the end: %t", period, after, early, late, m.Overdue())
+			}
+		})
+	}
 }
 
 func TestSearch(t *testing.T) {

@@ -36,6 +36,21 @@ func (d *Deleter) retentionDue(t *retentionTimer) bool {
 	return t.shortest > 0 && time.Since(t.looked) >= min(t.shortest/10, time.Hour)
 }
 
+// Overdue reports whether the running deletion enforces a retention period, and was requested more than that period or
+// more than an hour ago.
+func (d *Deleter) Overdue() bool {
+	_, s, _ := d.gate.snapshot()
+	return isOverdue(s.Request, time.Now())
+}
+
+func isOverdue(r *eventv1.DeletionRequested, now time.Time) bool {
+	if r.GetScope() != eventv1.DeletionScope_DELETION_SCOPE_RETENTION {
+		return false
+	}
+	period := time.Duration(r.AtUs-r.BeforeUs) * time.Microsecond
+	return now.Sub(time.UnixMicro(r.AtUs)) > min(period, time.Hour)
+}
+
 // periodOf returns a tenant's period. It reads the log, because a period that was just extended must not be applied.
 func (d *Deleter) periodOf(ctx context.Context, name string) (time.Duration, error) {
 	var settings [2]*eventv1.TenantSettings

@@ -65,7 +65,7 @@ func (o *Orchestrator) prepareDeletions(ctx context.Context) {
 	for ctxtime.Sleep(ctx, time.Second) == nil {
 		if d := o.storage.disk.Disks()[0]; d.Reserve > 0 {
 			// A deletion reports the same error.
-			_ = o.views.holdings.Prepare(ctx, o.views.tree.PublishedSize(), d.Free+d.Ballast-d.Reserve)
+			_ = o.views.holdings.Prepare(ctx, o.views.tree.PublishedSize(), d.Spare())
 		}
 	}
 }

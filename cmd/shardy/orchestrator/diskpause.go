@@ -12,7 +12,10 @@ import (
 	"github.com/shardy-network/orchestrator/events/logread"
 )
 
-const deletionFirst = "the orchestrator's disk is nearly full, so a running deletion comes first"
+const (
+	deletionFirst   = "the orchestrator's disk is nearly full, so a running deletion comes first"
+	deletionOverdue = "the deletion of expired content is overdue, so it gets half of the orchestrator's time"
+)
 
 // diskPauses has the reasons for which the disks hold back the dispatch of tasks. Each is empty if it does not apply.
 type diskPauses struct {
@@ -41,26 +44,32 @@ func (o *Orchestrator) pauseIfFull(full error) {
 	o.setPause(&o.pauses.full, reason)
 }
 
-// pauseForDeletions gives deletions priority over tasks while a disk is nearly full, until ctx is done.
+// pauseForDeletions gives deletions priority over tasks where they would otherwise fall behind, until ctx is done.
 //
 // A deletion works in sequence, and gets little CPU time from a saturated process. Work could therefore expire faster
-// than it is deleted and dropped, until the disk is full and clients are refused. Waiting jobs only slow them down.
-// Without a horizon, the disk fills up anyway.
+// than it is deleted, so that content outlives its retention period and the disk fills up. While a deletion is overdue,
+// tasks are handed out only in every second interval. That costs a process with time to spare nothing but latency, even
+// if the deletion is stuck.
+//
+// On a nearly full disk, no tasks are handed out during a deletion: waiting jobs slow clients down, but a full disk
+// refuses them. Without a horizon, the disk fills up anyway.
 func (o *Orchestrator) pauseForDeletions(ctx context.Context) {
-	for ctxtime.Sleep(ctx, 250*time.Millisecond) == nil {
-		reason := ""
-		if o.deleter.Working() && slices.ContainsFunc(o.storage.disk.Disks(), diskspace.Disk.NearlyFull) && o.dropsHistory(ctx) {
+	const interval = 250 * time.Millisecond
+	dropsHistory := o.cfg.History.Keep > 0
+	for reason := ""; ctxtime.Sleep(ctx, interval) == nil; {
+		needsSpace := o.deleter.Working() && slices.ContainsFunc(o.storage.disk.Disks(), diskspace.Disk.NearlyFull)
+		if needsSpace && !dropsHistory && o.cluster != nil { // Another member may have the flag.
+			base, _ := logread.Horizon(ctx, o.storage.log) // Nothing can be dispatched either while the log fails.
+			dropsHistory = base != nil
+		}
+		switch {
+		case needsSpace && dropsHistory:
 			reason = deletionFirst
+		case reason == "" && o.deleter.Overdue():
+			reason = deletionOverdue
+		default:
+			reason = ""
 		}
 		o.setPause(&o.pauses.deleting, reason)
 	}
-}
-
-// dropsHistory reports whether this process or, as far as the log shows, another member drops history.
-func (o *Orchestrator) dropsHistory(ctx context.Context) bool {
-	if o.cfg.History.Keep > 0 || o.cluster == nil {
-		return o.cfg.History.Keep > 0
-	}
-	base, _ := logread.Horizon(ctx, o.storage.log) // Nothing can be dispatched either while the log fails.
-	return base != nil
 }
