@@ -24,7 +24,7 @@ const (
 	maxListedSizes = 48 << 10 // of checkpoints; only a stream of very many records has more
 )
 
-// recheckShare limits the time that is spent on candidates which had to wait, to one part in this many.
+// recheckShare limits the time that is spent in vain on candidates which had to wait, to one part in this many.
 const recheckShare = 20
 
 // These are the types of facts that the horizon looks at.
@@ -77,6 +77,7 @@ type chooser struct {
 	follows     map[actors.Address]events.Position
 	truncations map[actors.Address]*unit
 	jobs        map[string]*jobUnit // those of the current page of candidates
+	examined    int // the number of candidates that were read
 	listedBytes int
 	records     int
 }
@@ -99,7 +100,9 @@ func (s *sweep) choose(ctx context.Context, h *Horizon, p *Policy) (*selection, 
 			return nil, err
 		}
 		if rechecks {
-			s.nextRecheck = s.nextRecheck.Add(recheckShare * time.Since(began))
+			// A long deletion makes all its jobs wait once. A pause after those would let the next ones accumulate.
+			inVain := 1 - min(float64(len(c.units))/float64(max(c.examined, 1)), 1)
+			s.nextRecheck = s.nextRecheck.Add(time.Duration(recheckShare * inVain * float64(time.Since(began))))
 		}
 		if !c.isEmpty() {
 			return &c.selection, c.addAnnouncements(ctx)
@@ -189,6 +192,7 @@ func (c *chooser) examinePage(ctx context.Context, page []events.Record) (err er
 	for i := 0; i < len(page) && err == nil && !c.isFull(); i++ {
 		err = c.examine(ctx, &page[i])
 		c.after = page[i].Pos
+		c.examined++
 	}
 	return err
 }
