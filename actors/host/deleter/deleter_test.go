@@ -319,14 +319,15 @@ func TestSlowRetentionIsOverdue(t *testing.T) {
 			m := w.start("a", true)
 			m.ended("old", "ann", "old")
 			<-began
-			time.Sleep(after - time.Second)
-			early := m.Overdue()
-			time.Sleep(2 * time.Second)
-			late := m.Overdue()
+			var overdue []int
+			for _, wait := range []time.Duration{after - time.Second, 2 * time.Second, after} {
+				time.Sleep(wait)
+				overdue = append(overdue, m.Overdue())
+			}
 			close(proceed)
 			synctest.Wait()
-			if early || !late || m.Overdue() {
-				t.Errorf("with a period of %s: overdue before %s: %t; after it: %t; at the end: %t", period, after, early, late, m.Overdue())
+			if got := fmt.Sprint(overdue, m.Overdue()); got != "[0 1 2] 0" {
+				t.Errorf("with a period of %s, the deletion is overdue by %s", period, got)
 			}
 		})
 	}

@@ -36,19 +36,17 @@ func (d *Deleter) retentionDue(t *retentionTimer) bool {
 	return t.shortest > 0 && time.Since(t.looked) >= min(t.shortest/10, time.Hour)
 }
 
-// Overdue reports whether the running deletion enforces a retention period, and was requested more than that period or
-// more than an hour ago.
-func (d *Deleter) Overdue() bool {
+// Overdue returns how many times the running deletion has taken its allotted time, or 0 unless it enforces a retention
+// period. That time is the period, but at most an hour.
+func (d *Deleter) Overdue() int {
 	_, s, _ := d.gate.snapshot()
-	return isOverdue(s.Request, time.Now())
-}
-
-func isOverdue(r *eventv1.DeletionRequested, now time.Time) bool {
+	r := s.Request
 	if r.GetScope() != eventv1.DeletionScope_DELETION_SCOPE_RETENTION {
-		return false
+		return 0
 	}
 	period := time.Duration(r.AtUs-r.BeforeUs) * time.Microsecond
-	return now.Sub(time.UnixMicro(r.AtUs)) > min(period, time.Hour)
+	allotted := min(max(period, time.Second), time.Hour) // Different clocks may have set the two times.
+	return int(max(time.Since(time.UnixMicro(r.AtUs)), 0) / allotted)
 }
 
 // periodOf returns a tenant's period. It reads the log, because a period that was just extended must not be applied.

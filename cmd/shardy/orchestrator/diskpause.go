@@ -14,7 +14,7 @@ import (
 
 const (
 	deletionFirst   = "the orchestrator's disk is nearly full, so a running deletion comes first"
-	deletionOverdue = "the deletion of expired content is overdue, so it gets half of the orchestrator's time"
+	deletionOverdue = "the deletion of expired content is overdue, so tasks are handed out only at intervals"
 )
 
 // diskPauses has the reasons for which the disks hold back the dispatch of tasks. Each is empty if it does not apply.
@@ -48,27 +48,26 @@ func (o *Orchestrator) pauseIfFull(full error) {
 //
 // A deletion works in sequence, and gets little CPU time from a saturated process. Work could therefore expire faster
 // than it is deleted, so that content outlives its retention period and the disk fills up. While a deletion is overdue,
-// tasks are handed out only in every second interval. That costs a process with time to spare nothing but latency, even
-// if the deletion is stuck.
+// tasks are handed out only in every second interval, then in every fourth, and finally in every eighth. Even if the
+// deletion is stuck, a process with time to spare thus only delays its tasks by up to two seconds.
 //
 // On a nearly full disk, no tasks are handed out during a deletion: waiting jobs slow clients down, but a full disk
 // refuses them. Without a horizon, the disk fills up anyway.
 func (o *Orchestrator) pauseForDeletions(ctx context.Context) {
-	const interval = 250 * time.Millisecond
+	const interval, maxHalvings = 250 * time.Millisecond, 3
 	dropsHistory := o.cfg.History.Keep > 0
-	for reason := ""; ctxtime.Sleep(ctx, interval) == nil; {
+	for tick := 0; ctxtime.Sleep(ctx, interval) == nil; tick++ {
 		needsSpace := o.deleter.Working() && slices.ContainsFunc(o.storage.disk.Disks(), diskspace.Disk.NearlyFull)
 		if needsSpace && !dropsHistory && o.cluster != nil { // Another member may have the flag.
 			base, _ := logread.Horizon(ctx, o.storage.log) // Nothing can be dispatched either while the log fails.
 			dropsHistory = base != nil
 		}
+		reason := ""
 		switch {
 		case needsSpace && dropsHistory:
 			reason = deletionFirst
-		case reason == "" && o.deleter.Overdue():
+		case tick%(1<<min(o.deleter.Overdue(), maxHalvings)) != 0:
 			reason = deletionOverdue
-		default:
-			reason = ""
 		}
 		o.setPause(&o.pauses.deleting, reason)
 	}
