@@ -110,3 +110,25 @@ func TestInvalidReplacements(t *testing.T) {
 		})
 	}
 }
+
+func TestDeletionDiscardsADeadLetter(t *testing.T) {
+	deleted := &eventv1.ContentDeleted{By: "op"}
+	s := deadLetter(t, somePipeline)
+	s.When(&eventv1.DeleteContent{Deleted: deleted}).Then(
+		&eventv1.JobDiscarded{By: "op", Reason: "its content was deleted", AtUs: story.Start}, deleted,
+	).Effects()
+	s.When(&eventv1.DeleteContent{Deleted: deleted}).Nothing()
+	s.When(&eventv1.DiscardJob{Round: 1}).Nothing()
+	s.When(&eventv1.DiscardJob{ReplacedBy: someJob}).Refuses(actors.ErrDeleted)
+	s.When(&eventv1.RequeueJob{}).Refuses(actors.ErrDeleted)
+}
+
+func TestDeadLetterThatVersion7HasDeletedCanBeDiscarded(t *testing.T) {
+	deleted := &eventv1.ContentDeleted{By: "op"}
+	s := deadLetter(t, "")
+	d, err := story.Replay(t, &job.EntityType, id, s.History()).Decide(7, story.Command(0, &eventv1.DeleteContent{Deleted: deleted}))
+	if err != nil || len(d.Facts) != 1 {
+		t.Fatalf("version 7 decides %s, %v", story.SketchAll(d.Facts), err)
+	}
+	s.Given(d.Facts...).When(&eventv1.DiscardJob{}).ThenTypes("JobDiscarded")
+}

@@ -14,6 +14,18 @@ import (
 
 // Decide returns the facts, effects and reply for a command under the current rules.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if c := cmd.GetDiscardJob(); c != nil && c.ReplacedBy == "" && s.Phase == Discarded && s.Deleted != nil {
+		return actors.Decision{}, nil // The caller need not know whether the deletion has discarded the job.
+	}
+	d, err := decideV7(s, cmd)
+	if c := cmd.GetDeleteContent(); c != nil && err == nil && s.Phase == DeadLettered {
+		d.Facts = append([]events.Fact{discardForDeletion(c, cmd.AtUs)}, d.Facts...)
+	}
+	return d, err
+}
+
+// decideV7 decides under rules version 7, in which a deleted dead letter stays one until it is discarded.
+func decideV7(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if facts, ok, err := s.decideChain(cmd); ok {
 		return actors.Decision{Facts: facts}, err
 	}

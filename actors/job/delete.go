@@ -20,6 +20,12 @@ func (s *State) deleteContent(c *eventv1.DeleteContent) (actors.Decision, error)
 	return actors.Decision{Facts: []events.Fact{c.Deleted}}, nil
 }
 
+// discardForDeletion returns the fact that ends a dead letter which is being deleted, and so cannot run again. It
+// precedes ContentDeleted, after which the job accepts no further fact.
+func discardForDeletion(c *eventv1.DeleteContent, atUs int64) *eventv1.JobDiscarded {
+	return &eventv1.JobDiscarded{By: c.Deleted.By, Reason: "its content was deleted", AtUs: atUs}
+}
+
 // needsContent reports whether a command would run the job again or hand out its result.
 func needsContent(cmd *eventv1.Command) bool {
 	return cmd.GetSubmitJob() != nil || cmd.GetRequeueJob() != nil || cmd.GetReviewJob() != nil ||

@@ -5,7 +5,8 @@
 //
 // A dead letter can be requeued, which opens a new round, or discarded. Editing a dead letter
 // discards it in favour of a new job, whose spec names the job that it replaces. A requeued or
-// replacement job notifies its pipeline, so that the pipeline waits for it.
+// replacement job notifies its pipeline, so that the pipeline waits for it. Deleting a dead
+// letter discards it too.
 //
 // A verified job can supply its verdict to an equal chunk of any pipeline of its tenant. It records
 // each such chunk, in order to report a correction to it; see reuse.go.
@@ -154,7 +155,7 @@ var EntityType = actors.EntityType[State]{
 	Name:        actors.JobType,
 	Declaration: declaration,
 	Zero:        func(id string) State { return State{ID: id} },
-	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: decideV6, 7: Decide},
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: decideV6, 7: decideV7, 8: Decide},
 	Evolve:      Evolve,
 	React:       React,
 	Done:        Done,

@@ -180,8 +180,8 @@ func (n numbering) mayContain(last, end *ledgerv1.BranchEnd) bool {
 	return verdicts && deadlines
 }
 
-// onHorizonMoved forgets the jobs that were dropped, because their IDs may be used again. A dead letter can be deleted
-// without being discarded.
+// onHorizonMoved forgets the jobs that were dropped, because their IDs may be used again. Before version 8 of the
+// orchestrator's rules, a dead letter was deleted without being discarded.
 func (s *Settler) onHorizonMoved(f *eventv1.HorizonMoved) {
 	s.state.HistoryDropped = true
 	dropped := make(map[string]bool, len(f.Jobs))

@@ -124,6 +124,12 @@ func (v *jobView) isDeadLetterOrDiscarded() bool {
 	return v.isDeadLetter() || v.job.State == operatorv1.JobState_JOB_STATE_DISCARDED
 }
 
+// isDeletedDeadLetter accepts a dead letter that its deletion may have discarded. A requeue must name the deletion as
+// its obstacle, and a discard succeeds.
+func (v *jobView) isDeletedDeadLetter() bool {
+	return v.isDeadLetterOrDiscarded() && v.job.Deleted != nil && v.job.ReplacedBy == ""
+}
+
 func (v *jobView) notDeadLetterError() error {
 	err := fmt.Errorf("%w: job %s is %s, not a dead letter",
 		errNotFound, v.job.Id, enumName(v.job.State.String(), "JOB_STATE_"))

@@ -200,7 +200,7 @@ func (svc *deadLetterService) applyToDeadLetter(
 	case err != nil:
 	case v.job.Spec.Segment != nil:
 		err = refuseSegment(v.job.Spec, "requeue or discard")
-	case !v.isDeadLetter():
+	case !v.isDeadLetter() && !v.isDeletedDeadLetter():
 		err = v.notDeadLetterError()
 	default:
 		out.DeadLetter = v.deadLetter()

@@ -25,7 +25,7 @@ func (er *entityReader) orDeleted(ctx context.Context, at actors.Address, err er
 func (er *entityReader) readDeleted(
 	ctx context.Context, at actors.Address,
 ) (deleted *eventv1.ContentDeleted, err error) {
-	// Only a discard can follow the deletion.
+	// Only a discard can follow the deletion, if that was decided before version 8 of the rules.
 	err = er.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 2}, func(f events.Fact, _ events.Record) bool {
 		deleted, _ = f.(*eventv1.ContentDeleted)
 		return deleted == nil

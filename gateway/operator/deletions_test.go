@@ -209,7 +209,7 @@ func TestReusedOutputStaysAndIsNotReusedAgain(t *testing.T) {
 	wantStored(t, w, map[string]bool{"output": false, "chunk": false})
 }
 
-func TestDeletedDeadLetterCanOnlyBeDiscarded(t *testing.T) {
+func TestDeletionDiscardsADeadLetter(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	w.Do(operatortest.Trap)
 	alice := dial(w, "alice")
@@ -226,6 +226,7 @@ func TestDeletedDeadLetterCanOnlyBeDiscarded(t *testing.T) {
 	if first := deleteNow(t, w, "ops", ofJob(ids[0])); first.Totals.ErasedBlobs != 2 || deleteNow(t, w, "ops", ofJob(ids[0])).Id != first.Id {
 		t.Errorf("got %v, and another deletion for the repeated request", first)
 	}
+	await(t, alice, ids, operatorv1.JobState_JOB_STATE_DISCARDED)
 
 	which := &operatorv1.DeadLetterIds{Ids: ids}
 	requeued, err := alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: &operatorv1.RequeueDeadLettersRequest_Ids{Ids: which}, Reason: "r"})

@@ -70,6 +70,6 @@ func (j *jobUnit) watchSlot(log Log, slot actors.Address) func(events.Fact) erro
 	}
 }
 
-// mayGrow reports whether a command can still append to the streams of a deleted job: a dead letter can be discarded,
-// and a slot that has not ended can be cancelled or time out.
+// mayGrow reports whether a command can still append to the streams of a deleted job. A slot that has not ended can
+// be cancelled or time out. A dead letter that was deleted before version 8 of the rules can be discarded.
 func (j *jobUnit) mayGrow() bool { return j.state.Phase == job.DeadLettered || j.openSlots > 0 }

@@ -35,8 +35,8 @@ func TestPermanentLogKeepsWhatMayGetFurtherEvents(t *testing.T) {
 		own := s.pipeline("own")
 		inPipeline := s.verified(func(spec *eventv1.JobSpec) { spec.Pipeline = own.ID })
 		deadLetter, cancelled := s.verified(nil), actors.JobAddress(s.Submit(true))
-		s.record(deadLetter, new(eventv1.JobDeadLettered), new(eventv1.ContentDeleted))
-		s.record(cancelled, new(eventv1.JobCancelled), new(eventv1.ContentDeleted)) // Its slots have not been told.
+		s.record(deadLetter, new(eventv1.JobDeadLettered), new(eventv1.ContentDeleted)) // as under version 7 of the rules
+		s.record(cancelled, new(eventv1.JobCancelled), new(eventv1.ContentDeleted))     // Its slots have not been told.
 		s.delete(own, inPipeline)
 		upload := s.releasedUpload()
 		s.want(gone, own, inPipeline)
@@ -48,6 +48,22 @@ func TestPermanentLogKeepsWhatMayGetFurtherEvents(t *testing.T) {
 		s.want(stays, cancelled)
 		s.record(actors.SlotAddress(cancelled.ID, 1), new(eventv1.AssignmentCancelled))
 		s.want(gone, cancelled)
+	})
+}
+
+func TestPermanentLogDropsADeletedDeadLetterAndItsPipeline(t *testing.T) {
+	run(t, func(s *scene) {
+		s.horizon = horizon.New(permanentLog{Log: s.Log}, quiet)
+		own := s.pipeline("own")
+		deadLetter := actors.JobAddress(s.Submitted(func(c *eventv1.SubmitJob) { c.Spec.Pipeline = own.ID }))
+		s.Fail(s.Take(0), eventv1.ResultStatus_RESULT_STATUS_TRAP)
+		s.Fail(s.Take(0), eventv1.ResultStatus_RESULT_STATUS_TRAP)
+		last, _, err := logread.Required(s.Log, deadLetter.Stream()).Last(s.t.Context())
+		if err != nil || last.Type != "JobDeadLettered" {
+			s.t.Fatalf("the job ends with %s: %v", last.Type, err)
+		}
+		s.delete(own, deadLetter)
+		s.want(gone, own, deadLetter)
 	})
 }
 

@@ -56,10 +56,6 @@ func (s *simulation) expireJob(random *rand.Rand) {
 		Deleted: &eventv1.ContentDeleted{Deletion: deletion.Address(1).ID, By: "test"},
 	}}}
 	deleted := s.eventually(func() bool { return s.call(random, to, deleteContent) == nil })
-	if s.eventStore != nil { // A dead letter would stay there.
-		discard := &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: "test", Reason: "test"}}}
-		_ = s.call(random, to, discard) // Most jobs are verified.
-	}
 	dropped := deleted && s.eventually(func() bool {
 		s.moveHorizon(random)
 		exists, err := logread.Optional(s.storedLog(), to.Stream()).Exists(s.t.Context())

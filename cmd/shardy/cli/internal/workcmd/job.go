@@ -200,8 +200,10 @@ func verdictText(state operatorv1.JobState, v *eventv1.TaskVerified, d *eventv1.
 		}
 		return fmt.Sprintf("%s: slots %v agree, %v contradicted; %d fuel, %s", core.EnumName(v.GetBasis()), v.GetAgreeing(),
 			v.GetContradicted(), v.GetFuel(), core.FormatBytes(v.GetOutput().GetSize()))
-	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
-		return fmt.Sprintf("%s: %s", core.EnumName(d.GetReason()), d.GetDetail())
+	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED, operatorv1.JobState_JOB_STATE_DISCARDED:
+		if d != nil { // The update for a discard does not repeat the failure.
+			return fmt.Sprintf("%s: %s", core.EnumName(d.Reason), d.Detail)
+		}
 	}
 	return ""
 }
