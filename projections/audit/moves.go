@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -124,13 +124,6 @@ func (c *moveChecker) finish() {
 	}
 }
 
-// isStateless reports whether r belongs to a stream whose facts do not depend on earlier ones. Such a stream can be
-// replayed from any revision.
-func isStateless(r *events.Record) bool {
-	balances := strings.HasPrefix(r.Stream, allowancePrefix) && strings.HasSuffix(r.Stream, allowance.BalancesSuffix)
-	return balances && r.Type == "AllowanceNoted" || strings.HasPrefix(r.Stream, actors.ShardType+"-")
-}
-
 func (c *moveChecker) addToUnit(r *events.Record) {
 	key := partitionKey(r.Stream)
 	u := c.units[key]
@@ -138,7 +131,7 @@ func (c *moveChecker) addToUnit(r *events.Record) {
 		u = new(unit)
 		c.units[strings.Clone(key)] = u
 	}
-	if r.Stream == horizonStream || isStateless(r) || strings.HasPrefix(r.Stream, workerPrefix) && (u.events == 0 || r.Type == typeSnapshot) {
+	if start, ok := catalog.TruncatedBefore(r.Stream); ok && (u.events == 0 || r.Type == start) {
 		u.starts = append(u.starts, streamStart{rev: r.Rev, end: u.end})
 	}
 	u.events++

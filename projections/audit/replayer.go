@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -134,18 +134,22 @@ func (j *replayer) forget(r *events.Record) {
 
 // acceptTruncation lets a stream begin with r if the horizon may have dropped the earlier revisions.
 func (j *replayer) acceptTruncation(r *events.Record, s *streamState) {
-	switch {
-	case r.Rev == 0 || s.stateUnknown:
-	case r.Stream == horizonStream && r.Rev < j.extent.base.GetNumber(), isStateless(r) && j.extent.precedes(r.Pos):
-		s.next = r.Rev
-	case r.Type == typeSnapshot && strings.HasPrefix(r.Stream, workerPrefix) && j.extent.precedes(r.Pos):
-		// A snapshot has the state from before its own decision, so that decision can be replayed too.
-		snapshot, err := events.Decode(*r)
-		if err == nil && evolve(s.entity, snapshot) == nil {
-			s.next = r.Rev
-			s.snapshot = snapshot
-		}
+	start, ok := catalog.TruncatedBefore(r.Stream)
+	if !ok || r.Type != start || r.Rev == 0 || s.stateUnknown {
+		return
 	}
+	announcesDrop := r.Stream == horizonStream && r.Rev < j.extent.base.GetNumber()
+	if !announcesDrop && !j.extent.precedes(r.Pos) {
+		return
+	}
+	if r.Type == typeSnapshot { // It has the state from before its own decision, so that decision can be replayed too.
+		snapshot, err := events.Decode(*r)
+		if err != nil || evolve(s.entity, snapshot) != nil {
+			return
+		}
+		s.snapshot = snapshot
+	}
+	s.next = r.Rev
 }
 
 // openStream returns the state of r's stream. It takes the state from the cache, rebuilds it from

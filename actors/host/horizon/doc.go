@@ -14,7 +14,8 @@
 //   - A worker, when it is disconnected, none of its results has counted, and no operator has changed its standing.
 //
 // The stream of any other worker is truncated before a snapshot, that of a node's balances before a fact that lists
-// all accounts, and those of the shards and the horizon before their latest facts. Everything else stays.
+// all accounts, and those of the shards and the horizon before their latest facts (see catalog.TruncatedBefore).
+// Everything else stays.
 //
 // On EventStoreDB, a dropped stream cannot begin again. Uploads and visitors therefore stay there, and so does a job
 // to which something can still be appended (permanent.go).

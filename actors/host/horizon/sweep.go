@@ -35,6 +35,7 @@ const (
 	typeSnapshot       = "WorkerSnapshotTaken"
 	typeShardTaken     = "ShardTaken"
 	typeDrawsOpened    = "DrawsOpened"
+	typeAllowanceNoted = "AllowanceNoted"
 	typeHorizonMoved   = "HorizonMoved"
 )
 
@@ -210,7 +211,7 @@ func (c *chooser) examine(ctx context.Context, r *events.Record) error {
 	case r.Type == typeSnapshot:
 		return c.truncateWorker(ctx, r)
 	case r.Type == typeShardTaken:
-		return c.truncate(ctx, at, r.Rev)
+		return c.truncate(ctx, at, r.Rev, r.Type)
 	case r.Type == typeDrawsOpened:
 		c.follows[at] = c.after // One look for each node is enough.
 		return c.truncateBalances(ctx, at.ID)

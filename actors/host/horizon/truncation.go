@@ -2,19 +2,24 @@ package horizon
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// truncate adds the revisions of a stream that precede first to the drop.
-func (c *chooser) truncate(ctx context.Context, at actors.Address, first uint64) error {
+// truncate adds the revisions of a stream that precede first to the drop. That revision has a fact of the given type.
+func (c *chooser) truncate(ctx context.Context, at actors.Address, first uint64, factType string) error {
+	if start, _ := catalog.TruncatedBefore(at.Stream()); start != factType { // A restore or an audit would fail.
+		return fmt.Errorf("%s is not declared to be truncated before a %s", at.Stream(), factType)
+	}
 	u := c.truncations[at]
 	if u == nil {
 		u = newTruncation(at.Stream())
@@ -39,7 +44,7 @@ func (c *chooser) truncateWorker(ctx context.Context, r *events.Record) error {
 	if snapshot, _ := fact.(*eventv1.WorkerSnapshotTaken); err != nil || snapshot.Banned {
 		return err
 	}
-	return c.truncate(ctx, addressOf(r.Stream), r.Rev)
+	return c.truncate(ctx, addressOf(r.Stream), r.Rev, r.Type)
 }
 
 // truncateBalances drops a node's records of balances, up to the last before the horizon that lists all its accounts.
@@ -60,10 +65,10 @@ func (c *chooser) truncateBalances(ctx context.Context, node string) error {
 			first = e.Rev
 		}
 	}
-	return c.truncate(ctx, at, first)
+	return c.truncate(ctx, at, first, typeAllowanceNoted)
 }
 
 // addAnnouncements adds the earlier facts of the horizon. They go only along with other events, because each drop adds one.
 func (c *chooser) addAnnouncements(ctx context.Context) error {
-	return c.truncate(ctx, actors.HorizonAddress, c.horizon.survey.lastMove)
+	return c.truncate(ctx, actors.HorizonAddress, c.horizon.survey.lastMove, typeHorizonMoved)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
@@ -200,9 +201,6 @@ func (c *copier) beginBase(ctx context.Context) error {
 	})
 }
 
-// neverTruncated lists the entity types with many streams, which are dropped only as a whole.
-var neverTruncated = []string{actors.JobType, actors.AssignmentType, actors.PipelineType, actors.ContentType, actors.DeletionType}
-
 // truncations returns a cut for each of the source's streams whose beginning was dropped. It holds the names of all
 // streams in memory that may be truncated.
 func (c *copier) truncations() (cuts []events.Cut, _ error) {
@@ -211,8 +209,7 @@ func (c *copier) truncations() (cuts []events.Cut, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		entityType, _, _ := strings.Cut(r.Stream, "-")
-		if !seen[r.Stream] && !r.IsGap() && !slices.Contains(neverTruncated, entityType) {
+		if _, ok := catalog.TruncatedBefore(r.Stream); ok && !seen[r.Stream] {
 			stream := strings.Clone(r.Stream)
 			seen[stream] = true
 			if r.Rev > 0 {
