@@ -19,7 +19,7 @@ type streamsReader interface {
 
 // Streams yields all records of some streams, whose names must be distinct. Those of each stream are in order, but the
 // streams may be interleaved. A stream that does not exist or was permanently deleted is empty. If a drop overtakes the
-// read, it may fail with [events.ErrDropped].
+// read, it may fail with [events.ErrDropped]. Sorted names are found fastest, because an index has them in that order.
 func Streams(ctx context.Context, log StreamReader, names []string) iter.Seq2[events.Record, error] {
 	size := 1
 	read := func(ctx context.Context, one []string) iter.Seq2[events.Record, error] {

@@ -18,8 +18,7 @@ type located struct {
 	stream   string
 }
 
-// ReadStreams yields the events of some streams in order of position; see logread.Streams. It searches the index in the
-// order of its keys, and reads each block once.
+// ReadStreams yields the events of some streams in order of position; see logread.Streams. It reads each block once.
 func (l *Log) ReadStreams(ctx context.Context, streams []string) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) error {
 		version := l.index.version.Load()
@@ -33,7 +32,7 @@ func (l *Log) ReadStreams(ctx context.Context, streams []string) iter.Seq2[event
 
 func (l *Log) readStreams(ctx context.Context, streams []string, emit func(events.Record) error) (err error) {
 	var all []located
-	for _, stream := range slices.Sorted(slices.Values(streams)) {
+	for _, stream := range streams {
 		all, err = l.locate(ctx, all, stream)
 		if err != nil {
 			return err

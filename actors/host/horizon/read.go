@@ -73,7 +73,7 @@ type wholeStream struct {
 
 // readStreams adds streams to their units.
 func readStreams(ctx context.Context, log Log, streams map[string]*wholeStream) error {
-	names := slices.Sorted(maps.Keys(streams))
+	names := slices.Sorted(maps.Keys(streams)) // This speeds up the read, and makes the order of the cuts deterministic.
 	for r, err := range logread.Streams(ctx, log, names) {
 		if err != nil {
 			return err
