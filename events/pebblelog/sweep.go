@@ -171,11 +171,17 @@ func (s *segments) copy(name string, end address, holes []extent) (err error) {
 	defer func() { err = errors.Join(err, file.Close()) }()
 	c := newHoleCopier(seg, file)
 	for _, hole := range holes {
-		if err := errors.Join(c.copyUpTo(hole.offset), c.erase(hole.size)); err != nil {
+		if err := c.copyUpTo(hole.offset); err != nil {
+			return err
+		}
+		if err := c.erase(hole.size); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(c.copyUpTo(end.offset), c.flush()); err != nil {
+	if err := c.copyUpTo(end.offset); err != nil {
+		return err
+	}
+	if err := c.flush(); err != nil {
 		return err
 	}
 	return file.Sync()
