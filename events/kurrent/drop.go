@@ -26,9 +26,8 @@ func (l linkedLog) Drop(ctx context.Context, d events.Drop) error {
 		return err
 	}
 	defer l.calls.Done()
-	c, cancel := context.WithCancel(ctx)
+	c, cancel := l.untilClosed(ctx)
 	defer cancel()
-	defer context.AfterFunc(l.lifetime, cancel)()
 	return l.callerError(ctx, l.callDrop(c, messages))
 }
 

@@ -30,9 +30,8 @@ func (l linkedLog) EraseStaged(ctx context.Context, sums [][32]byte) error {
 			return err
 		}
 	}
-	c, cancel := context.WithCancel(ctx)
+	c, cancel := l.untilClosed(ctx)
 	defer cancel()
-	defer context.AfterFunc(l.lifetime, cancel)()
 	for some := range slices.Chunk(sums, linkwire.MaxErased) {
 		if err := l.callErase(c, some); err != nil {
 			return l.callerError(ctx, err)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 )
 
@@ -231,13 +232,10 @@ func (l *Log) readJournal(ctx context.Context, known *dropState) (*journalView, 
 	return v, nil
 }
 
-// horizonStream has the announcements of an orchestrator's drops. Unlike the journal, it is an ordinary stream.
-const horizonStream = "deployment-4726a1bce9706083939a56b88b657a4c6fe83d9ae0543889df2938517ed1e4f5"
-
 // checkNothingHidden is for a user who may not read the journal. It fails if history was dropped through it, because the
 // user would miss the scavenged events without finding their gaps.
 func (l *Log) checkNothingHidden(ctx context.Context) error {
-	announced, err := l.lastEvent(ctx, horizonStream)
+	announced, err := l.lastEvent(ctx, actors.HorizonAddress.Stream()) // Unlike the journal, it is an ordinary stream.
 	if hidesBase(err) {
 		return nil
 	}

@@ -382,9 +382,8 @@ func ignoreDeleted(err error) error {
 
 // sleep waits for a duration, unless ctx is done or the log is closed.
 func (l *Log) sleep(ctx context.Context, d time.Duration) error {
-	c, cancel := context.WithCancel(ctx)
+	c, cancel := l.untilClosed(ctx)
 	defer cancel()
-	defer context.AfterFunc(l.lifetime, cancel)()
 	return l.callerError(ctx, ctxtime.Sleep(c, d))
 }
 

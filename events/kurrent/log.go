@@ -143,9 +143,18 @@ func (l *Log) beginCall(ctx context.Context) error {
 // callContext returns a child of ctx that is also cancelled when the log is closed or CallTimeout
 // has passed.
 func (l *Log) callContext(ctx context.Context) (context.Context, func()) {
-	c, cancel := context.WithTimeout(ctx, l.opts.CallTimeout)
+	return l.cancelOnClose(context.WithTimeout(ctx, l.opts.CallTimeout))
+}
+
+// untilClosed is like callContext, but has no timeout.
+func (l *Log) untilClosed(ctx context.Context) (context.Context, func()) {
+	return l.cancelOnClose(context.WithCancel(ctx))
+}
+
+// cancelOnClose calls cancel when the log is closed. It returns ctx, and a function that replaces cancel.
+func (l *Log) cancelOnClose(ctx context.Context, cancel context.CancelFunc) (context.Context, func()) {
 	stop := context.AfterFunc(l.lifetime, cancel)
-	return c, func() {
+	return ctx, func() {
 		stop()
 		cancel()
 	}

@@ -86,9 +86,8 @@ func (l linkedLog) ReadStreams(ctx context.Context, streams []string) iter.Seq2[
 			return
 		}
 		defer l.calls.Done()
-		c, cancel := context.WithCancel(ctx)
+		c, cancel := l.untilClosed(ctx)
 		defer cancel()
-		defer context.AfterFunc(l.lifetime, cancel)()
 		err := l.callReadStreams(c, streams, func(page []events.Record) bool { return l.yieldAll(ctx, page, yield) })
 		if err != nil {
 			yield(events.Record{}, l.callerError(ctx, err))
