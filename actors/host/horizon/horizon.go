@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -207,13 +207,7 @@ func announce(number uint64, moved *eventv1.HorizonMoved) (events.Batch, error) 
 		AtUs: moved.AtUs,
 		Kind: &eventv1.Command_MoveHorizon{MoveHorizon: &eventv1.MoveHorizon{Move: moved}},
 	}
-	kind, _ := rooms.Of(to.Room)
-	decision, err := kind.Open(to.ID).Decide(actors.Rules, command)
-	if err != nil {
-		return events.Batch{}, err
-	}
-	id := events.NewCommandID([]byte(to.Stream()), fmt.Appendf(nil, "%d %d", number, moved.AtUs))
-	drafts, err := events.Encode(events.Origin{ID: id, Command: command, Rules: actors.Rules}, decision.Facts)
+	drafts, err := catalog.DecideForDeployment(to, fmt.Appendf(nil, "%d %d", number, moved.AtUs), command)
 	return events.Batch{Stream: to.Stream(), Want: expectDrop(number), Events: drafts}, err
 }
 

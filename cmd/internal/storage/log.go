@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
@@ -83,21 +84,15 @@ func appendIdentity(ctx context.Context, log events.Log, id ID) error {
 	return nil
 }
 
-// appendDecision decides a command without an actor host, as if the entity had no events, and appends the
-// facts. The command's ID is derived from unique.
+// appendDecision appends the events that catalog.DecideForDeployment returns.
 func appendDecision(
 	ctx context.Context, log events.Log, to actors.Address, want events.Expect, unique []byte, command *eventv1.Command,
 ) error {
-	kind, _ := rooms.Of(to.Room)
-	decision, err := kind.Open(to.ID).Decide(actors.Rules, command)
+	drafts, err := catalog.DecideForDeployment(to, unique, command)
 	if err != nil {
 		return err
 	}
-	origin := events.Origin{ID: events.NewCommandID([]byte(to.Stream()), unique), Command: command, Rules: actors.Rules}
-	drafts, err := events.Encode(origin, decision.Facts)
-	if err == nil {
-		_, err = log.Append(ctx, to.Stream(), want, drafts...)
-	}
+	_, err = log.Append(ctx, to.Stream(), want, drafts...)
 	return err
 }
 
