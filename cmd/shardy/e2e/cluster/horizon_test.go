@@ -112,22 +112,22 @@ func TestCheckpointOutlivesItsSigner(t *testing.T) {
 		return bytes.Contains(sizes, binary.BigEndian.AppendUint64(nil, uint64(size)))
 	}
 
-	// The members sign at different times while the log grows. A drop always keeps the root at a multiple of 256.
+	// A bundle makes a member sign at once. The other may happen to sign the same size, and a drop always keeps the root
+	// at a multiple of 256.
 	rng, primes := site.Rand(t), c.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
 	var saved string
 	var size int64
 	c.Addr = second.addr
 	for size%256 == 0 || hasSize("sizes", size) {
-		c.Poll("the second member signs again", func() bool {
-			tasks := site.SmallTasks(rng, 1)
-			c.Submit(primes, fmt.Sprint("job ", rng.Uint64()), tasks, nil)
-			c.AwaitVerified(tasks)
-			previous := saved
-			saved = c.AwaitPage("/checkpoint", "shardy/")
-			return saved != previous
-		})
+		tasks := site.SmallTasks(rng, 2)
+		c.Submit(primes, fmt.Sprint("signed after ", size), tasks[:1], nil)
+		c.AwaitVerified(tasks[:1])
+		c.MustRun("audit", "bundle", tasks[0].ID, "-o", filepath.Join(t.TempDir(), "bundle"))
+		saved = c.AwaitPage("/checkpoint", "shardy/")
 		head, err := checkpoint.Read([]byte(saved))
 		c.Must(err)
+		c.Submit(primes, fmt.Sprint("later than ", size), tasks[1:], nil)
+		c.AwaitVerified(tasks[1:])
 		size = head.Size
 	}
 	c.Poll("the first member knows the checkpoint", func() bool { return hasSize("cluster-sizes", size) })
