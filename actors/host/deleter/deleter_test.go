@@ -2,7 +2,6 @@ package deleter
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -303,34 +302,6 @@ func TestRetention(t *testing.T) {
 			t.Errorf("%d deletions, %v; want 3", last, err)
 		}
 	})
-}
-
-func TestSlowRetentionIsOverdue(t *testing.T) {
-	for period, after := range map[time.Duration]time.Duration{time.Minute: time.Minute, 48 * time.Hour: time.Hour} {
-		bubbletest.Run(t, func(t *testing.T) {
-			w := newWorld(t)
-			w.retention = period
-			began, proceed := make(chan struct{}, 1), make(chan struct{})
-			w.beforeErasure(func(context.Context, [][32]byte) error {
-				began <- struct{}{}
-				<-proceed
-				return nil
-			})
-			m := w.start("a", true)
-			m.ended("old", "ann", "old")
-			<-began
-			var overdue []int
-			for _, wait := range []time.Duration{after - time.Second, 2 * time.Second, after} {
-				time.Sleep(wait)
-				overdue = append(overdue, m.Overdue())
-			}
-			close(proceed)
-			synctest.Wait()
-			if got := fmt.Sprint(overdue, m.Overdue()); got != "[0 1 2] 0" {
-				t.Errorf("with a period of %s, the deletion is overdue by %s", period, got)
-			}
-		})
-	}
 }
 
 func TestSearch(t *testing.T) {

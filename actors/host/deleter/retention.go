@@ -36,19 +36,6 @@ func (d *Deleter) retentionDue(t *retentionTimer) bool {
 	return t.shortest > 0 && time.Since(t.looked) >= min(t.shortest/10, time.Hour)
 }
 
-// Overdue returns how many times the running deletion has taken its allotted time, or 0 unless it enforces a retention
-// period. That time is the period, but at most an hour.
-func (d *Deleter) Overdue() int {
-	_, s, _ := d.gate.snapshot()
-	r := s.Request
-	if r.GetScope() != eventv1.DeletionScope_DELETION_SCOPE_RETENTION {
-		return 0
-	}
-	period := time.Duration(r.AtUs-r.BeforeUs) * time.Microsecond
-	allotted := min(max(period, time.Second), time.Hour) // Different clocks may have set the two times.
-	return int(max(time.Since(time.UnixMicro(r.AtUs)), 0) / allotted)
-}
-
 // periodOf returns a tenant's period. It reads the log, because a period that was just extended must not be applied.
 func (d *Deleter) periodOf(ctx context.Context, name string) (time.Duration, error) {
 	var settings [2]*eventv1.TenantSettings

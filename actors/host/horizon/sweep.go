@@ -78,7 +78,7 @@ type chooser struct {
 	follows     map[actors.Address]events.Position
 	truncations map[actors.Address]*unit
 	jobs        map[string]*jobUnit // those of the current page of candidates
-	examined    int // the number of candidates that were read
+	examined    int                 // the number of candidates that were read
 	listedBytes int
 	records     int
 }

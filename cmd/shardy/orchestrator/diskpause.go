@@ -12,10 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/logread"
 )
 
-const (
-	deletionFirst   = "the orchestrator's disk is nearly full, so a running deletion comes first"
-	deletionOverdue = "the deletion of expired content is overdue, so tasks are handed out only at intervals"
-)
+const deletionFirst = "the orchestrator's disk is nearly full, so a running deletion comes first"
 
 // diskPauses has the reasons for which the disks hold back the dispatch of tasks. Each is empty if it does not apply.
 type diskPauses struct {
@@ -44,30 +41,22 @@ func (o *Orchestrator) pauseIfFull(full error) {
 	o.setPause(&o.pauses.full, reason)
 }
 
-// pauseForDeletions gives deletions priority over tasks where they would otherwise fall behind, until ctx is done.
+// pauseForDeletions gives deletions priority over tasks while a disk is nearly full, until ctx is done.
 //
 // A deletion works in sequence, and gets little CPU time from a saturated process. Work could therefore expire faster
-// than it is deleted, so that content outlives its retention period and the disk fills up. While a deletion is overdue,
-// tasks are handed out only in every second interval, then in every fourth, and finally in every eighth. Even if the
-// deletion is stuck, a process with time to spare thus only delays its tasks by up to two seconds.
-//
-// On a nearly full disk, no tasks are handed out during a deletion: waiting jobs slow clients down, but a full disk
-// refuses them. Without a horizon, the disk fills up anyway.
+// than it is deleted and dropped, until the disk is full and clients are refused. Waiting jobs only slow them down.
+// Without a horizon, the disk fills up anyway.
 func (o *Orchestrator) pauseForDeletions(ctx context.Context) {
-	const interval, maxHalvings = 250 * time.Millisecond, 3
 	dropsHistory := o.cfg.History.Keep > 0
-	for tick := 0; ctxtime.Sleep(ctx, interval) == nil; tick++ {
+	for ctxtime.Sleep(ctx, 250*time.Millisecond) == nil {
 		needsSpace := o.deleter.Working() && slices.ContainsFunc(o.storage.disk.Disks(), diskspace.Disk.NearlyFull)
 		if needsSpace && !dropsHistory && o.cluster != nil { // Another member may have the flag.
 			base, _ := logread.Horizon(ctx, o.storage.log) // Nothing can be dispatched either while the log fails.
 			dropsHistory = base != nil
 		}
 		reason := ""
-		switch {
-		case needsSpace && dropsHistory:
+		if needsSpace && dropsHistory {
 			reason = deletionFirst
-		case tick%(1<<min(o.deleter.Overdue(), maxHalvings)) != 0:
-			reason = deletionOverdue
 		}
 		o.setPause(&o.pauses.deleting, reason)
 	}
