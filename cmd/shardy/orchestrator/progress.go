@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +57,8 @@ func (v *views) signed(ctx context.Context, q *clusterv1.SignedQuery) (a *cluste
 }
 
 // askAll returns the merged answers of this process and the other members to a query for their progress or their
-// checkpoints. It fails if one of them does not answer, which lasts only until the others have removed it.
+// checkpoints. It fails if one of them does not answer, which lasts only until the others have removed it. The result
+// then has the other answers, or is nil.
 func (o *Orchestrator) askAll(ctx context.Context, q *clusterv1.Query) (*clusterv1.QueryAnswer, error) {
 	common, err := o.answer(ctx, q)
 	if err != nil || o.cluster == nil {
@@ -66,17 +68,19 @@ func (o *Orchestrator) askAll(ctx context.Context, q *clusterv1.Query) (*cluster
 	if state.Rules() < horizon.Rules {
 		return nil, errEarlierRelease
 	}
+	var failures error
 	for _, m := range state.Members {
 		if m.Node == me.Node || m.Seat.GetLean() && q.GetSigned() != nil {
 			continue
 		}
 		other, err := o.host.QueryAt(ctx, m.Seat.GetPeerId(), q)
 		if err != nil {
-			return nil, fmt.Errorf("member %s: %w", m.Node, err)
+			failures = errors.Join(failures, fmt.Errorf("member %s: %w", m.Node, err))
+			continue
 		}
 		mergeProgress(common, other)
 	}
-	return common, nil
+	return common, failures
 }
 
 var errEarlierRelease = errors.New("the cluster has members of an earlier release")
@@ -116,7 +120,7 @@ func (o *Orchestrator) signedForBackup(ctx context.Context, first uint64) []uint
 }
 
 // copySizesEvery is the interval at which a full member copies the sizes of the others' checkpoints. A member that
-// leaves for good can take those of its last interval with it.
+// stops is the only one to know those of its last interval.
 const copySizesEvery = 2 * time.Second
 
 // copySizes keeps the sizes of all members' checkpoints in this member's tree, until ctx is done. A drop then keeps
@@ -126,21 +130,18 @@ func (o *Orchestrator) copySizes(ctx context.Context) {
 	if tree == nil || o.cluster == nil {
 		return
 	}
-	copied, _ := tree.AddClusterSizes(nil) // After an error, everything is copied again.
+	first, _ := tree.AddClusterSizes(nil) // After an error, everything is copied again.
 	for ctxtime.Sleep(ctx, copySizesEvery) == nil {
-		common, err := o.askAll(ctx, signedQuery(copied+1, math.MaxUint64))
-		var largest uint64
-		if err == nil {
-			largest, err = tree.AddClusterSizes(common.Signed)
-		}
-		if err != nil {
-			o.cfg.Logger.Debug("cannot copy the sizes of the other members' checkpoints", "error", err)
+		common, asking := o.askAll(ctx, signedQuery(first, math.MaxUint64))
+		_, adding := tree.AddClusterSizes(common.GetSigned())
+		if err := errors.Join(asking, adding); err != nil {
+			o.cfg.Logger.Debug("cannot copy the sizes of all members' checkpoints", "error", err)
 			continue
 		}
-		if len(common.Signed) == transparency.MaxSignedSizes {
-			largest = common.Signed[len(common.Signed)-1]
+		// The slowest member signs next above its latest size. One that is building its tree has none yet.
+		if n := len(common.Signed); n > 0 {
+			first = min(common.Signed[n-1], cmp.Or(common.GetPublishedSize(), math.MaxUint64))
 		}
-		copied = max(copied, min(largest, common.GetPublishedSize())) // A slower member can still sign above its size.
 	}
 }
 
