@@ -215,7 +215,7 @@ func (svc *deadLetterService) applyToDeadLetter(
 		}
 	}
 	if err != nil {
-		code, reason, detail := Refusal(err)
+		code, reason, detail := Refusal(svc.entities.explainDropped(ctx, err))
 		out.Code = uint32(code)
 		out.Reason = reason
 		out.Detail = detail

@@ -131,7 +131,7 @@ func (c *comparer) finish(broken error) {
 		case m.skipped && m.outside < 0 && m.checkpoint.Size < matched:
 		case m.skipped:
 			c.found.add(newFinding(Dropped, m.checkpoint.Size-1, 1, nil, "the checkpoint of %d leaves ends within dropped history, and cannot be "+
-				"compared; restore the backup with its whole history, and verify the checkpoint against that", m.checkpoint.Size))
+				"compared; verify it against the whole history, with `shardy audit verify --backup DEST`", m.checkpoint.Size))
 		case m.matches && m.outside >= 0:
 			outside = m.checkpoint.Size
 		case m.matches:

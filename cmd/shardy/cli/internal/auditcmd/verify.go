@@ -231,6 +231,9 @@ func mismatchText(r transparency.Report) string {
 	if onlyScavenged(r) {
 		return "checkpoints of an earlier release can no longer be verified"
 	}
+	if first, _ := r.First(); only(r, transparency.Outside) && first.Index == r.Events {
+		return "the log ends before a checkpoint; it was cut short, unless it is a backup from before that checkpoint"
+	}
 	return "the log does not match what was signed"
 }
 
