@@ -140,6 +140,20 @@ lose_archive_disk() {
   mount -o remount,bind,rw /archive
 }
 
+# The first run names a directory that the service cannot create. The second must also undo --discard-history.
+drop_history() {
+  shardy setup --keep-history 7d --discard-history --yes
+  fails 'install -d -o shardy' shardy setup --backup-to /archive/backups
+  fails 'outside the data directory' shardy setup --backup-to /var/lib/shardy/backups
+  install -d -o shardy -g shardy /archive/backups
+  shardy setup --retention 1s --keep-history 1s --backup-to /archive/backups --yes 2>&1 | tee message
+  grep 'made a backup' message
+  grep 'need the backup' message
+  eventually is_dropping
+}
+
+is_dropping() { shardy backup now && prints 'were dropped' shardy status; }
+
 # setup must get as far as the authority's reason, although /readyz fails.
 expire_certificate() {
   local file=(/var/lib/shardy/acme-*.pem)
@@ -193,6 +207,7 @@ repeat_and_reinstall
 fails 'as root' runuser -u nobody shardy setup
 lose_archive_disk
 occupy_port
+drop_history
 expire_certificate
 start_cluster
 touch passed

@@ -52,6 +52,7 @@ func SetupCommand(a *core.App) *cobra.Command {
 			"By default all work is kept, and the disk fills over time. With --retention and --keep-history, old work leaves it.\n" +
 			"Audits of that work then need the backup, and are impossible with --discard-history.",
 		Example: "  shardy setup --domain shardy.example --name 'Prime Search'\n  shardy setup --site https://primes.example\n" +
+			"  install -d -o shardy -g shardy /mnt/backups/shardy\n" +
 			"  shardy setup --retention 30d --keep-history 7d --backup-to /mnt/backups/shardy",
 	}
 	for _, f := range setupFlags {
@@ -77,6 +78,9 @@ func SetupCommand(a *core.App) *cobra.Command {
 		cfg, err := server.Plan(changes)
 		if err != nil {
 			return core.Usage(err)
+		}
+		if err := history.checkDestination(cfg); err != nil {
+			return err
 		}
 		if err := history.confirm(a, cfg); err != nil {
 			return err
@@ -113,7 +117,10 @@ func setUp(ctx context.Context, a *core.App, cfg *server.Config, history *histor
 	if err := history.apply(ctx, api); err != nil {
 		return err
 	}
-	a.Logf("%s", describeHistory(cfg))
+	if err := history.tryBackup(ctx, a, api); err != nil {
+		return err
+	}
+	reportHistory(ctx, a, api, cfg)
 	a.Logf("waiting for the certificate of %s", cfg.Domain)
 	if err := cfg.AwaitCertificate(ctx); err != nil {
 		return core.Exitf(core.ExitUnavailable,
