@@ -14,6 +14,8 @@ var (
 	ErrDeleted = errors.New("the content was deleted")
 	// ErrOpen is returned for the deletion of work that has not ended.
 	ErrOpen = errors.New("the work is still open")
+	// ErrOtherWork is returned for the deletion of work that was dropped, if new work has its ID.
+	ErrOtherWork = errors.New("the deletion is meant for earlier work with the same ID")
 	// ErrErasing is the host's refusal of a command that would use content which a deletion may be
 	// erasing. The sender must store the content again and repeat the command.
 	ErrErasing = errors.New("a deletion of the same content is in progress or has just ended: send the content again")
@@ -25,4 +27,12 @@ func Deleted(d *eventv1.ContentDeleted) error {
 		return nil
 	}
 	return fmt.Errorf("%w at %s by %s", ErrDeleted, time.UnixMicro(d.AtUs).UTC().Format(time.RFC3339), d.By)
+}
+
+// CheckSubmitted returns ErrOtherWork if a command deletes work that was submitted at another time. c may be nil.
+func CheckSubmitted(c *eventv1.DeleteContent, submittedUs int64) error {
+	if want := c.GetSubmittedUs(); want != 0 && submittedUs != 0 && want != submittedUs {
+		return ErrOtherWork
+	}
+	return nil
 }

@@ -36,7 +36,8 @@ import (
 // failed chunks, whose jobs record what it refutes, and a completed pipeline can be checked again. A job can run in
 // segments.
 //
-// Version 8 lets a deletion end as incomplete, and a later one retry it. Deleting a dead letter discards it.
+// Version 8 lets a deletion end as incomplete, and a later one retry it. Deleting a dead letter discards it, and a
+// deletion can name the time at which its work was submitted, which a pipeline therefore records.
 // A pipeline stores the description of a sweep's table, and can retry omitted chunks after its completion. A stage in
 // segments reuses the verdicts of its ordinary module.
 const Rules = 8

@@ -17,6 +17,9 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if c := cmd.GetDiscardJob(); c != nil && c.ReplacedBy == "" && s.Phase == Discarded && s.Deleted != nil {
 		return actors.Decision{}, nil // The caller need not know whether the deletion has discarded the job.
 	}
+	if err := actors.CheckSubmitted(cmd.GetDeleteContent(), s.SubmittedUs); err != nil {
+		return actors.Decision{}, err
+	}
 	d, err := decideV7(s, cmd)
 	if c := cmd.GetDeleteContent(); c != nil && err == nil && s.Phase == DeadLettered {
 		d.Facts = append([]events.Fact{discardForDeletion(c, cmd.AtUs)}, d.Facts...)

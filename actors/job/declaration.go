@@ -129,6 +129,12 @@ var declaration = &declare.Entity{
 			Rules:            4,
 			Earlier:          declare.Send,
 			RepeatsNoEffects: declare.Always[*eventv1.DeleteContent],
+			Downgrade: func(c *eventv1.DeleteContent, rules uint32) error {
+				if rules < 8 {
+					c.SubmittedUs = 0
+				}
+				return nil
+			},
 		},
 		declare.Command[*eventv1.ConfirmCorrection]{
 			Rules:            5,

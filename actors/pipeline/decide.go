@@ -11,6 +11,9 @@ import (
 // Decide handles a command under the current rules. The Detail texts of PipelineFailed are recorded
 // in the log and compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if err := actors.CheckSubmitted(cmd.GetDeleteContent(), s.submittedUs); err != nil {
+		return actors.Decision{}, err
+	}
 	return s.decide(cmd, actors.Rules)
 }
 
@@ -25,7 +28,7 @@ func (s State) decide(cmd *eventv1.Command, rules uint32) (actors.Decision, erro
 		return s.decideDeleted(cmd)
 	}
 	if k, ok := cmd.Kind.(*eventv1.Command_SubmitPipeline); ok {
-		return s.submit(k.SubmitPipeline, cmd.AtUs)
+		return s.submit(k.SubmitPipeline, cmd.AtUs, rules)
 	}
 	if s.Phase == Absent {
 		return actors.Decision{}, ErrNotFound
@@ -59,7 +62,7 @@ func (s State) decide(cmd *eventv1.Command, rules uint32) (actors.Decision, erro
 	}
 }
 
-func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, error) {
+func (s State) submit(c *eventv1.SubmitPipeline, atUs int64, rules uint32) (actors.Decision, error) {
 	if s.Phase != Absent {
 		if !sameRequest(c.Spec, s.Spec) || !meetsBound(s.Spec, c.Spec.GetSample().GetMaxWrongPerMillion()) {
 			return actors.Decision{}, ErrRequestConflict
@@ -72,7 +75,11 @@ func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, e
 	if err := Check(c.Spec); err != nil {
 		return actors.Decision{}, err
 	}
-	facts := []events.Fact{&eventv1.PipelineSubmitted{Spec: c.Spec}}
+	submitted := &eventv1.PipelineSubmitted{Spec: c.Spec}
+	if rules >= 8 {
+		submitted.AtUs = atUs
+	}
+	facts := []events.Fact{submitted}
 	if c.Spec.Pool != "" {
 		facts = append(facts, &eventv1.PipelineRestricted{Pool: c.Spec.Pool})
 	}

@@ -13,6 +13,7 @@ import (
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
+		s.submittedUs = f.AtUs
 		if s.sampled() {
 			return s, fmt.Errorf("pipeline %s: %w: submitted twice", s.ID, events.ErrMalformed)
 		}

@@ -90,6 +90,8 @@ type State struct {
 	Phase Phase
 	Spec  *eventv1.PipelineSpec
 
+	submittedUs int64 // 0 before rules version 8
+
 	Window      uint32 // the limit on open jobs
 	MaxFailures uint32 // the spec's value, unless a resumption has changed it
 	Resumptions uint32

@@ -74,7 +74,7 @@ func verifiedRange(from, to uint32) []*eventv1.SettledJob {
 func TestOneStage(t *testing.T) {
 	p := spec(3, stage(each))
 	s := submitted(t, p)
-	s.Then(&eventv1.PipelineSubmitted{Spec: p}, &eventv1.StageStarted{Manifest: ref(999), Chunks: 3})
+	s.Then(&eventv1.PipelineSubmitted{Spec: p, AtUs: story.Start}, &eventv1.StageStarted{Manifest: ref(999), Chunks: 3})
 	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 0, To: 3})
 	s.Replies(pipeline.SubmitReply{ID: id}).IsDone(false)
 

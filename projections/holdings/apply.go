@@ -76,6 +76,7 @@ func (s state) applyJob(id string, fact events.Fact, used []use, atUs int64) {
 	case found:
 	case submitted:
 		j = s.newJob(id, submission.Spec)
+		j.submittedUs = submission.AtUs
 	default: // A result has arrived after its job was deleted.
 		for _, u := range used {
 			s.changeBlob(u, (*blob).noteUnheld)
@@ -217,6 +218,7 @@ func (s state) applyPipeline(id string, fact events.Fact, used []use, atUs int64
 			return
 		}
 		p.work = s.newWork(submission.Spec.GetTenant())
+		p.submittedUs = submission.AtUs
 	}
 	for _, u := range used {
 		if p.deleted { // A correction has arrived after the deletion.

@@ -17,6 +17,8 @@ type Release struct {
 	At    actors.Address
 	Open  bool   // whether a pipeline or a job must be cancelled first
 	Owner string // of an upload
+
+	SubmittedUs int64 // of a pipeline or a job, for eventv1.DeleteContent
 }
 
 // A Cursor is a position among the releases or the erasures of a deletion. The zero Cursor is the beginning.

@@ -10,7 +10,7 @@ import (
 )
 
 // format MUST change whenever the same facts would lead to other rows.
-const format = "holdings 2"
+const format = "holdings 3"
 
 // Each key begins with one of these prefixes. The comments give the rest of the key, and the value. A sum is the 32
 // bytes of a SHA-256, which this package keeps in a string, and times and numbers take 8 bytes, big-endian.
@@ -166,12 +166,15 @@ type work struct {
 	tenant  string
 	endedUs int64  // 0 while it is open
 	epoch   uint64 // the number of deletions that were requested before it was submitted
+
+	submittedUs int64 // as its first fact states it
 }
 
 func (w *work) fields(c *codec) {
 	c.text(&w.tenant)
 	c.time(&w.endedUs)
 	c.number(&w.epoch)
+	c.time(&w.submittedUs)
 }
 
 type job struct {

@@ -160,7 +160,7 @@ func (s selection) root(row, value string) []Release {
 	if s.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_TENANT && !ofTenant {
 		return nil
 	}
-	return []Release{{At: at, Open: w.endedUs == 0}}
+	return []Release{w.releaseOf(at)}
 }
 
 // A listedJob is a job with its row, so that the receiver need not read the row again.
@@ -174,8 +174,10 @@ func (s selection) listJob(id string) listedJob {
 	return listedJob{id: id, job: j}
 }
 
-func (j listedJob) release() Release {
-	return Release{At: actors.JobAddress(j.id), Open: j.endedUs == 0}
+func (j listedJob) release() Release { return j.releaseOf(actors.JobAddress(j.id)) }
+
+func (w work) releaseOf(at actors.Address) Release {
+	return Release{At: at, Open: w.endedUs == 0, SubmittedUs: w.submittedUs}
 }
 
 // jobsOf returns the jobs that are deleted after a pipeline, in the order in which they were submitted.

@@ -486,3 +486,32 @@ func TestJobInSegmentsOutlastsItsSegments(t *testing.T) {
 		}
 	})
 }
+
+// A command can wait in the network while its work is deleted by a repetition, dropped, and submitted again. A new log
+// stands for the one after the drop.
+func TestDelayedDeletionSparesNewWorkWithTheSameID(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		job, pipeline := actors.JobAddress(idOf("job")), actors.PipelineAddress(idOf("pipeline"))
+		runWork := func() *member {
+			time.Sleep(time.Second)
+			m := newWorld(t).start("a", true)
+			m.ended("job", "ann", "input")
+			m.put("chunk")
+			m.must(m.submitPipeline("pipeline", "ann", "chunk"))
+			m.must(m.do(pipeline, &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: "test"}}}))
+			return m
+		}
+		before := runWork()
+		id := before.deleteTenant("ann")
+		time.Sleep(time.Minute)
+		before.outcome(id)
+
+		after := runWork()
+		for _, to := range []actors.Address{job, pipeline} {
+			delayed, _ := before.deletes.Load(to)
+			if err := after.do(to, delayed.(*eventv1.Command)); !errors.Is(err, actors.ErrOtherWork) {
+				t.Errorf("the delayed command for %s gives %v", to.Stream(), err)
+			}
+		}
+	})
+}

@@ -29,6 +29,8 @@ import (
 
 // A world is a log and a store that its members share.
 type world struct {
+	deletes sync.Map // the latest DeleteContent that a deleter has sent to each address
+
 	t         *testing.T
 	log       *memlog.Log
 	hostLog   events.Log // the log as the hosts see it
@@ -168,6 +170,9 @@ func (h pacedHost) Do(ctx context.Context, to actors.Address, cmd *eventv1.Comma
 		if err := h.w.refuse(to); err != nil {
 			return nil, err
 		}
+	}
+	if cmd.GetDeleteContent() != nil {
+		h.w.deletes.Store(to, cmd)
 	}
 	return h.Host.Do(ctx, to, cmd)
 }

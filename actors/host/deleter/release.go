@@ -165,7 +165,7 @@ func (d *Deleter) noteOutcomes(s *deletion.State, all []holdings.Release, failur
 
 func (d *Deleter) release(ctx context.Context, s *deletion.State, r holdings.Release) error {
 	if r.At.Room != actors.ContentType {
-		return d.deleteWork(ctx, s, r.At, r.Open)
+		return d.deleteWork(ctx, s, r)
 	}
 	_, err := d.cfg.Host.Do(ctx, r.At, &eventv1.Command{
 		Kind: &eventv1.Command_ReleaseClaim{ReleaseClaim: &eventv1.ReleaseClaim{Owner: r.Owner, Deletion: s.ID}},
@@ -175,8 +175,9 @@ func (d *Deleter) release(ctx context.Context, s *deletion.State, r holdings.Rel
 
 // deleteWork makes a job or a pipeline give up its content. That fails if it has been opened again, which the
 // next page considers, or if a job must first deliver a correction.
-func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.Address, cancel bool) error {
-	if cancel {
+func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, r holdings.Release) error {
+	at := r.At
+	if r.Open {
 		const reason = "its content is being deleted"
 		cmd := &eventv1.Command{
 			Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: s.Request.By, Reason: reason}},
@@ -191,7 +192,7 @@ func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.A
 		}
 	}
 	_, err := d.cfg.Host.Do(ctx, at, &eventv1.Command{
-		Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{Deleted: s.Mark()}},
+		Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{Deleted: s.Mark(), SubmittedUs: r.SubmittedUs}},
 	})
 	if err != nil {
 		return fmt.Errorf("delete %s: %w", at.Stream(), err)

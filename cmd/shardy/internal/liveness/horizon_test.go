@@ -52,8 +52,14 @@ func (s *simulation) expireJob(random *rand.Rand) {
 		s.t.Errorf("submit %s: %v", to.Stream(), err)
 		return
 	}
+	first, err := logread.Required(s.storedLog(), to.Stream()).FirstFact(s.t.Context())
+	if err != nil {
+		s.t.Errorf("read %s: %v", to.Stream(), err)
+		return
+	}
 	deleteContent := &eventv1.Command{Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{
-		Deleted: &eventv1.ContentDeleted{Deletion: deletion.Address(1).ID, By: "test"},
+		Deleted:     &eventv1.ContentDeleted{Deletion: deletion.Address(1).ID, By: "test"},
+		SubmittedUs: first.Fact.(*eventv1.JobSubmitted).AtUs,
 	}}}
 	deleted := s.eventually(func() bool { return s.call(random, to, deleteContent) == nil })
 	dropped := deleted && s.eventually(func() bool {

@@ -1093,8 +1093,11 @@ func (x *FinishDeletion) GetIncomplete() bool {
 
 // DeleteContent asks a job or a pipeline that has ended to give up its content.
 type DeleteContent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Deleted       *ContentDeleted        `protobuf:"bytes,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Deleted *ContentDeleted        `protobuf:"bytes,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The at_us of the work's submission, or 0 for any. The ID of dropped work can be used again, and a delayed command
+	// must not delete the new work.
+	SubmittedUs   int64 `protobuf:"varint,2,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1134,6 +1137,13 @@ func (x *DeleteContent) GetDeleted() *ContentDeleted {
 		return x.Deleted
 	}
 	return nil
+}
+
+func (x *DeleteContent) GetSubmittedUs() int64 {
+	if x != nil {
+		return x.SubmittedUs
+	}
+	return 0
 }
 
 var File_shardy_event_v1_deletion_proto protoreflect.FileDescriptor
@@ -1220,9 +1230,10 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x06totals\x18\x02 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x01(\bR\n" +
-	"incomplete\"J\n" +
+	"incomplete\"m\n" +
 	"\rDeleteContent\x129\n" +
-	"\adeleted\x18\x01 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted*\xb8\x01\n" +
+	"\adeleted\x18\x01 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted\x12!\n" +
+	"\fsubmitted_us\x18\x02 \x01(\x03R\vsubmittedUs*\xb8\x01\n" +
 	"\rDeletionScope\x12\x1e\n" +
 	"\x1aDELETION_SCOPE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12DELETION_SCOPE_JOB\x10\x01\x12\x1b\n" +

@@ -849,6 +849,7 @@ func (x *ReopenedChunk) GetHole() bool {
 type PipelineSubmitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *PipelineSpec          `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"` // 0 before rules version 8.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -888,6 +889,13 @@ func (x *PipelineSubmitted) GetSpec() *PipelineSpec {
 		return x.Spec
 	}
 	return nil
+}
+
+func (x *PipelineSubmitted) GetAtUs() int64 {
+	if x != nil {
+		return x.AtUs
+	}
+	return 0
 }
 
 type StageStarted struct {
@@ -2055,9 +2063,10 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
 	"\x05round\x18\x03 \x01(\rR\x05round\x12\x12\n" +
-	"\x04hole\x18\x04 \x01(\bR\x04hole\"F\n" +
+	"\x04hole\x18\x04 \x01(\bR\x04hole\"[\n" +
 	"\x11PipelineSubmitted\x121\n" +
-	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\"\xb8\x01\n" +
+	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\x12\x13\n" +
+	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\"\xb8\x01\n" +
 	"\fStageStarted\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x124\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
