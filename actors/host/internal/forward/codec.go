@@ -35,6 +35,7 @@ var undeclaredErrors = map[string]error{
 	"actors.ErrUnknownCommand": actors.ErrUnknownCommand,
 	"actors.ErrDeleted":        actors.ErrDeleted,
 	"actors.ErrOpen":           actors.ErrOpen,
+	"actors.ErrOtherWork":      actors.ErrOtherWork,
 	"actors.ErrErasing":        actors.ErrErasing,
 	"deletion.ErrInvalid":      deletion.ErrInvalid,
 	"deletion.ErrTaken":        deletion.ErrTaken,
