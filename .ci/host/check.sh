@@ -144,7 +144,8 @@ lose_archive_disk() {
 drop_history() {
   shardy setup --keep-history 7d --discard-history --yes
   fails 'install -d -o shardy' shardy setup --backup-to /archive/backups
-  fails 'outside the data directory' shardy setup --backup-to /var/lib/shardy/backups
+  fails 'outside /var/lib/shardy' shardy setup --backup-to /var/lib/shardy/backups
+  fails 'outside /var/tmp' shardy setup --backup-to /var/tmp/backups
   install -d -o shardy -g shardy /archive/backups
   shardy setup --retention 1s --keep-history 1s --backup-to /archive/backups --yes 2>&1 | tee message
   grep 'made a backup' message

@@ -34,7 +34,7 @@ func (h *historySetup) register(flags *pflag.FlagSet) {
 	h.flags = flags
 	flags.StringVar(&h.retention, "retention", "", "delete the content of work this `duration` after it has ended, such as 30d")
 	flags.StringVar(&h.keep, "keep-history", "", "drop the events of deleted work when they are older than this `duration`, such as 7d; 0 keeps them")
-	flags.StringVar(&h.backupTo, "backup-to", "", "directory or bucket for hourly backups, which keep the dropped events for audits")
+	flags.StringVar(&h.backupTo, "backup-to", "", "directory on another disk, or bucket, for hourly backups, which keep the dropped events for audits")
 	flags.BoolVar(&h.discard, "discard-history", false, "let --keep-history drop events that no backup has")
 }
 
@@ -65,14 +65,20 @@ func (h *historySetup) addChanges(changes map[string]any) error {
 	return nil
 }
 
-// checkDestination refuses to put backups where they would fill the disk that a horizon is meant to free.
+// checkDestination refuses the directories in which a backup would succeed, but not last. The service has temporary
+// directories of its own, which systemd removes when it stops.
 func (h *historySetup) checkDestination(cfg *server.Config) error {
 	dir := blobs.DirOf(h.backupTo)
 	if dir == "" {
 		return nil
 	}
-	if below, err := filepath.Rel(cfg.DataDir, dir); !filepath.IsAbs(dir) || err == nil && filepath.IsLocal(below) {
-		return core.Usagef("--backup-to %.80q: want an absolute path outside the data directory %s, or a bucket", h.backupTo, cfg.DataDir)
+	if !filepath.IsAbs(dir) {
+		return core.Usagef("--backup-to %.80q: want an absolute path or a bucket", h.backupTo)
+	}
+	for _, unfit := range []string{cfg.DataDir, "/tmp", "/var/tmp", "/dev/shm"} {
+		if below, err := filepath.Rel(unfit, dir); err == nil && filepath.IsLocal(below) {
+			return core.Usagef("--backup-to %.80q: want a lasting directory on another disk, outside %s", h.backupTo, unfit)
+		}
 	}
 	return nil
 }
@@ -128,7 +134,7 @@ func (h *historySetup) tryBackup(ctx context.Context, a *core.App, api *core.Cli
 		err = cmp.Or(err, ctxtime.Sleep(ctx, pollEvery))
 	}
 	if err != nil {
-		return fmt.Errorf("cannot check the backups: %w", err)
+		return fmt.Errorf("the settings are saved, but the backups cannot be checked: %w", err)
 	}
 	a.Logf("the backup is still running; see \"shardy backup list\"")
 	return nil
@@ -158,6 +164,6 @@ func describeHistory(cfg *server.Config) string {
 	case cfg.DiscardHistory:
 		return fmt.Sprintf(dropped+"but that work can no longer be audited", cfg.KeepHistory)
 	default:
-		return fmt.Sprintf(dropped+"and audits of that work need the backup", cfg.KeepHistory)
+		return fmt.Sprintf(dropped+"and audits of that work need the backup, which grows and belongs on another disk", cfg.KeepHistory)
 	}
 }
