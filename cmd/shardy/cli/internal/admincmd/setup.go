@@ -50,9 +50,9 @@ func SetupCommand(a *core.App) *cobra.Command {
 			"It creates an admin token, sets default quotas, and obtains a certificate from Let's Encrypt, whose terms of service\n" +
 			"you thereby accept. A later run changes only the given settings, and restarts the orchestrator.\n\n" +
 			"By default all work is kept, and the disk fills over time. With --retention and --keep-history, old work leaves it.\n" +
-			"Audits of that work then need the backup, and are impossible with --discard-history.",
+			"Audits of that work then need the backup, and are impossible with --discard-history. A directory for backups must\n" +
+			"belong to the user shardy.",
 		Example: "  shardy setup --domain shardy.example --name 'Prime Search'\n  shardy setup --site https://primes.example\n" +
-			"  install -d -o shardy -g shardy /mnt/backups/shardy\n" +
 			"  shardy setup --retention 30d --keep-history 7d --backup-to /mnt/backups/shardy",
 	}
 	for _, f := range setupFlags {
