@@ -33,12 +33,40 @@ import (
 //
 // Erase does not reach backups, or the old versions that a versioned bucket keeps.
 func (s *Store) Erase(ctx context.Context, sums [][32]byte) error {
+	return s.erase(ctx, sums, s.eraseStaged)
+}
+
+// Remove is like Erase, but the log's files may keep the content until the next Purge. It is meant for the calls of a
+// series, which would otherwise rewrite the same files again and again.
+func (s *Store) Remove(ctx context.Context, sums [][32]byte) error {
+	if log, ok := s.stager.(events.Purger); ok {
+		return s.erase(ctx, sums, log.RemoveStaged)
+	}
+	return s.Erase(ctx, sums)
+}
+
+// Purge completes the calls of Remove by all processes. It never removes a blob that was put again, so it needs no fence.
+func (s *Store) Purge(ctx context.Context) error {
+	if log, ok := s.stager.(events.Purger); ok {
+		if err := log.PurgeStaged(ctx); err != nil {
+			return fmt.Errorf("erase content: %w", err)
+		}
+	}
+	return nil
+}
+
+func (s *Store) erase(ctx context.Context, sums [][32]byte, eraseInLog func(context.Context, [][32]byte) error) error {
 	if len(sums) == 0 {
 		return nil
 	}
 	defer s.dropCached(sums)
 	// The bucket comes first, because the log needs free space to replace its segments.
-	if err := errors.Join(s.eraseInBucket(ctx, sums), s.eraseStaged(ctx, sums)); err != nil {
+	bucketErr := s.eraseInBucket(ctx, sums)
+	logErr := logread.FenceOf(ctx).Check(ctx) // A log server checks it again.
+	if logErr == nil {
+		logErr = eraseInLog(ctx, sums)
+	}
+	if err := errors.Join(bucketErr, logErr); err != nil {
 		return fmt.Errorf("erase content: %w", err)
 	}
 	return nil
@@ -64,9 +92,6 @@ func (s *Store) dropCached(sums [][32]byte) {
 }
 
 func (s *Store) eraseStaged(ctx context.Context, sums [][32]byte) error {
-	if err := logread.FenceOf(ctx).Check(ctx); err != nil { // A log server checks it again.
-		return err
-	}
 	switch log := s.stager.(type) {
 	case nil:
 		return nil

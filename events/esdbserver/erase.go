@@ -1,6 +1,7 @@
 package esdbserver
 
 import (
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -31,11 +32,13 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 		return events.ErrUnsupported
 	}
 	f := logread.Fence{Log: s.log}
+	var step esdbv1.EraseStep
 	sums, err := receiveSums(func() (*esdbv1.EraseRequest, error) {
 		q, err := ss.Recv()
 		if err == nil {
 			f.Stream = q.FenceStream
 			f.Rev = q.FenceRevision
+			step = q.Step
 		}
 		return q, err
 	})
@@ -49,7 +52,7 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 	if err := f.Check(ctx); err != nil {
 		return refuse(codes.FailedPrecondition, err.Error())
 	}
-	switch err := log.EraseStaged(ctx, sums); {
+	switch err := eraseStep(ctx, log, step, sums); {
 	case err == nil:
 		return ss.SendAndClose(new(esdbv1.EraseResponse))
 	case ctx.Err() != nil, errors.Is(err, events.ErrUnsupported):
@@ -57,6 +60,18 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 	default: // The text names the file that the operator must repair.
 		return refuse(codes.FailedPrecondition, err.Error())
 	}
+}
+
+// eraseStep performs one step of an erasure. A log without steps erases at once, and so has nothing to purge.
+func eraseStep(ctx context.Context, log events.Eraser, step esdbv1.EraseStep, sums [][32]byte) error {
+	purger, hasSteps := log.(events.Purger)
+	switch {
+	case hasSteps && step == esdbv1.EraseStep_ERASE_STEP_REMOVE:
+		return purger.RemoveStaged(ctx, sums)
+	case hasSteps && step == esdbv1.EraseStep_ERASE_STEP_PURGE:
+		return purger.PurgeStaged(ctx)
+	}
+	return log.EraseStaged(ctx, sums)
 }
 
 func receiveSums(receive func() (*esdbv1.EraseRequest, error)) (sums [][32]byte, err error) {

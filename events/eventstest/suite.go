@@ -54,6 +54,7 @@ var extensionCases = []testCase{
 	{"appends to several streams atomically", testAtomic},
 	{"stages blobs", testStager},
 	{"erases blobs", testEraser},
+	{"erases blobs in steps", testPurger},
 	{"tombstones a stream", testTombstoner},
 	{"drops history", testDropper},
 }

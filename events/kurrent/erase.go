@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -21,6 +22,29 @@ const hashesPerMessage = 16 << 10
 
 // EraseStaged makes the server erase blobs. That may take long, so CallTimeout does not apply.
 func (l linkedLog) EraseStaged(ctx context.Context, sums [][32]byte) error {
+	return l.erase(ctx, esdbv1.EraseStep_ERASE_STEP_UNSPECIFIED, sums)
+}
+
+// RemoveStaged implements events.Purger.
+func (l linkedLog) RemoveStaged(ctx context.Context, sums [][32]byte) error {
+	return l.erase(ctx, esdbv1.EraseStep_ERASE_STEP_REMOVE, sums)
+}
+
+// PurgeStaged implements events.Purger.
+func (l linkedLog) PurgeStaged(ctx context.Context) error {
+	if err := l.beginCall(ctx); err != nil {
+		return err
+	}
+	defer l.calls.Done()
+	c, cancel := l.untilClosed(ctx)
+	defer cancel()
+	if err := l.callErase(c, slices.Values([]*esdbv1.EraseRequest{{Step: esdbv1.EraseStep_ERASE_STEP_PURGE}})); err != nil {
+		return l.callerError(ctx, err)
+	}
+	return nil
+}
+
+func (l linkedLog) erase(ctx context.Context, step esdbv1.EraseStep, sums [][32]byte) error {
 	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
@@ -33,14 +57,30 @@ func (l linkedLog) EraseStaged(ctx context.Context, sums [][32]byte) error {
 	c, cancel := l.untilClosed(ctx)
 	defer cancel()
 	for some := range slices.Chunk(sums, linkwire.MaxErased) {
-		if err := l.callErase(c, some); err != nil {
+		if err := l.callErase(c, eraseRequests(step, logread.FenceOf(ctx), some)); err != nil {
 			return l.callerError(ctx, err)
 		}
 	}
 	return nil
 }
 
-func (l linkedLog) callErase(ctx context.Context, sums [][32]byte) error {
+// eraseRequests yields the messages of one call.
+func eraseRequests(step esdbv1.EraseStep, fence logread.Fence, sums [][32]byte) iter.Seq[*esdbv1.EraseRequest] {
+	return func(yield func(*esdbv1.EraseRequest) bool) {
+		for some := range slices.Chunk(sums, hashesPerMessage) {
+			q := &esdbv1.EraseRequest{Step: step, FenceStream: fence.Stream, FenceRevision: fence.Rev}
+			q.Hashes = make([]byte, 0, 32*len(some))
+			for _, sum := range some {
+				q.Hashes = append(q.Hashes, sum[:]...)
+			}
+			if !yield(q) {
+				return
+			}
+		}
+	}
+}
+
+func (l linkedLog) callErase(ctx context.Context, requests iter.Seq[*esdbv1.EraseRequest]) error {
 	connecting, cancel := l.callContext(ctx)
 	defer cancel()
 	cc, err := l.reads.conn(connecting)
@@ -51,13 +91,7 @@ func (l linkedLog) callErase(ctx context.Context, sums [][32]byte) error {
 	if err != nil {
 		return translateError(err, nil, "")
 	}
-	for some := range slices.Chunk(sums, hashesPerMessage) {
-		q := &esdbv1.EraseRequest{Hashes: make([]byte, 0, 32*len(some))}
-		q.FenceStream = logread.FenceOf(ctx).Stream
-		q.FenceRevision = logread.FenceOf(ctx).Rev
-		for _, sum := range some {
-			q.Hashes = append(q.Hashes, sum[:]...)
-		}
+	for q := range requests {
 		if call.SendMsg(q) != nil {
 			break // RecvMsg returns the cause.
 		}

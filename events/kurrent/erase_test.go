@@ -3,6 +3,7 @@ package kurrent_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -89,5 +90,32 @@ func TestServerErasesOnlyWhileTheFenceHolds(t *testing.T) {
 	}
 	if len(calls) != 1 {
 		t.Errorf("the log was told %d times to erase", len(calls))
+	}
+}
+
+// purgingLog reports the steps of its erasures.
+type purgingLog struct {
+	*memlog.Log
+	steps chan string
+}
+
+func (l purgingLog) RemoveStaged(_ context.Context, sums [][32]byte) error {
+	l.steps <- fmt.Sprint("remove ", len(sums))
+	return nil
+}
+
+func (l purgingLog) PurgeStaged(context.Context) error {
+	l.steps <- "purge"
+	return nil
+}
+
+func TestStepsOfAnErasureReachTheLog(t *testing.T) {
+	steps := make(chan string, 100)
+	l := serve(t, purgingLog{Log: memlog.New(), steps: steps}, esdbserver.Config{}).open(kurrent.Options{}).(events.Purger)
+	if err := errors.Join(l.RemoveStaged(t.Context(), make([][32]byte, 100_000)), l.PurgeStaged(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	if len(steps) != 2 || <-steps != "remove 100000" || <-steps != "purge" {
+		t.Error("the log did not receive one removal and then one purge")
 	}
 }

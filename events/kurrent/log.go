@@ -75,7 +75,7 @@ var (
 // never contain the password.
 //
 // On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager],
-// [events.Eraser], [events.Forgetter] and [events.Chainer], and its drops lack the limits of [Log.Drop].
+// [events.Eraser], [events.Purger], [events.Forgetter] and [events.Chainer], and its drops lack the limits of [Log.Drop].
 func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err

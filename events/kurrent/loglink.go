@@ -53,6 +53,7 @@ var (
 
 	_ events.Dropper   = linkedLog{}
 	_ events.Eraser    = linkedLog{}
+	_ events.Purger    = linkedLog{}
 	_ events.Forgetter = linkedLog{}
 )
 

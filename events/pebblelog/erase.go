@@ -33,23 +33,47 @@ func (m *maintainer) erase(ctx context.Context, sums [][32]byte) error {
 		return err
 	}
 	defer m.life.endCall()
-	erased := make(map[[32]byte]bool, len(sums))
-	for _, sum := range sums {
-		erased[sum] = true
-	}
-	for some := range slices.Chunk(sums, removalsPerWrite) {
-		if err := m.seq.unstageAll(ctx, some); err != nil {
-			return err
-		}
+	if err := m.seq.unstageAll(ctx, sums); err != nil {
+		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	err := errors.Join(m.purgeLegacyBlobs(ctx), m.removeLeftovers())
-	return errors.Join(err, m.eraseFromSegments(ctx, erased))
+	return m.eraseFromFiles(ctx, newPrefixSet(nil, sums))
 }
+
+// A prefixSet holds the first 8 bytes of some hashes, in ascending order. A prefix that matches by chance is harmless,
+// because reclaim never erases the copy of a blob to which the index refers.
+type prefixSet []uint64
+
+func prefixOf(sum [32]byte) uint64 { return le.Uint64(sum[:]) }
+
+// newPrefixSet returns the set of some prefixes, whose slice it reuses, and of the prefixes of sums.
+func newPrefixSet(prefixes []uint64, sums [][32]byte) prefixSet {
+	for _, sum := range sums {
+		prefixes = append(prefixes, prefixOf(sum))
+	}
+	slices.Sort(prefixes)
+	return prefixes
+}
+
+func (s prefixSet) has(prefix uint64) bool {
+	_, found := slices.BinarySearch(s, prefix)
+	return found
+}
+
+func (s prefixSet) matches(sum [32]byte) bool { return s.has(prefixOf(sum)) }
 
 // unstageAll removes blobs from the index, and waits until this and all earlier writes are durable.
 func (seq *sequencer) unstageAll(ctx context.Context, sums [][32]byte) error {
+	for some := range slices.Chunk(sums, removalsPerWrite) {
+		if err := seq.unstageInOneWrite(ctx, some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (seq *sequencer) unstageInOneWrite(ctx context.Context, sums [][32]byte) error {
 	var present [][32]byte
 	for _, sum := range sums {
 		b, err := seq.findBlob(sum)
@@ -68,21 +92,23 @@ func (seq *sequencer) unstageAll(ctx context.Context, sums [][32]byte) error {
 	})
 }
 
+// eraseFromFiles performs steps 2 to 4 of Log.EraseStaged. The removal of the blobs from the index must be durable, and
+// m.mu must be held.
+func (m *maintainer) eraseFromFiles(ctx context.Context, erased prefixSet) error {
+	err := errors.Join(m.purgeLegacyBlobs(ctx), m.removeLeftovers())
+	return errors.Join(err, m.eraseFromSegments(ctx, erased))
+}
+
 // removeLeftovers removes the copies of segments that an interrupted Archive or Drop has left behind.
 func (m *maintainer) removeLeftovers() error {
 	return errors.Join(m.removeIncompleteArchives(), m.segments.removeArchived(), m.removeRetired(), m.syncIfPresent(m.archiveDir()))
 }
 
-// eraseFromSegments performs steps 3 and 4 of Log.EraseStaged. The removal of the blobs from the
-// index must be durable, and m.mu must be held.
-func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]bool) (failure error) {
+// eraseFromSegments performs steps 3 and 4 of Log.EraseStaged.
+func (m *maintainer) eraseFromSegments(ctx context.Context, erased prefixSet) (failure error) {
 	sealed, err := m.sealIfHolding(ctx, erased)
 	if err != nil {
 		return err
-	}
-	prefixes := make(map[uint64]bool, len(erased))
-	for sum := range erased {
-		prefixes[le.Uint64(sum[:])] = true
 	}
 	dirs := map[string]bool{m.segments.dir: true}
 	for _, n := range m.segments.numbers(sealed + 1) {
@@ -91,7 +117,7 @@ func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]
 		}
 		name := m.segments.target(n)
 		dirs[filepath.Dir(name)] = true
-		if err := m.eraseFromSegment(ctx, n, erased, prefixes); err != nil && failure == nil {
+		if err := m.eraseFromSegment(ctx, n, erased); err != nil && failure == nil {
 			failure = fmt.Errorf("content may remain in %s, which must be intact and in a writable directory: %w", name, err)
 		}
 	}
@@ -101,12 +127,8 @@ func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]
 	return failure
 }
 
-// eraseFromSegment replaces the complete segment n if it may hold one of the blobs. prefixes has
-// the first 8 bytes of their hashes. A prefix that matches by chance costs only a scan, because
-// reclaim compares whole hashes.
-func (m *maintainer) eraseFromSegment(
-	ctx context.Context, n uint32, erased map[[32]byte]bool, prefixes map[uint64]bool,
-) error {
+// eraseFromSegment replaces the complete segment n if it may hold one of the blobs.
+func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased prefixSet) error {
 	// An interrupted erasure of other blobs may have left a copy that holds these.
 	if err := m.segments.removeCopy(n); err != nil {
 		return err
@@ -115,11 +137,11 @@ func (m *maintainer) eraseFromSegment(
 	if err != nil {
 		return err
 	}
-	mayHold := s.torn || slices.ContainsFunc(s.prefixes, func(p uint64) bool { return prefixes[p] })
+	mayHold := s.torn || slices.ContainsFunc(s.prefixes, erased.has)
 	if !mayHold {
 		return nil
 	}
-	if s, err = m.reclaim(ctx, n, func(sum [32]byte) bool { return erased[sum] }); err == nil {
+	if s, err = m.reclaim(ctx, n, erased.matches); err == nil {
 		m.summaries.save(n, s)
 	}
 	return err
@@ -127,13 +149,13 @@ func (m *maintainer) eraseFromSegment(
 
 // sealIfHolding starts a new segment if the last one may hold one of the blobs. It returns the
 // number of the last complete segment.
-func (m *maintainer) sealIfHolding(ctx context.Context, erased map[[32]byte]bool) (sealed uint32, err error) {
+func (m *maintainer) sealIfHolding(ctx context.Context, erased prefixSet) (sealed uint32, err error) {
 	end, holds := m.seq.durableTip().end, false
 	if end.segment == 0 {
 		return 0, nil
 	}
 	err = m.segments.scan(firstGroup(end.segment), end, func(f frame) error {
-		isErased := f.kind == frameBlob && erased[f.blobSum()]
+		isErased := f.kind == frameBlob && erased.matches(f.blobSum())
 		// The hash of a damaged blob is unknown, so it may be any of them.
 		holds = holds || isErased || f.kind == frameDamagedBlob
 		return m.life.stopError(ctx)

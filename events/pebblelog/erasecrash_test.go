@@ -146,6 +146,24 @@ func (m *erasureModel) eraseWithCrash(n int64) (interrupted bool) {
 	return interrupted
 }
 
+// eraseInStepsWithCrash removes blobs in two calls and purges them. It repeats only the call that the crash interrupts.
+func (m *erasureModel) eraseInStepsWithCrash(step int, n int64) (interrupted bool) {
+	ctx, some := m.t.Context(), sumsOf(m.choose()...)
+	for i, do := range []func(){
+		func() { must(m.t, m.log.RemoveStaged(ctx, some[:len(some)/2])) },
+		func() { must(m.t, m.log.RemoveStaged(ctx, some[len(some)/2:])) },
+		func() { must(m.t, m.log.PurgeStaged(ctx)) },
+	} {
+		if i == step {
+			interrupted = m.crashDuring(n, do)
+		}
+		if i != step || interrupted {
+			do()
+		}
+	}
+	return interrupted
+}
+
 func (m *erasureModel) check() {
 	m.t.Helper()
 	wantErased(m.t, m.log, m.erased...)
@@ -189,6 +207,8 @@ func TestErasureModel(t *testing.T) {
 					}
 					must(t, m.log.Reclaim(t.Context()))
 					m.erase(some)
+				case 6:
+					m.eraseInStepsWithCrash(m.rng.IntN(3), 1+m.rng.Int64N(30))
 				default:
 					m.append()
 				}
@@ -208,6 +228,22 @@ func TestErasureSurvivesACrashAtEveryWrite(t *testing.T) {
 				m := newErasureModel(t, uint64(n), legacy)
 				m.fill()
 				interrupted = m.eraseWithCrash(n)
+				m.check()
+			})
+		}
+	}
+}
+
+func TestErasureInStepsSurvivesACrashAtEveryWrite(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	stride := soaktest.Size[int64](23, 5, 1)
+	for step := range 3 {
+		for n, interrupted := int64(1), true; interrupted && !t.Failed(); n += stride {
+			t.Run(fmt.Sprint("step=", step, ",write=", n), func(t *testing.T) {
+				m := newErasureModel(t, uint64(n), n%2 == 0)
+				m.fill()
+				interrupted = m.eraseInStepsWithCrash(step, n)
 				m.check()
 			})
 		}

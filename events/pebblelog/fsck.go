@@ -326,7 +326,8 @@ func (c *checker) unknownKeys() error {
 		{keptEnd, blockPrefix},
 		{blocksEnd, retiredPrefix},
 		{retiredEnd, streamPrefix},
-		{streamsEnd, keysEnd},
+		{streamsEnd, unpurgedPrefix},
+		{unpurgedEnd, keysEnd},
 	} {
 		err := eachKey(c.log.index.db, gap[0], gap[1], func(k, _ []byte) error {
 			if slices.ContainsFunc([][]byte{keyFormat, keyIndexed, keyArchived, keyPending}, func(known []byte) bool { return bytes.Equal(k, known) }) {

@@ -16,6 +16,7 @@ import (
 //	s/<stream> 0x00 <revision>  0x01, then uvarints: the number of hidden revisions (all bits set if the stream is
 //	                            tombstoned), and the delta-encoded positions from this revision on
 //	b/<sha256>                  0x01, time of staging in microseconds, extent of the blob
+//	u/<sha256 of the value>     first 8 bytes of the hash of each blob that awaits PurgeStaged (purge.go)
 //
 // Format 5 adds these keys. Unlike those above, they cannot be derived from the segments:
 //
@@ -34,21 +35,23 @@ import (
 //
 // Stream names contain no control characters, so 0x00 terminates them unambiguously.
 const (
-	eventPrefix   = "e/"
-	eventsEnd     = "e0"
-	streamPrefix  = "s/"
-	streamsEnd    = "s0"
-	blobPrefix    = "b/"
-	blobsEnd      = "b0"
-	blockPrefix   = "p/"
-	blocksEnd     = "p0"
-	basePrefix    = "h/"
-	baseEnd       = "h0"
-	keptPrefix    = "k/"
-	keptEnd       = "k0"
-	retiredPrefix = "r/"
-	retiredEnd    = "r0"
-	keysEnd       = "\xff\xff"
+	eventPrefix    = "e/"
+	eventsEnd      = "e0"
+	streamPrefix   = "s/"
+	streamsEnd     = "s0"
+	blobPrefix     = "b/"
+	blobsEnd       = "b0"
+	blockPrefix    = "p/"
+	blocksEnd      = "p0"
+	basePrefix     = "h/"
+	baseEnd        = "h0"
+	keptPrefix     = "k/"
+	keptEnd        = "k0"
+	retiredPrefix  = "r/"
+	retiredEnd     = "r0"
+	unpurgedPrefix = "u/"
+	unpurgedEnd    = "u0"
+	keysEnd        = "\xff\xff"
 )
 
 // tombstoned is the number of hidden revisions that marks a permanently deleted stream.

@@ -43,7 +43,7 @@
 //     it, and readers take it briefly to copy a stream's head. It is never held during a write to
 //     disk. Stream heads are read from Pebble without it; only the check for a repeated append,
 //     Unstage and moveToSegment read the disk while holding it.
-//   - maintainer.mu is held exclusively by Archive, Reclaim, EraseStaged and Drop, which move or
+//   - maintainer.mu is held exclusively by Archive, Reclaim, erasures and Drop, which move or
 //     replace files, and is shared by Backup. It is acquired before sequencer.mu.
 //   - lifecycle.mu only orders Close against the start of other calls.
 //   - The caches of blocks, iterators and open segments each have their own mutex, which may be
@@ -90,7 +90,7 @@ var (
 const closeTimeout = 3 * time.Second
 
 // Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
-// [events.Stager], [events.Eraser], [events.Ahead], [events.Tombstoner], [events.Backward] and
+// [events.Stager], [events.Eraser], [events.Purger], [events.Ahead], [events.Tombstoner], [events.Backward] and
 // [events.Dropper]. It is safe for concurrent use.
 type Log struct {
 	dir  string
@@ -117,6 +117,7 @@ var (
 	_ events.Atomic = (*Log)(nil)
 	_ events.Stager = (*Log)(nil)
 	_ events.Eraser = (*Log)(nil)
+	_ events.Purger = (*Log)(nil)
 	_ events.Ahead  = (*Log)(nil)
 
 	_ events.Tombstoner = (*Log)(nil)

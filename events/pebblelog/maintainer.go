@@ -11,7 +11,7 @@ import (
 
 // A maintainer moves, copies and replaces the log's files while appends and reads continue. It
 // implements archiving (archive.go), backups (backup.go), drops (drop.go, retire.go), and the removal
-// of blobs from the files (sweep.go, erase.go, legacyblobs.go).
+// of blobs from the files (sweep.go, erase.go, purge.go, legacyblobs.go).
 //
 // It never modifies a segment in place, because readers and backups may share the file, and it
 // never moves or replaces the last segment, which the committer writes. To change that one, it

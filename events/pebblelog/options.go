@@ -37,6 +37,7 @@ type Options struct {
 	generationEntries int
 	// lingerFrom is the average number of calls per group from which a commit briefly waits for more.
 	lingerFrom        int
+	maxUnpurged       int    // the constant of that name
 	missesBeforeBloom uint64 // lookups of new streams after which a small log builds its Bloom filters
 	segmentBytes      int    // size after which a new segment is started
 	manualCompactions bool   // whether Pebble compacts only on request
@@ -62,6 +63,7 @@ func (o Options) withDefaults() Options {
 	o.MemTableBytes = max(o.MemTableBytes, 16<<10)
 	setDefault(&o.generationEntries, 32<<10)
 	setDefault(&o.lingerFrom, 128)
+	setDefault(&o.maxUnpurged, maxUnpurged)
 	setDefault(&o.missesBeforeBloom, 4096)
 	setDefault(&o.segmentBytes, 64<<20)
 	setDefault(&o.groupEvents, maxGroupEvents)

@@ -121,7 +121,7 @@ func (c *summaryCache) of(ctx context.Context, n uint32) (summary, error) {
 	return s, err
 }
 
-func (s *summary) add(sum [32]byte) { s.prefixes = append(s.prefixes, le.Uint64(sum[:])) }
+func (s *summary) add(sum [32]byte) { s.prefixes = append(s.prefixes, prefixOf(sum)) }
 
 // save stores a summary. A failure costs only another scan of the segment.
 func (c *summaryCache) save(n uint32, s summary) {

@@ -37,7 +37,7 @@ type Host interface {
 	AwaitAppends(ctx context.Context) error
 }
 
-// Config configures a Deleter. All fields but Clustered, Leader, UsesSegments and SpaceForEvents are required.
+// Config configures a Deleter. All fields but Clustered, Leader, Rules, UsesSegments and SpaceForEvents are required.
 type Config struct {
 	Host      Host
 	Gate      *Gate
@@ -47,6 +47,8 @@ type Config struct {
 	// Leader returns the name of the member that starts deletions and enforces retention. If it is nil or returns "",
 	// that is the owner of the first deletion's shard.
 	Leader func() string
+	// Rules returns the version of the rules that all members know. By default it is the current one.
+	Rules func() uint32
 	// Retention returns the deployment's period, which applies to tenants without their own. 0 keeps everything.
 	Retention func() time.Duration
 	// TenantPeriods returns the periods that tenants have set. They determine only how often retention is enforced.
@@ -62,6 +64,8 @@ type Config struct {
 type Deleter struct {
 	cfg  Config
 	gate *Gate
+
+	largeFrom uint64 // the constant of that name, except in tests
 
 	postponed atomic.Bool // whether this member is responsible for the retry of some deletion
 
@@ -91,7 +95,7 @@ type attempt struct {
 }
 
 // New returns a Deleter. Every member must run [Deleter.Follow] and [Deleter.Execute].
-func New(cfg Config) *Deleter { return &Deleter{cfg: cfg, gate: cfg.Gate} }
+func New(cfg Config) *Deleter { return &Deleter{cfg: cfg, gate: cfg.Gate, largeFrom: largeFrom} }
 
 // Generation is [Gate.Generation].
 func (d *Deleter) Generation() uint64 { return d.gate.Generation() }

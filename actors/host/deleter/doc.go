@@ -13,8 +13,8 @@
 //  3. The blobs that nothing holds any more (see package holdings) are erased, in rounds.
 //  4. When a new look at the log finds nothing to do for steps 1 to 3, DeletionFinished is recorded.
 //
-// The index hands out this work in pages. Jobs and blobs are in the order of the log, so that each round copies only a few
-// of the log's files.
+// The index hands out this work in pages. Jobs and blobs are in the order of the log, so that a round that must free
+// space copies only a few of the log's files. Otherwise a large deletion copies them once, before step 4 (purge.go).
 //
 // A cleanup is a deletion that the deleter requests by itself, for the states that work in segments no longer needs.
 // A segment holds its states until its outcome is recorded and any review has ended. One that outvoted a worker holds

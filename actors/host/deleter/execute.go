@@ -105,6 +105,13 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 // finishIfDone ends the deletion if one view of the index shows nothing to release or to erase. Otherwise the next
 // step finds the remaining work.
 func (d *Deleter) finishIfDone(ctx context.Context, number uint64, s *deletion.State) error {
+	failure := d.purge(ctx, s) // It can take minutes, so it precedes the view.
+	if !d.movesOn(ctx, s, failure) {
+		return failure
+	}
+	if failure != nil {
+		return d.postpone(ctx, s, errUnpurged)
+	}
 	totals, err := d.cfg.Holdings.Outcome(ctx, s.Request)
 	if totals == nil || err != nil {
 		return err
@@ -158,7 +165,11 @@ func (d *Deleter) erase(ctx context.Context, number uint64, s *deletion.State) e
 		if err != nil {
 			return err
 		}
-		failure := d.gate.store.Erase(fenced, s.Sums)
+		erase := d.gate.store.Erase
+		if d.defersPurge(s) {
+			erase = d.gate.store.Remove
+		}
+		failure := erase(fenced, s.Sums)
 		if !d.movesOn(ctx, s, failure) {
 			return failure
 		}

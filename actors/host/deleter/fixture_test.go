@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -47,6 +48,9 @@ type world struct {
 	indexing map[string]chan struct{}
 	// refuse, if set, can fail the commands of a deleter.
 	refuse func(to actors.Address) error
+
+	rules     func() uint32 // the value of Config.Rules
+	largeFrom uint64        // if it is not 0, it replaces the constant
 }
 
 func newWorld(t *testing.T) *world {
@@ -114,8 +118,9 @@ func (w *world) start(node string, executes bool) *member {
 	m.Deleter = New(Config{
 		Host: pacedHost{m.host, w}, Gate: gate, Holdings: holdings.New(heldLog{w.log, w.indexing[node]}, w.store), Node: node, Clustered: w.clustered, Logger: quiet,
 		Retention: func() time.Duration { return w.retention }, TenantPeriods: func() []time.Duration { return nil },
-		UsesSegments: func() bool { return w.segments }, SpaceForEvents: w.space, Leader: w.leader,
+		UsesSegments: func() bool { return w.segments }, SpaceForEvents: w.space, Leader: w.leader, Rules: w.rules,
 	})
+	m.Deleter.largeFrom = cmp.Or(w.largeFrom, largeFrom)
 	var running sync.WaitGroup
 	running.Go(func() { m.Follow(ctx) })
 	if executes {

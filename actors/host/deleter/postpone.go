@@ -30,8 +30,9 @@ const (
 )
 
 var (
-	errNoSpace = errors.New("the disk has no space for its events; enlarge it, or delete work with fewer and larger jobs")
-	errSkipped = errors.New("some of its jobs, pipelines or uploads have not given up their content")
+	errNoSpace  = errors.New("the disk has no space for its events; enlarge it, or delete work with fewer and larger jobs")
+	errUnpurged = errors.New("some of its content is still in the log's files")
+	errSkipped  = errors.New("some of its jobs, pipelines or uploads have not given up their content")
 )
 
 // stopsAllDeletions reports whether a later deletion would fare no better than the call that has returned err.
@@ -67,8 +68,11 @@ func (d *Deleter) logSkipped(s *deletion.State, failure error) {
 	d.cfg.Logger.Error("a part of a deletion has failed, and will be retried", "deletion", s.ID, "error", failure)
 }
 
-// postpone ends a deletion that still has work to release.
+// postpone ends a deletion that still has work to do.
 func (d *Deleter) postpone(ctx context.Context, s *deletion.State, cause error) error {
+	if err := d.purge(ctx, s); err != nil { // The retry purges again.
+		cause = fmt.Errorf("%w: %w", cause, err)
+	}
 	totals, err := d.cfg.Holdings.Totals(ctx, s.Request)
 	if err != nil {
 		return err

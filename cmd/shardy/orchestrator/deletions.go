@@ -44,6 +44,7 @@ func (o *Orchestrator) buildDeleter() {
 		Node:           o.cfg.Node,
 		Clustered:      o.cluster != nil,
 		Leader:         o.deletionLeader,
+		Rules:          o.host.Rules,
 		Logger:         o.cfg.Logger,
 		Retention:      func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
 		SpaceForEvents: o.storage.disk.ForEvents,

@@ -21,6 +21,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// EraseStep selects one of the methods of the Go interface events.Purger.
+type EraseStep int32
+
+const (
+	EraseStep_ERASE_STEP_UNSPECIFIED EraseStep = 0 // The whole erasure.
+	EraseStep_ERASE_STEP_REMOVE      EraseStep = 1
+	EraseStep_ERASE_STEP_PURGE       EraseStep = 2 // The call has no hashes and no fence.
+)
+
+// Enum value maps for EraseStep.
+var (
+	EraseStep_name = map[int32]string{
+		0: "ERASE_STEP_UNSPECIFIED",
+		1: "ERASE_STEP_REMOVE",
+		2: "ERASE_STEP_PURGE",
+	}
+	EraseStep_value = map[string]int32{
+		"ERASE_STEP_UNSPECIFIED": 0,
+		"ERASE_STEP_REMOVE":      1,
+		"ERASE_STEP_PURGE":       2,
+	}
+)
+
+func (x EraseStep) Enum() *EraseStep {
+	p := new(EraseStep)
+	*p = x
+	return p
+}
+
+func (x EraseStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EraseStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_shardy_esdb_v1_link_proto_enumTypes[0].Descriptor()
+}
+
+func (EraseStep) Type() protoreflect.EnumType {
+	return &file_shardy_esdb_v1_link_proto_enumTypes[0]
+}
+
+func (x EraseStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EraseStep.Descriptor instead.
+func (EraseStep) EnumDescriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{0}
+}
+
 // LinkRequest is a message of the Append call. The server accepts messages up to a limit of at
 // least 2 MiB. Two encoded messages may be concatenated into one.
 type LinkRequest struct {
@@ -522,8 +572,9 @@ type EraseRequest struct {
 	Hashes []byte                 `protobuf:"bytes,1,opt,name=hashes,proto3" json:"hashes,omitempty"` // SHA-256 hashes of 32 bytes each, concatenated.
 	// If fence_stream is set, the server erases nothing unless that stream ends at fence_revision. Older servers
 	// ignore both fields.
-	FenceStream   string `protobuf:"bytes,2,opt,name=fence_stream,json=fenceStream,proto3" json:"fence_stream,omitempty"`
-	FenceRevision uint64 `protobuf:"varint,3,opt,name=fence_revision,json=fenceRevision,proto3" json:"fence_revision,omitempty"`
+	FenceStream   string    `protobuf:"bytes,2,opt,name=fence_stream,json=fenceStream,proto3" json:"fence_stream,omitempty"`
+	FenceRevision uint64    `protobuf:"varint,3,opt,name=fence_revision,json=fenceRevision,proto3" json:"fence_revision,omitempty"`
+	Step          EraseStep `protobuf:"varint,4,opt,name=step,proto3,enum=shardy.esdb.v1.EraseStep" json:"step,omitempty"` // Older servers ignore it, so they leave nothing to purge.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +628,13 @@ func (x *EraseRequest) GetFenceRevision() uint64 {
 		return x.FenceRevision
 	}
 	return 0
+}
+
+func (x *EraseRequest) GetStep() EraseStep {
+	if x != nil {
+		return x.Step
+	}
+	return EraseStep_ERASE_STEP_UNSPECIFIED
 }
 
 type EraseResponse struct {
@@ -1439,11 +1497,12 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x03(\fR\x04more\"r\n" +
 	"\x0eStagedResponse\x12,\n" +
 	"\x04blob\x18\x01 \x01(\v2\x18.shardy.esdb.v1.LinkBlobR\x04blob\x122\n" +
-	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"p\n" +
+	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"\x9f\x01\n" +
 	"\fEraseRequest\x12\x16\n" +
 	"\x06hashes\x18\x01 \x01(\fR\x06hashes\x12!\n" +
 	"\ffence_stream\x18\x02 \x01(\tR\vfenceStream\x12%\n" +
-	"\x0efence_revision\x18\x03 \x01(\x04R\rfenceRevision\"\x0f\n" +
+	"\x0efence_revision\x18\x03 \x01(\x04R\rfenceRevision\x12-\n" +
+	"\x04step\x18\x04 \x01(\x0e2\x19.shardy.esdb.v1.EraseStepR\x04step\"\x0f\n" +
 	"\rEraseResponse\"\xd1\x01\n" +
 	"\vDropRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12<\n" +
@@ -1502,7 +1561,11 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\fLinkConflict\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
 	"\bexpected\x18\x02 \x01(\x12R\bexpected\x12\x16\n" +
-	"\x06actual\x18\x03 \x01(\x12R\x06actualBDZBgithub.com/shardy-network/orchestrator/proto/shardy/esdb/v1;esdbv1b\x06proto3"
+	"\x06actual\x18\x03 \x01(\x12R\x06actual*T\n" +
+	"\tEraseStep\x12\x1a\n" +
+	"\x16ERASE_STEP_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11ERASE_STEP_REMOVE\x10\x01\x12\x14\n" +
+	"\x10ERASE_STEP_PURGE\x10\x02BDZBgithub.com/shardy-network/orchestrator/proto/shardy/esdb/v1;esdbv1b\x06proto3"
 
 var (
 	file_shardy_esdb_v1_link_proto_rawDescOnce sync.Once
@@ -1516,53 +1579,56 @@ func file_shardy_esdb_v1_link_proto_rawDescGZIP() []byte {
 	return file_shardy_esdb_v1_link_proto_rawDescData
 }
 
+var file_shardy_esdb_v1_link_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_shardy_esdb_v1_link_proto_goTypes = []any{
-	(*LinkRequest)(nil),         // 0: shardy.esdb.v1.LinkRequest
-	(*LinkBlob)(nil),            // 1: shardy.esdb.v1.LinkBlob
-	(*FilteredReadRequest)(nil), // 2: shardy.esdb.v1.FilteredReadRequest
-	(*ReadStreamsRequest)(nil),  // 3: shardy.esdb.v1.ReadStreamsRequest
-	(*FollowRequest)(nil),       // 4: shardy.esdb.v1.FollowRequest
-	(*FollowResponse)(nil),      // 5: shardy.esdb.v1.FollowResponse
-	(*LinkRecord)(nil),          // 6: shardy.esdb.v1.LinkRecord
-	(*StagedRequest)(nil),       // 7: shardy.esdb.v1.StagedRequest
-	(*StagedResponse)(nil),      // 8: shardy.esdb.v1.StagedResponse
-	(*EraseRequest)(nil),        // 9: shardy.esdb.v1.EraseRequest
-	(*EraseResponse)(nil),       // 10: shardy.esdb.v1.EraseResponse
-	(*DropRequest)(nil),         // 11: shardy.esdb.v1.DropRequest
-	(*DropCut)(nil),             // 12: shardy.esdb.v1.DropCut
-	(*DropGap)(nil),             // 13: shardy.esdb.v1.DropGap
-	(*DiskResponse)(nil),        // 14: shardy.esdb.v1.DiskResponse
-	(*LinkAppend)(nil),          // 15: shardy.esdb.v1.LinkAppend
-	(*LinkPart)(nil),            // 16: shardy.esdb.v1.LinkPart
-	(*LinkEvent)(nil),           // 17: shardy.esdb.v1.LinkEvent
-	(*LinkResponse)(nil),        // 18: shardy.esdb.v1.LinkResponse
-	(*LinkAnswer)(nil),          // 19: shardy.esdb.v1.LinkAnswer
-	(*LinkPlace)(nil),           // 20: shardy.esdb.v1.LinkPlace
-	(*LinkRefusal)(nil),         // 21: shardy.esdb.v1.LinkRefusal
-	(*LinkConflict)(nil),        // 22: shardy.esdb.v1.LinkConflict
+	(EraseStep)(0),              // 0: shardy.esdb.v1.EraseStep
+	(*LinkRequest)(nil),         // 1: shardy.esdb.v1.LinkRequest
+	(*LinkBlob)(nil),            // 2: shardy.esdb.v1.LinkBlob
+	(*FilteredReadRequest)(nil), // 3: shardy.esdb.v1.FilteredReadRequest
+	(*ReadStreamsRequest)(nil),  // 4: shardy.esdb.v1.ReadStreamsRequest
+	(*FollowRequest)(nil),       // 5: shardy.esdb.v1.FollowRequest
+	(*FollowResponse)(nil),      // 6: shardy.esdb.v1.FollowResponse
+	(*LinkRecord)(nil),          // 7: shardy.esdb.v1.LinkRecord
+	(*StagedRequest)(nil),       // 8: shardy.esdb.v1.StagedRequest
+	(*StagedResponse)(nil),      // 9: shardy.esdb.v1.StagedResponse
+	(*EraseRequest)(nil),        // 10: shardy.esdb.v1.EraseRequest
+	(*EraseResponse)(nil),       // 11: shardy.esdb.v1.EraseResponse
+	(*DropRequest)(nil),         // 12: shardy.esdb.v1.DropRequest
+	(*DropCut)(nil),             // 13: shardy.esdb.v1.DropCut
+	(*DropGap)(nil),             // 14: shardy.esdb.v1.DropGap
+	(*DiskResponse)(nil),        // 15: shardy.esdb.v1.DiskResponse
+	(*LinkAppend)(nil),          // 16: shardy.esdb.v1.LinkAppend
+	(*LinkPart)(nil),            // 17: shardy.esdb.v1.LinkPart
+	(*LinkEvent)(nil),           // 18: shardy.esdb.v1.LinkEvent
+	(*LinkResponse)(nil),        // 19: shardy.esdb.v1.LinkResponse
+	(*LinkAnswer)(nil),          // 20: shardy.esdb.v1.LinkAnswer
+	(*LinkPlace)(nil),           // 21: shardy.esdb.v1.LinkPlace
+	(*LinkRefusal)(nil),         // 22: shardy.esdb.v1.LinkRefusal
+	(*LinkConflict)(nil),        // 23: shardy.esdb.v1.LinkConflict
 }
 var file_shardy_esdb_v1_link_proto_depIdxs = []int32{
-	15, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
-	1,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
-	6,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
-	17, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
-	1,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
-	8,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
-	16, // 6: shardy.esdb.v1.DropRequest.announcement:type_name -> shardy.esdb.v1.LinkPart
-	12, // 7: shardy.esdb.v1.DropRequest.cuts:type_name -> shardy.esdb.v1.DropCut
-	13, // 8: shardy.esdb.v1.DropRequest.gaps:type_name -> shardy.esdb.v1.DropGap
-	16, // 9: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
-	17, // 10: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
-	19, // 11: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
-	20, // 12: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
-	21, // 13: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
-	22, // 14: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	16, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
+	2,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
+	7,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
+	18, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
+	2,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
+	9,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
+	0,  // 6: shardy.esdb.v1.EraseRequest.step:type_name -> shardy.esdb.v1.EraseStep
+	17, // 7: shardy.esdb.v1.DropRequest.announcement:type_name -> shardy.esdb.v1.LinkPart
+	13, // 8: shardy.esdb.v1.DropRequest.cuts:type_name -> shardy.esdb.v1.DropCut
+	14, // 9: shardy.esdb.v1.DropRequest.gaps:type_name -> shardy.esdb.v1.DropGap
+	17, // 10: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
+	18, // 11: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
+	20, // 12: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
+	21, // 13: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
+	22, // 14: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
+	23, // 15: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_shardy_esdb_v1_link_proto_init() }
@@ -1575,13 +1641,14 @@ func file_shardy_esdb_v1_link_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_esdb_v1_link_proto_rawDesc), len(file_shardy_esdb_v1_link_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_shardy_esdb_v1_link_proto_goTypes,
 		DependencyIndexes: file_shardy_esdb_v1_link_proto_depIdxs,
+		EnumInfos:         file_shardy_esdb_v1_link_proto_enumTypes,
 		MessageInfos:      file_shardy_esdb_v1_link_proto_msgTypes,
 	}.Build()
 	File_shardy_esdb_v1_link_proto = out.File
