@@ -1,8 +1,6 @@
 package single
 
 import (
-	"io"
-	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -21,20 +19,6 @@ func (u sweepUser) idIn(messages string) string {
 	return match[1]
 }
 
-// awaitPage waits until a page of the dashboard has a text, and returns the page.
-func (u sweepUser) awaitPage(path, text string) (page string) {
-	u.Helper()
-	u.Poll(path+" has "+text, func() bool {
-		res, err := http.Get(u.URL() + path)
-		u.Must(err)
-		defer res.Body.Close()
-		body, err := io.ReadAll(res.Body)
-		page = string(body)
-		return err == nil && strings.Contains(page, text)
-	})
-	return page
-}
-
 func TestSweepOutlivesItsCommand(t *testing.T) {
 	u := newSweepUser(t, site.Open(t, site.QuickPolicy()))
 	u.shell(0, `printf 'a,patient\n<i>,first\n-O2,second\n' >cases.csv`, "")
@@ -47,15 +31,15 @@ func TestSweepOutlivesItsCommand(t *testing.T) {
 	const unfinished = "a,status,output,stderr\n<i>,unfinished,,\n'-O2,unfinished,,\n"
 	u.shell(0, "cd /; shardy pipeline table "+id, unfinished, "2 of 2 tasks unfinished")
 	page := "/pipelines/" + id
-	u.awaitPage(page+"/table/csv", unfinished)
-	if text := u.awaitPage(page, "no worker is connected"); strings.Contains(text, "stage 0") || !strings.Contains(text, page+"/table") {
+	u.AwaitPage(page+"/table/csv", unfinished)
+	if text := u.AwaitPage(page, "no worker is connected"); strings.Contains(text, "stage 0") || !strings.Contains(text, page+"/table") {
 		t.Errorf("the page counts stages from 0, or lacks its table: %s", text)
 	}
 
 	u.StartWorkers(2)
 	u.shell(0, "shardy pipeline table --follow --plain-cells "+id, "a,status,output,stderr\n<i>,ok,<i>,\n-O2,ok,-O2,\n")
-	u.awaitPage(page+"/table/jsonl", `{"a":"-O2","status":"ok","output":"-O2","stderr":""}`)
-	u.awaitPage(page+"/table", "&lt;i&gt;")
+	u.AwaitPage(page+"/table/jsonl", `{"a":"-O2","status":"ok","output":"-O2","stderr":""}`)
+	u.AwaitPage(page+"/table", "&lt;i&gt;")
 	again := u.shell(0, sweep+"--plain-cells -- {a}", "a,patient,status,output,stderr\n<i>,first,ok,<i>,\n-O2,corrected,ok,-O2,\n", "2 reused")
 	if u.idIn(again) == id {
 		t.Error("the command has joined a pipeline that had ended")
@@ -72,7 +56,7 @@ func TestSweepOutlivesItsCommand(t *testing.T) {
 	const staged = "m,status,output\nnone,failed: exit status 3,\n/dev/null,ok,\n"
 	other := u.idIn(u.shell(0, solve+"--param m=none,/dev/null --then solver.wasm --max-failures 1 -- cat {m}", staged))
 	u.shell(0, "shardy pipeline table "+other, staged)
-	u.awaitPage("/pipelines/"+other+"/table/csv", staged)
+	u.AwaitPage("/pipelines/"+other+"/table/csv", staged)
 
 	u.MustRun("pipeline", "delete", id, "--yes")
 	u.shell(0, "! shardy pipeline table "+id, "", "deleted")

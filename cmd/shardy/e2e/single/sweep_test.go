@@ -101,7 +101,7 @@ func (u sweepUser) checkFailures() {
 	failed := u.shell(1, solve+"--param m=in/c,/dev/null -- cat {m}", "", "m=in/c (chunk 0) failed: exit status 3", "--path m")
 	u.shell(0, advice(failed, "for the failed tasks"), "m,status,output\nin/c,failed: exit status 3,\n/dev/null,ok,\n")
 	u.shell(1, advice(failed, "on this machine"), "", "exit status 3")
-	u.awaitPage("/pipelines/"+u.idIn(failed), "m=in/c")
+	u.AwaitPage("/pipelines/"+u.idIn(failed), "m=in/c")
 	failed = u.shell(1, solve+"--param n=1,2000000 --time-limit 1ms -- spin {n}", "", "--time-limit 10ms")
 	u.shell(0, advice(failed, "to compute the rest"), "n,status,output\n1,ok,\n2000000,ok,\n")
 	failed = u.shell(0, solve+"--param n=1,2000001 --fuel 1e7 --max-failures 1 -o t.csv -- spin {n}", "")
