@@ -66,11 +66,12 @@ type Eraser interface {
 // Purger is an optional interface of an Eraser for erasing more blobs than fit into one call. If the blobs of several
 // calls share the log's files, each file is then rewritten once, and not once for each call.
 type Purger interface {
-	// RemoveStaged is like EraseStaged, but the log's files may keep the content until the next PurgeStaged.
-	RemoveStaged(ctx context.Context, sums [][32]byte) error
-	// PurgeStaged completes all calls of RemoveStaged that have returned nil, also those of other processes and those
-	// before a crash. It MUST NOT remove a blob that was staged again since, so it can be called at any time.
-	PurgeStaged(ctx context.Context) error
+	// RemoveStaged is like EraseStaged, but the log's files may keep the content until PurgeStaged is called for the
+	// series, which is a number that the caller chooses.
+	RemoveStaged(ctx context.Context, series uint64, sums [][32]byte) error
+	// PurgeStaged completes the calls of a series that have returned nil, also those of other processes and those before
+	// a crash. It MUST NOT remove a blob that was staged again since, so it can be called at any time.
+	PurgeStaged(ctx context.Context, series uint64) error
 }
 
 // Forgetter is an optional interface of a Stager that remembers blobs which another process can erase.

@@ -36,19 +36,20 @@ func (s *Store) Erase(ctx context.Context, sums [][32]byte) error {
 	return s.erase(ctx, sums, s.eraseStaged)
 }
 
-// Remove is like Erase, but the log's files may keep the content until the next Purge. It is meant for the calls of a
-// series, which would otherwise rewrite the same files again and again.
-func (s *Store) Remove(ctx context.Context, sums [][32]byte) error {
+// Remove is like Erase, but the log's files may keep the content until Purge is called for the series, which is a
+// number that the caller chooses. The calls of a series would otherwise rewrite the same files again and again.
+func (s *Store) Remove(ctx context.Context, series uint64, sums [][32]byte) error {
 	if log, ok := s.stager.(events.Purger); ok {
-		return s.erase(ctx, sums, log.RemoveStaged)
+		return s.erase(ctx, sums, func(ctx context.Context, sums [][32]byte) error { return log.RemoveStaged(ctx, series, sums) })
 	}
 	return s.Erase(ctx, sums)
 }
 
-// Purge completes the calls of Remove by all processes. It never removes a blob that was put again, so it needs no fence.
-func (s *Store) Purge(ctx context.Context) error {
+// Purge completes a series, whichever processes have made its calls. It never removes a blob that was put again, so
+// it needs no fence.
+func (s *Store) Purge(ctx context.Context, series uint64) error {
 	if log, ok := s.stager.(events.Purger); ok {
-		if err := log.PurgeStaged(ctx); err != nil {
+		if err := log.PurgeStaged(ctx, series); err != nil {
 			return fmt.Errorf("erase content: %w", err)
 		}
 	}

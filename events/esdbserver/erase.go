@@ -32,13 +32,13 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 		return events.ErrUnsupported
 	}
 	f := logread.Fence{Log: s.log}
-	var step esdbv1.EraseStep
+	var last *esdbv1.EraseRequest
 	sums, err := receiveSums(func() (*esdbv1.EraseRequest, error) {
 		q, err := ss.Recv()
 		if err == nil {
 			f.Stream = q.FenceStream
 			f.Rev = q.FenceRevision
-			step = q.Step
+			last = q
 		}
 		return q, err
 	})
@@ -52,7 +52,7 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 	if err := f.Check(ctx); err != nil {
 		return refuse(codes.FailedPrecondition, err.Error())
 	}
-	switch err := eraseStep(ctx, log, step, sums); {
+	switch err := eraseStep(ctx, log, last, sums); {
 	case err == nil:
 		return ss.SendAndClose(new(esdbv1.EraseResponse))
 	case ctx.Err() != nil, errors.Is(err, events.ErrUnsupported):
@@ -62,14 +62,14 @@ func (s *Server) erase(ss *grpc.GenericServerStream[esdbv1.EraseRequest, esdbv1.
 	}
 }
 
-// eraseStep performs one step of an erasure. A log without steps erases at once, and so has nothing to purge.
-func eraseStep(ctx context.Context, log events.Eraser, step esdbv1.EraseStep, sums [][32]byte) error {
+// eraseStep performs the step of an erasure that q names. A log without steps erases at once, and so has nothing to purge.
+func eraseStep(ctx context.Context, log events.Eraser, q *esdbv1.EraseRequest, sums [][32]byte) error {
 	purger, hasSteps := log.(events.Purger)
 	switch {
-	case hasSteps && step == esdbv1.EraseStep_ERASE_STEP_REMOVE:
-		return purger.RemoveStaged(ctx, sums)
-	case hasSteps && step == esdbv1.EraseStep_ERASE_STEP_PURGE:
-		return purger.PurgeStaged(ctx)
+	case hasSteps && q.GetStep() == esdbv1.EraseStep_ERASE_STEP_REMOVE:
+		return purger.RemoveStaged(ctx, q.Series, sums)
+	case hasSteps && q.GetStep() == esdbv1.EraseStep_ERASE_STEP_PURGE:
+		return purger.PurgeStaged(ctx, q.Series)
 	}
 	return log.EraseStaged(ctx, sums)
 }

@@ -154,15 +154,15 @@ func testPurger(t *testing.T, l events.Log) {
 	}
 	st, ctx := l.(events.Stager), timeoutCtx(t)
 	removed, returning := events.NewBlob([]byte("removed")), events.NewBlob([]byte("returning"))
-	wantErr(t, "purge nothing", purger.PurgeStaged(ctx), nil)
+	wantErr(t, "purge nothing", purger.PurgeStaged(ctx, 7), nil)
 	wantErr(t, "stage", errors.Join(st.Stage(ctx, removed), st.Stage(ctx, returning)), nil)
 	mustAppend(t, l, "s", events.Absent, Draft("A"))
-	wantErr(t, "remove", purger.RemoveStaged(ctx, [][32]byte{removed.Sum(), returning.Sum()}), nil)
+	wantErr(t, "remove", purger.RemoveStaged(ctx, 7, [][32]byte{removed.Sum(), returning.Sum()}), nil)
 	_, err := st.Staged(ctx, removed.Sum())
 	wantErr(t, "before the purge", err, events.ErrNotFound)
 	wantErr(t, "stage again", st.Stage(ctx, returning), nil)
 	mustAppend(t, l, "s", events.At(0), Draft("B"))
-	wantErr(t, "purge", purger.PurgeStaged(ctx), nil)
+	wantErr(t, "purge", purger.PurgeStaged(ctx, 7), nil)
 	if got, err := st.Staged(ctx, returning.Sum()); err != nil || !bytes.Equal(got, returning.Data()) {
 		t.Errorf("the blob that was staged again is %q: %v", got, err)
 	}

@@ -22,29 +22,30 @@ const hashesPerMessage = 16 << 10
 
 // EraseStaged makes the server erase blobs. That may take long, so CallTimeout does not apply.
 func (l linkedLog) EraseStaged(ctx context.Context, sums [][32]byte) error {
-	return l.erase(ctx, esdbv1.EraseStep_ERASE_STEP_UNSPECIFIED, sums)
+	return l.erase(ctx, esdbv1.EraseStep_ERASE_STEP_UNSPECIFIED, 0, sums)
 }
 
 // RemoveStaged implements events.Purger.
-func (l linkedLog) RemoveStaged(ctx context.Context, sums [][32]byte) error {
-	return l.erase(ctx, esdbv1.EraseStep_ERASE_STEP_REMOVE, sums)
+func (l linkedLog) RemoveStaged(ctx context.Context, series uint64, sums [][32]byte) error {
+	return l.erase(ctx, esdbv1.EraseStep_ERASE_STEP_REMOVE, series, sums)
 }
 
 // PurgeStaged implements events.Purger.
-func (l linkedLog) PurgeStaged(ctx context.Context) error {
+func (l linkedLog) PurgeStaged(ctx context.Context, series uint64) error {
 	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
 	c, cancel := l.untilClosed(ctx)
 	defer cancel()
-	if err := l.callErase(c, slices.Values([]*esdbv1.EraseRequest{{Step: esdbv1.EraseStep_ERASE_STEP_PURGE}})); err != nil {
+	requests := []*esdbv1.EraseRequest{{Step: esdbv1.EraseStep_ERASE_STEP_PURGE, Series: series}}
+	if err := l.callErase(c, slices.Values(requests)); err != nil {
 		return l.callerError(ctx, err)
 	}
 	return nil
 }
 
-func (l linkedLog) erase(ctx context.Context, step esdbv1.EraseStep, sums [][32]byte) error {
+func (l linkedLog) erase(ctx context.Context, step esdbv1.EraseStep, series uint64, sums [][32]byte) error {
 	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func (l linkedLog) erase(ctx context.Context, step esdbv1.EraseStep, sums [][32]
 	c, cancel := l.untilClosed(ctx)
 	defer cancel()
 	for some := range slices.Chunk(sums, linkwire.MaxErased) {
-		if err := l.callErase(c, eraseRequests(step, logread.FenceOf(ctx), some)); err != nil {
+		if err := l.callErase(c, eraseRequests(step, series, logread.FenceOf(ctx), some)); err != nil {
 			return l.callerError(ctx, err)
 		}
 	}
@@ -65,10 +66,10 @@ func (l linkedLog) erase(ctx context.Context, step esdbv1.EraseStep, sums [][32]
 }
 
 // eraseRequests yields the messages of one call.
-func eraseRequests(step esdbv1.EraseStep, fence logread.Fence, sums [][32]byte) iter.Seq[*esdbv1.EraseRequest] {
+func eraseRequests(step esdbv1.EraseStep, series uint64, fence logread.Fence, sums [][32]byte) iter.Seq[*esdbv1.EraseRequest] {
 	return func(yield func(*esdbv1.EraseRequest) bool) {
 		for some := range slices.Chunk(sums, hashesPerMessage) {
-			q := &esdbv1.EraseRequest{Step: step, FenceStream: fence.Stream, FenceRevision: fence.Rev}
+			q := &esdbv1.EraseRequest{Step: step, Series: series, FenceStream: fence.Stream, FenceRevision: fence.Rev}
 			q.Hashes = make([]byte, 0, 32*len(some))
 			for _, sum := range some {
 				q.Hashes = append(q.Hashes, sum[:]...)

@@ -99,23 +99,23 @@ type purgingLog struct {
 	steps chan string
 }
 
-func (l purgingLog) RemoveStaged(_ context.Context, sums [][32]byte) error {
-	l.steps <- fmt.Sprint("remove ", len(sums))
+func (l purgingLog) RemoveStaged(_ context.Context, series uint64, sums [][32]byte) error {
+	l.steps <- fmt.Sprint("remove ", len(sums), " in ", series)
 	return nil
 }
 
-func (l purgingLog) PurgeStaged(context.Context) error {
-	l.steps <- "purge"
+func (l purgingLog) PurgeStaged(_ context.Context, series uint64) error {
+	l.steps <- fmt.Sprint("purge ", series)
 	return nil
 }
 
 func TestStepsOfAnErasureReachTheLog(t *testing.T) {
 	steps := make(chan string, 100)
 	l := serve(t, purgingLog{Log: memlog.New(), steps: steps}, esdbserver.Config{}).open(kurrent.Options{}).(events.Purger)
-	if err := errors.Join(l.RemoveStaged(t.Context(), make([][32]byte, 100_000)), l.PurgeStaged(t.Context())); err != nil {
+	if err := errors.Join(l.RemoveStaged(t.Context(), 7, make([][32]byte, 100_000)), l.PurgeStaged(t.Context(), 7)); err != nil {
 		t.Fatal(err)
 	}
-	if len(steps) != 2 || <-steps != "remove 100000" || <-steps != "purge" {
+	if len(steps) != 2 || <-steps != "remove 100000 in 7" || <-steps != "purge 7" {
 		t.Error("the log did not receive one removal and then one purge")
 	}
 }

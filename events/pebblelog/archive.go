@@ -21,7 +21,7 @@ var ErrArchive = errors.New("an archive of the event log is missing")
 const archiveDir = "archive"
 
 // An archive is a directory of old segments, named after its first and last position. Only
-// EraseStaged changes it. An operator can move it to another disk and leave a symbolic link.
+// erasures change it. An operator can move it to another disk and leave a symbolic link.
 type archive struct {
 	first, last uint64
 	dir         string

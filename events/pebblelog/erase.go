@@ -38,30 +38,31 @@ func (m *maintainer) erase(ctx context.Context, sums [][32]byte) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.eraseFromFiles(ctx, newPrefixSet(nil, sums))
+	return m.eraseFromFiles(ctx, newSelection(nil, sums))
 }
 
-// A prefixSet holds the first 8 bytes of some hashes, in ascending order. A prefix that matches by chance is harmless,
-// because reclaim never erases the copy of a blob to which the index refers.
-type prefixSet []uint64
+// A selection names the blobs whose copies an erasure removes from the segments. It may include other blobs, because
+// reclaim never erases the copy to which the index refers.
+type selection struct {
+	prefixes []uint64 // the first 8 bytes of each hash, in ascending order
+	allUpTo  uint32   // the last segment in which every blob is selected, or 0
+}
 
 func prefixOf(sum [32]byte) uint64 { return le.Uint64(sum[:]) }
 
-// newPrefixSet returns the set of some prefixes, whose slice it reuses, and of the prefixes of sums.
-func newPrefixSet(prefixes []uint64, sums [][32]byte) prefixSet {
+// newSelection selects some prefixes, whose slice it reuses, and some blobs.
+func newSelection(prefixes []uint64, sums [][32]byte) selection {
 	for _, sum := range sums {
 		prefixes = append(prefixes, prefixOf(sum))
 	}
 	slices.Sort(prefixes)
-	return prefixes
+	return selection{prefixes: prefixes}
 }
 
-func (s prefixSet) has(prefix uint64) bool {
-	_, found := slices.BinarySearch(s, prefix)
-	return found
+func (s selection) has(segment uint32, prefix uint64) bool {
+	_, found := slices.BinarySearch(s.prefixes, prefix)
+	return found || segment <= s.allUpTo
 }
-
-func (s prefixSet) matches(sum [32]byte) bool { return s.has(prefixOf(sum)) }
 
 // unstageAll removes blobs from the index, and waits until this and all earlier writes are durable.
 func (seq *sequencer) unstageAll(ctx context.Context, sums [][32]byte) error {
@@ -94,7 +95,7 @@ func (seq *sequencer) unstageInOneWrite(ctx context.Context, sums [][32]byte) er
 
 // eraseFromFiles performs steps 2 to 4 of Log.EraseStaged. The removal of the blobs from the index must be durable, and
 // m.mu must be held.
-func (m *maintainer) eraseFromFiles(ctx context.Context, erased prefixSet) error {
+func (m *maintainer) eraseFromFiles(ctx context.Context, erased selection) error {
 	err := errors.Join(m.purgeLegacyBlobs(ctx), m.removeLeftovers())
 	return errors.Join(err, m.eraseFromSegments(ctx, erased))
 }
@@ -105,7 +106,7 @@ func (m *maintainer) removeLeftovers() error {
 }
 
 // eraseFromSegments performs steps 3 and 4 of Log.EraseStaged.
-func (m *maintainer) eraseFromSegments(ctx context.Context, erased prefixSet) (failure error) {
+func (m *maintainer) eraseFromSegments(ctx context.Context, erased selection) (failure error) {
 	sealed, err := m.sealIfHolding(ctx, erased)
 	if err != nil {
 		return err
@@ -128,7 +129,7 @@ func (m *maintainer) eraseFromSegments(ctx context.Context, erased prefixSet) (f
 }
 
 // eraseFromSegment replaces the complete segment n if it may hold one of the blobs.
-func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased prefixSet) error {
+func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased selection) error {
 	// An interrupted erasure of other blobs may have left a copy that holds these.
 	if err := m.segments.removeCopy(n); err != nil {
 		return err
@@ -137,11 +138,11 @@ func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased pref
 	if err != nil {
 		return err
 	}
-	mayHold := s.torn || slices.ContainsFunc(s.prefixes, erased.has)
+	mayHold := s.torn || slices.ContainsFunc(s.prefixes, func(p uint64) bool { return erased.has(n, p) })
 	if !mayHold {
 		return nil
 	}
-	if s, err = m.reclaim(ctx, n, erased.matches); err == nil {
+	if s, err = m.reclaim(ctx, n, func(sum [32]byte) bool { return erased.has(n, prefixOf(sum)) }); err == nil {
 		m.summaries.save(n, s)
 	}
 	return err
@@ -149,13 +150,13 @@ func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased pref
 
 // sealIfHolding starts a new segment if the last one may hold one of the blobs. It returns the
 // number of the last complete segment.
-func (m *maintainer) sealIfHolding(ctx context.Context, erased prefixSet) (sealed uint32, err error) {
+func (m *maintainer) sealIfHolding(ctx context.Context, erased selection) (sealed uint32, err error) {
 	end, holds := m.seq.durableTip().end, false
 	if end.segment == 0 {
 		return 0, nil
 	}
 	err = m.segments.scan(firstGroup(end.segment), end, func(f frame) error {
-		isErased := f.kind == frameBlob && erased.matches(f.blobSum())
+		isErased := f.kind == frameBlob && erased.has(end.segment, prefixOf(f.blobSum()))
 		// The hash of a damaged blob is unknown, so it may be any of them.
 		holds = holds || isErased || f.kind == frameDamagedBlob
 		return m.life.stopError(ctx)

@@ -150,9 +150,9 @@ func (m *erasureModel) eraseWithCrash(n int64) (interrupted bool) {
 func (m *erasureModel) eraseInStepsWithCrash(step int, n int64) (interrupted bool) {
 	ctx, some := m.t.Context(), sumsOf(m.choose()...)
 	for i, do := range []func(){
-		func() { must(m.t, m.log.RemoveStaged(ctx, some[:len(some)/2])) },
-		func() { must(m.t, m.log.RemoveStaged(ctx, some[len(some)/2:])) },
-		func() { must(m.t, m.log.PurgeStaged(ctx)) },
+		func() { must(m.t, m.log.RemoveStaged(ctx, 7, some[:len(some)/2])) },
+		func() { must(m.t, m.log.RemoveStaged(ctx, 7, some[len(some)/2:])) },
+		func() { must(m.t, m.log.PurgeStaged(ctx, 7)) },
 	} {
 		if i == step {
 			interrupted = m.crashDuring(n, do)

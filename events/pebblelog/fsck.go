@@ -330,7 +330,7 @@ func (c *checker) unknownKeys() error {
 		{unpurgedEnd, keysEnd},
 	} {
 		err := eachKey(c.log.index.db, gap[0], gap[1], func(k, _ []byte) error {
-			if slices.ContainsFunc([][]byte{keyFormat, keyIndexed, keyArchived, keyPending}, func(known []byte) bool { return bytes.Equal(k, known) }) {
+			if slices.ContainsFunc([][]byte{keyFormat, keyIndexed, keyArchived, keyPending, keyRebuilt}, func(known []byte) bool { return bytes.Equal(k, known) }) {
 				return nil
 			}
 			return &Damage{What: fmt.Sprintf("the index has the unknown key %q", k)}

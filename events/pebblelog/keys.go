@@ -16,7 +16,11 @@ import (
 //	s/<stream> 0x00 <revision>  0x01, then uvarints: the number of hidden revisions (all bits set if the stream is
 //	                            tombstoned), and the delta-encoded positions from this revision on
 //	b/<sha256>                  0x01, time of staging in microseconds, extent of the blob
-//	u/<sha256 of the value>     first 8 bytes of the hash of each blob that awaits PurgeStaged (purge.go)
+//
+// These keys exist only while blobs may await PurgeStaged (purge.go):
+//
+//	u/<series> 0x00 <sha256>    first 8 bytes of the hash of each blob of one RemoveStaged; the key has the value's hash
+//	m/rebuilt                   last segment, in 4 bytes, at the time when the index was rebuilt without those keys
 //
 // Format 5 adds these keys. Unlike those above, they cannot be derived from the segments:
 //
@@ -71,6 +75,7 @@ var (
 	keyIndexed  = []byte("m/indexed")
 	keyArchived = []byte("m/archived")
 	keyPending  = []byte("m/pending")
+	keyRebuilt  = []byte("m/rebuilt")
 )
 
 const (

@@ -29,6 +29,11 @@ func (l *Log) recover(readOnly bool) error {
 	if err != nil {
 		return err
 	}
+	if seq.tip.end.segment == 0 && last > 0 && !readOnly {
+		if err := l.index.noteRebuild(last); err != nil {
+			return fmt.Errorf("event log: %w", err)
+		}
+	}
 	for n := max(seq.tip.end.segment, 1); n <= last; n++ {
 		if n > seq.tip.end.segment {
 			before, err := l.segments.tipAfter(n - 1)

@@ -81,8 +81,8 @@
 // # Costs
 //
 // A deletion holds one page or one round in memory, and appends one fact for each job and upload. Each gate keeps 8
-// bytes for an erased blob for an hour. Only failures take more: a deletion remembers the entities that it has skipped,
-// and a retry holds 36 bytes for each blob whose erasure has failed.
+// bytes for an erased blob for an hour. A purge takes the log up to 32 MiB. Only failures take more: a deletion remembers
+// the entities that it has skipped, and a retry holds 36 bytes for each blob whose erasure has failed.
 //
 // A worker's output that is listed in a round waits for the round's end. Its task can miss its deadline meanwhile, and
 // is then computed again. On a log that cannot fence, each round takes a second longer, and each process reads the

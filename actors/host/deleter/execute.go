@@ -165,11 +165,7 @@ func (d *Deleter) erase(ctx context.Context, number uint64, s *deletion.State) e
 		if err != nil {
 			return err
 		}
-		erase := d.gate.store.Erase
-		if d.defersPurge(s) {
-			erase = d.gate.store.Remove
-		}
-		failure := erase(fenced, s.Sums)
+		failure := d.eraseRound(fenced, s)
 		if !d.movesOn(ctx, s, failure) {
 			return failure
 		}

@@ -1,6 +1,7 @@
 package deleter
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/shardy-network/orchestrator/actors/deletion"
@@ -18,19 +19,24 @@ const (
 	purgeRules = 8
 )
 
-// defersPurge reports whether the current round may leave its content in the log's files. A round that makes space
-// for further releases must not.
-func (d *Deleter) defersPurge(s *deletion.State) bool {
+// seriesOf returns the number under which the store lists what a deletion and its retries have left. Each deletion has
+// its own, so that a file which cannot be replaced fails only the deletions whose content it holds.
+func seriesOf(s *deletion.State) uint64 { return cmp.Or(s.Request.Retries, s.Request.Number) }
+
+// eraseRound removes the blobs of the current round. One that makes space for further releases must free it at once.
+func (d *Deleter) eraseRound(ctx context.Context, s *deletion.State) error {
 	allPurge := d.cfg.Rules == nil || d.cfg.Rules() >= purgeRules
-	return allPurge && d.attempt.erasing && s.ErasedBlobs >= d.largeFrom
+	if allPurge && d.attempt.erasing && s.ErasedBlobs >= d.largeFrom {
+		return d.gate.store.Remove(ctx, seriesOf(s), s.Sums)
+	}
+	return d.gate.store.Erase(ctx, s.Sums)
 }
 
 // purge erases what the rounds of this deletion, or of its earlier attempts, may have left. It depends only on the log,
-// because those may have run in another process. A small deletion is thus not failed by a file that only a large one
-// needs to replace.
+// because those may have run in another process.
 func (d *Deleter) purge(ctx context.Context, s *deletion.State) error {
 	if s.ErasedBlobs < d.largeFrom && s.Request.Retries == 0 {
 		return nil
 	}
-	return d.gate.store.Purge(ctx)
+	return d.gate.store.Purge(ctx, seriesOf(s))
 }

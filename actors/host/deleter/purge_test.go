@@ -18,16 +18,21 @@ import (
 type purgingLog struct {
 	*memlog.Log
 	removed, unpurged atomic.Int64
+	series            atomic.Uint64 // of the latest removal
 	readOnly          atomic.Bool
 }
 
-func (l *purgingLog) RemoveStaged(ctx context.Context, sums [][32]byte) error {
+func (l *purgingLog) RemoveStaged(ctx context.Context, series uint64, sums [][32]byte) error {
+	l.series.Store(series)
 	l.removed.Add(int64(len(sums)))
 	l.unpurged.Add(int64(len(sums)))
 	return l.EraseStaged(ctx, sums)
 }
 
-func (l *purgingLog) PurgeStaged(context.Context) error {
+func (l *purgingLog) PurgeStaged(_ context.Context, series uint64) error {
+	if series != l.series.Load() {
+		return nil
+	}
 	if l.readOnly.Load() {
 		return fs.ErrPermission
 	}

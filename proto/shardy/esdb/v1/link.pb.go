@@ -575,6 +575,7 @@ type EraseRequest struct {
 	FenceStream   string    `protobuf:"bytes,2,opt,name=fence_stream,json=fenceStream,proto3" json:"fence_stream,omitempty"`
 	FenceRevision uint64    `protobuf:"varint,3,opt,name=fence_revision,json=fenceRevision,proto3" json:"fence_revision,omitempty"`
 	Step          EraseStep `protobuf:"varint,4,opt,name=step,proto3,enum=shardy.esdb.v1.EraseStep" json:"step,omitempty"` // Older servers ignore it, so they leave nothing to purge.
+	Series        uint64    `protobuf:"varint,5,opt,name=series,proto3" json:"series,omitempty"`                           // Set together with step.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -635,6 +636,13 @@ func (x *EraseRequest) GetStep() EraseStep {
 		return x.Step
 	}
 	return EraseStep_ERASE_STEP_UNSPECIFIED
+}
+
+func (x *EraseRequest) GetSeries() uint64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
 }
 
 type EraseResponse struct {
@@ -1497,12 +1505,13 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x03(\fR\x04more\"r\n" +
 	"\x0eStagedResponse\x12,\n" +
 	"\x04blob\x18\x01 \x01(\v2\x18.shardy.esdb.v1.LinkBlobR\x04blob\x122\n" +
-	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"\x9f\x01\n" +
+	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"\xb7\x01\n" +
 	"\fEraseRequest\x12\x16\n" +
 	"\x06hashes\x18\x01 \x01(\fR\x06hashes\x12!\n" +
 	"\ffence_stream\x18\x02 \x01(\tR\vfenceStream\x12%\n" +
 	"\x0efence_revision\x18\x03 \x01(\x04R\rfenceRevision\x12-\n" +
-	"\x04step\x18\x04 \x01(\x0e2\x19.shardy.esdb.v1.EraseStepR\x04step\"\x0f\n" +
+	"\x04step\x18\x04 \x01(\x0e2\x19.shardy.esdb.v1.EraseStepR\x04step\x12\x16\n" +
+	"\x06series\x18\x05 \x01(\x04R\x06series\"\x0f\n" +
 	"\rEraseResponse\"\xd1\x01\n" +
 	"\vDropRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12<\n" +
