@@ -37,7 +37,8 @@ import (
 // segments.
 //
 // Version 8 lets a deletion end as incomplete, and a later one retry it. Deleting a dead letter discards it, and a
-// deletion can name the time at which its work was submitted, which a pipeline therefore records.
+// deletion can name the time at which its work was submitted, which a pipeline therefore records. A round of erasure can
+// record the deletion's totals.
 // A pipeline stores the description of a sweep's table, and can retry omitted chunks after its completion. A stage in
 // segments reuses the verdicts of its ordinary module.
 const Rules = 8

@@ -28,7 +28,16 @@ var Deletion = &declare.Entity{
 		declare.Command[*eventv1.StartDeletion]{Rules: 4, Earlier: declare.Send},
 		declare.Command[*eventv1.AnnounceErasure]{Rules: 4, Earlier: declare.Send},
 		declare.Command[*eventv1.AcknowledgeErasure]{Rules: 4, Earlier: declare.Send},
-		declare.Command[*eventv1.DecideErasure]{Rules: 4, Earlier: declare.Send},
+		declare.Command[*eventv1.DecideErasure]{
+			Rules:   4,
+			Earlier: declare.Send,
+			Downgrade: func(c *eventv1.DecideErasure, rules uint32) error {
+				if rules < 8 {
+					c.Totals = nil
+				}
+				return nil
+			},
+		},
 		declare.Command[*eventv1.CompleteErasure]{
 			Rules:   4,
 			Earlier: declare.Send,

@@ -47,6 +47,7 @@ func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 		return expect(&eventv1.ErasureDecided{
 			Spared:      c.GetSpared(),
 			ErasedBytes: c.GetErasedBytes(),
+			Totals:      c.GetTotals(),
 		}, s.at(Announced, c.GetNode(), c.GetRound()))
 	case *eventv1.Command_CompleteErasure:
 		c := k.CompleteErasure
@@ -57,6 +58,7 @@ func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 			totals.ErasedBlobs = 0
 			totals.ErasedBytes = 0
 		}
+		s.restoreCounted(totals)
 		totals.ErasedBlobs += s.ErasedBlobs
 		totals.ErasedBytes += s.ErasedBytes
 		incomplete := s.incomplete || k.FinishDeletion.GetIncomplete()
@@ -64,6 +66,17 @@ func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 			s.at(Running, k.FinishDeletion.GetNode(), s.Round))
 	}
 	return nil, fmt.Errorf("deletion: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
+}
+
+// restoreCounted corrects totals from an index that has read the pipelines only after their manifests were erased.
+func (s *State) restoreCounted(totals *eventv1.DeletionTotals) {
+	if blobsIn(s.counted) <= blobsIn(totals) {
+		return
+	}
+	totals.ReleasedBlobs = s.counted.ReleasedBlobs
+	totals.ReleasedBytes = s.counted.ReleasedBytes
+	totals.KeptBlobs = s.counted.KeptBlobs
+	totals.KeptBytes = s.counted.KeptBytes
 }
 
 func (s *State) at(phase Phase, node string, round uint32) bool {

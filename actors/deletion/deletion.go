@@ -60,7 +60,8 @@ type State struct {
 	ErasedBlobs, ErasedBytes uint64
 	Outcome                  *eventv1.DeletionFinished // set in the phase Finished
 
-	incomplete bool // whether a round has left content in the store
+	incomplete bool                    // whether a round has left content in the store
+	counted    *eventv1.DeletionTotals // those of the rounds' totals that cover the most blobs, or nil
 }
 
 // EntityType defines the deletion entity. Its commands have no reply.

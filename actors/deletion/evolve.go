@@ -79,5 +79,11 @@ func (s State) decided(f *eventv1.ErasureDecided) (State, error) {
 	s.Sums = erased
 	s.ErasedBlobs += uint64(len(erased))
 	s.ErasedBytes += f.ErasedBytes
+	if blobsIn(f.Totals) > blobsIn(s.counted) {
+		s.counted = f.Totals
+	}
 	return s, nil
 }
+
+// blobsIn returns a number that falls if some blobs are missing from the totals, which may be nil.
+func blobsIn(t *eventv1.DeletionTotals) uint64 { return t.GetReleasedBlobs() + t.GetKeptBlobs() }

@@ -66,12 +66,19 @@ func (x *Index) Unheld(
 	return page, next, err
 }
 
-// Outcome returns the totals of the running deletion, or nil if it still has something to release or to erase.
-func (x *Index) Outcome(ctx context.Context, r *eventv1.DeletionRequested) (totals *eventv1.DeletionTotals, err error) {
+// Outcome returns the totals of the running deletion, or nil if it still has something to release or to erase. If the
+// caller knows the totals, it can pass them to save a scan.
+func (x *Index) Outcome(
+	ctx context.Context, r *eventv1.DeletionRequested, known *eventv1.DeletionTotals,
+) (totals *eventv1.DeletionTotals, err error) {
 	err = x.view(ctx, func(s state) {
 		totals = nil
 		p := planner{selection: selection{state: s, request: r}, limit: x.maxEffects}
-		if countUpTo(p.releases(""), 1) == 0 && countUpTo(s.Scan(unheldRows), 1) == 0 {
+		switch {
+		case countUpTo(p.releases(""), 1) > 0 || countUpTo(s.Scan(unheldRows), 1) > 0:
+		case known != nil:
+			totals = known
+		default:
 			totals = p.run().Totals
 		}
 	})

@@ -126,7 +126,7 @@ func TestDeletionFindsWhatArrivesDuringIt(t *testing.T) {
 	x.write(deletion.Address(1).Stream(), r)
 	wantPage := func(want ...Release) {
 		t.Helper()
-		if totals, err := x.Outcome(t.Context(), r); totals != nil || err != nil {
+		if totals, err := x.Outcome(t.Context(), r, nil); totals != nil || err != nil {
 			t.Errorf("the deletion could finish with %v: %v", totals, err)
 		}
 		page, _, err := x.Releases(t.Context(), r, nil, "", 10)

@@ -95,6 +95,24 @@ func (x *Index) Spared(ctx context.Context, announced [][32]byte) (spared []uint
 	return spared, erasedBytes, err
 }
 
+// ErasesManifest reports whether one of the announced blobs is a manifest that is not spared.
+func (x *Index) ErasesManifest(ctx context.Context, announced [][32]byte) (erases bool, err error) {
+	err = x.view(ctx, func(s state) {
+		erases = false
+		listed := map[[32]byte]bool{}
+		for _, sum := range announced {
+			listed[sum] = true
+		}
+		for key := range s.ScanFrom(unheldRows, manifestRank) {
+			if listed[array(s.unheldSum(key))] {
+				erases = true
+				return
+			}
+		}
+	})
+	return erases, err
+}
+
 // Oldest returns, for each tenant, the earliest time at which its work ended or an upload that it
 // does not use was made, in microseconds since the Unix epoch.
 func (x *Index) Oldest(ctx context.Context) (map[string]int64, error) {

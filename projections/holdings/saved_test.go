@@ -84,7 +84,7 @@ func (x *fixture) carryOut(random *rand.Rand, r *eventv1.DeletionRequested, chec
 			check(r)
 			x.write(stream, &eventv1.ErasureDecided{}, &eventv1.ErasureCompleted{})
 		default:
-			if totals, err := x.Outcome(x.t.Context(), r); totals == nil || err != nil {
+			if totals, err := x.Outcome(x.t.Context(), r, nil); totals == nil || err != nil {
 				x.t.Fatalf("%v has no outcome: %v", r, err)
 			}
 			x.write(stream, &eventv1.DeletionFinished{})

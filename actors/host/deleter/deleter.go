@@ -84,6 +84,7 @@ type attempt struct {
 	erasing      bool                     // whether the latest look has found no releases, but blobs to erase
 	eraseAt      holdings.Cursor          // where the next round begins
 	erased       *eventv1.CompleteErasure // the outcome of the latest round in which this process has removed bytes
+	totals       *eventv1.DeletionTotals  // those of the latest round, if it has counted them and no release has followed
 	hasInherited bool                     // whether the previous attempt's rounds have been read
 	inherited    [][32]byte               // the blobs that they have left, and that have not been in a round yet
 	commands     int                      // the number of jobs, pipelines and claims that have given up their content

@@ -10,10 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -310,6 +314,44 @@ func TestSearch(t *testing.T) {
 			if got, _ := search(known, func(n uint64) (bool, error) { return n <= want, nil }); got != want {
 				t.Fatalf("from %d: got %d, want %d", known, got, want)
 			}
+		}
+	}
+}
+
+// A restarted member reads the pipeline again, perhaps after its manifest was erased.
+func TestTotalsDoNotDependOnARestart(t *testing.T) {
+	var chunks []string
+	for i := range pipeline.Window + 100 { // The last ones get no job.
+		chunks = append(chunks, fmt.Sprint("chunk ", i))
+	}
+	var all []*eventv1.DeletionTotals
+	for steps, interrupted := int64(0), true; interrupted && !t.Failed(); steps++ {
+		bubbletest.Run(t, func(t *testing.T) {
+			w := newWorld(t)
+			var left atomic.Int64
+			left.Store(steps + 1) // The first command is the request.
+			w.refuse = func(to actors.Address) error {
+				if to.Room == actors.DeletionType && left.Add(-1) < 0 {
+					return events.ErrUnavailable
+				}
+				return nil
+			}
+			m := w.start("a", true)
+			m.ended("other", "bob", chunks[len(chunks)-1])
+			w.must(m.submitPipeline("pipeline", "ann", chunks...))
+			synctest.Wait()
+			id := m.deleteTenant("ann")
+			time.Sleep(3 * pollEvery)
+			m.stop()
+			interrupted = left.Swap(1000) < 0
+			m = w.start("a", true)
+			time.Sleep(3 * pollEvery)
+			all = append(all, m.outcome(id))
+		})
+	}
+	for steps, got := range all {
+		if want := all[len(all)-1]; !proto.Equal(got, want) || got.KeptBlobs == 0 || got.ReleasedBlobs < uint64(len(chunks)) {
+			t.Errorf("after a restart at step %d, the totals are %v, and without one %v", steps, got, want)
 		}
 	}
 }

@@ -112,7 +112,7 @@ func (d *Deleter) finishIfDone(ctx context.Context, number uint64, s *deletion.S
 	if failure != nil {
 		return d.postpone(ctx, s, errUnpurged)
 	}
-	totals, err := d.cfg.Holdings.Outcome(ctx, s.Request)
+	totals, err := d.cfg.Holdings.Outcome(ctx, s.Request, d.attempt.totals)
 	if totals == nil || err != nil {
 		return err
 	}
@@ -247,9 +247,29 @@ func (d *Deleter) decide(ctx context.Context, number uint64, s *deletion.State) 
 	if err != nil {
 		return err
 	}
-	return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_DecideErasure{
-		DecideErasure: &eventv1.DecideErasure{Node: d.cfg.Node, Round: s.Round, Spared: spared, ErasedBytes: bytes},
-	}})
+	if err := d.countBeforeManifests(ctx, s); err != nil {
+		return err
+	}
+	c := &eventv1.DecideErasure{Node: d.cfg.Node, Round: s.Round, Spared: spared, ErasedBytes: bytes, Totals: d.attempt.totals}
+	return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_DecideErasure{DecideErasure: c}})
+}
+
+// countBeforeManifests sets the attempt's totals if the round erases a manifest, and clears them otherwise. An index that
+// reads the pipeline afterwards, at another member or after a crash, does not learn of the chunks that had no job.
+func (d *Deleter) countBeforeManifests(ctx context.Context, s *deletion.State) error {
+	d.attempt.totals = nil
+	erases, err := d.cfg.Holdings.ErasesManifest(ctx, s.Sums)
+	if !erases || err != nil {
+		return err
+	}
+	totals, err := d.cfg.Holdings.Totals(ctx, s.Request)
+	if err != nil {
+		return err
+	}
+	totals.ErasedBlobs = 0
+	totals.ErasedBytes = 0
+	d.attempt.totals = totals
+	return nil
 }
 
 // announce completes the list of a round that has the given number of hashes so far.

@@ -115,6 +115,7 @@ func (d *Deleter) releaseNext(ctx context.Context, number uint64, s *deletion.St
 
 // releaseAll makes the releases concurrently. One that fails does not stop the others, and is skipped in the end.
 func (d *Deleter) releaseAll(ctx context.Context, s *deletion.State, all []holdings.Release) error {
+	d.attempt.totals = nil
 	failures := make([]error, len(all))
 	group, sending := errgroup.WithContext(ctx)
 	for first := range min(len(all), parallelCommands) {

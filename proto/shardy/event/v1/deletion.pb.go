@@ -461,9 +461,12 @@ func (x *ErasureAcknowledged) GetNode() string {
 // ErasureDecided records which of the round's content is erased. That content counts as deleted from
 // this fact on.
 type ErasureDecided struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Spared        []uint32               `protobuf:"varint,1,rep,packed,name=spared,proto3" json:"spared,omitempty"` // Ascending indexes, into the round's list, of the content that was used again and stays.
-	ErasedBytes   uint64                 `protobuf:"varint,2,opt,name=erased_bytes,json=erasedBytes,proto3" json:"erased_bytes,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Spared      []uint32               `protobuf:"varint,1,rep,packed,name=spared,proto3" json:"spared,omitempty"` // Ascending indexes, into the round's list, of the content that was used again and stays.
+	ErasedBytes uint64                 `protobuf:"varint,2,opt,name=erased_bytes,json=erasedBytes,proto3" json:"erased_bytes,omitempty"`
+	// Set if the round erases a manifest, after which the deletion's chunks can no longer be counted. It covers the whole
+	// deletion, and has no erased content.
+	Totals        *DeletionTotals `protobuf:"bytes,3,opt,name=totals,proto3" json:"totals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +513,13 @@ func (x *ErasureDecided) GetErasedBytes() uint64 {
 		return x.ErasedBytes
 	}
 	return 0
+}
+
+func (x *ErasureDecided) GetTotals() *DeletionTotals {
+	if x != nil {
+		return x.Totals
+	}
+	return nil
 }
 
 // ErasureCompleted records the end of a round. Unless it is incomplete, no copy of its erased content remains.
@@ -909,6 +919,7 @@ type DecideErasure struct {
 	Round         uint32                 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
 	Spared        []uint32               `protobuf:"varint,3,rep,packed,name=spared,proto3" json:"spared,omitempty"`
 	ErasedBytes   uint64                 `protobuf:"varint,4,opt,name=erased_bytes,json=erasedBytes,proto3" json:"erased_bytes,omitempty"`
+	Totals        *DeletionTotals        `protobuf:"bytes,5,opt,name=totals,proto3" json:"totals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -969,6 +980,13 @@ func (x *DecideErasure) GetErasedBytes() uint64 {
 		return x.ErasedBytes
 	}
 	return 0
+}
+
+func (x *DecideErasure) GetTotals() *DeletionTotals {
+	if x != nil {
+		return x.Totals
+	}
+	return nil
 }
 
 type CompleteErasure struct {
@@ -1182,10 +1200,11 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x03(\fR\x06sha256\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\bR\x04last\")\n" +
 	"\x13ErasureAcknowledged\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"K\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\x84\x01\n" +
 	"\x0eErasureDecided\x12\x16\n" +
 	"\x06spared\x18\x01 \x03(\rR\x06spared\x12!\n" +
-	"\ferased_bytes\x18\x02 \x01(\x04R\verasedBytes\"2\n" +
+	"\ferased_bytes\x18\x02 \x01(\x04R\verasedBytes\x127\n" +
+	"\x06totals\x18\x03 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\"2\n" +
 	"\x10ErasureCompleted\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x01 \x01(\bR\n" +
@@ -1213,12 +1232,13 @@ const file_shardy_event_v1_deletion_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\bR\x04last\">\n" +
 	"\x12AcknowledgeErasure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05round\x18\x02 \x01(\rR\x05round\"t\n" +
+	"\x05round\x18\x02 \x01(\rR\x05round\"\xad\x01\n" +
 	"\rDecideErasure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05round\x18\x02 \x01(\rR\x05round\x12\x16\n" +
 	"\x06spared\x18\x03 \x03(\rR\x06spared\x12!\n" +
-	"\ferased_bytes\x18\x04 \x01(\x04R\verasedBytes\"[\n" +
+	"\ferased_bytes\x18\x04 \x01(\x04R\verasedBytes\x127\n" +
+	"\x06totals\x18\x05 \x01(\v2\x1f.shardy.event.v1.DeletionTotalsR\x06totals\"[\n" +
 	"\x0fCompleteErasure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05round\x18\x02 \x01(\rR\x05round\x12\x1e\n" +
@@ -1278,15 +1298,17 @@ var file_shardy_event_v1_deletion_proto_goTypes = []any{
 }
 var file_shardy_event_v1_deletion_proto_depIdxs = []int32{
 	0, // 0: shardy.event.v1.DeletionRequested.scope:type_name -> shardy.event.v1.DeletionScope
-	1, // 1: shardy.event.v1.DeletionFinished.totals:type_name -> shardy.event.v1.DeletionTotals
-	2, // 2: shardy.event.v1.RequestDeletion.request:type_name -> shardy.event.v1.DeletionRequested
-	1, // 3: shardy.event.v1.FinishDeletion.totals:type_name -> shardy.event.v1.DeletionTotals
-	9, // 4: shardy.event.v1.DeleteContent.deleted:type_name -> shardy.event.v1.ContentDeleted
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	1, // 1: shardy.event.v1.ErasureDecided.totals:type_name -> shardy.event.v1.DeletionTotals
+	1, // 2: shardy.event.v1.DeletionFinished.totals:type_name -> shardy.event.v1.DeletionTotals
+	2, // 3: shardy.event.v1.RequestDeletion.request:type_name -> shardy.event.v1.DeletionRequested
+	1, // 4: shardy.event.v1.DecideErasure.totals:type_name -> shardy.event.v1.DeletionTotals
+	1, // 5: shardy.event.v1.FinishDeletion.totals:type_name -> shardy.event.v1.DeletionTotals
+	9, // 6: shardy.event.v1.DeleteContent.deleted:type_name -> shardy.event.v1.ContentDeleted
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_deletion_proto_init() }
