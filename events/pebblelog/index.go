@@ -33,6 +33,8 @@ type diskIndex struct {
 	// upgraded is true if the format key names the current format. After Open, the committer owns it.
 	upgraded bool
 
+	created bool // whether Open has found the database empty
+
 	drops uint64 // the number of the latest drop; guarded by maintainer.mu
 	// droppedStreams counts the streams that were dropped since the last write, which subtracts them from the state.
 	droppedStreams atomic.Uint64
@@ -75,6 +77,7 @@ func (x *diskIndex) checkFormat(readOnly bool) error {
 	if err := eachKey(x.db, "", keysEnd, func(_, _ []byte) error { return ErrFormat }); err != nil {
 		return err
 	}
+	x.created = true
 	return x.upgrade()
 }
 

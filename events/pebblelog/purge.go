@@ -114,12 +114,9 @@ func (x *diskIndex) addUnpurged(series uint64, sums [][32]byte) error {
 	return x.written(x.db.Set(append([]byte(first), name[:]...), value, pebble.Sync))
 }
 
-// noteRebuild records that the index is being built from the segments up to last. If it replaces a lost one, the list
-// was lost too, so the next purge must look at every blob in them. Older formats never had a list.
+// noteRebuild records that a lost index is being built again from the segments up to last. The list was lost too, so
+// the next purge must look at every blob in them.
 func (x *diskIndex) noteRebuild(last uint32) error {
-	if !x.upgraded {
-		return nil
-	}
 	return x.written(x.db.Set(keyRebuilt, le.AppendUint32(nil, last), pebble.Sync))
 }
 

@@ -29,7 +29,7 @@ func (l *Log) recover(readOnly bool) error {
 	if err != nil {
 		return err
 	}
-	if seq.tip.end.segment == 0 && last > 0 && !readOnly {
+	if l.index.created && last > 0 {
 		if err := l.index.noteRebuild(last); err != nil {
 			return fmt.Errorf("event log: %w", err)
 		}
