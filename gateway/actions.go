@@ -15,7 +15,7 @@ import (
 
 // attachment is the data that accompanies an event, but that the table does not see. The event's actions use it.
 type attachment struct {
-	input       []byte                // of Loaded
+	input       taskInput             // of Loaded
 	result      *pendingResult        // of Result
 	reply       *workerv1.TaskSettled // of Settled; nil if the result was recorded
 	transferred *[]actors.Task        // of Moved; receives the tasks

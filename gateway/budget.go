@@ -2,15 +2,25 @@ package gateway
 
 import (
 	"sync"
+	"sync/atomic"
 )
 
-// budget limits the total size, over all sessions, of the results that are being checked and
-// written to the blob store.
+// budget limits the memory of all sessions' payloads. It distinguishes two kinds of use:
+//
+//   - A result that has arrived is held briefly, while it is checked and stored. Its session waits for that memory.
+//   - A payload that is crossing a link is held for as long as its worker takes. Nothing waits for such a reservation,
+//     and all of them together get at most half of the budget. A payload without one stays on the disk.
+//
+// Slow workers therefore cannot keep others from sending or receiving.
 type budget struct {
-	mu    sync.Mutex
-	freed sync.Cond // uses mu
 	limit uint64
-	used  uint64 // guarded by mu
+	// queued is the number of bytes in the write queues of all connections. They count as reserved.
+	queued atomic.Int64
+
+	mu       sync.Mutex
+	freed    sync.Cond // uses mu
+	brief    uint64    // guarded by mu
+	reserved uint64    // guarded by mu
 }
 
 func newBudget(limit uint64) *budget {
@@ -19,35 +29,64 @@ func newBudget(limit uint64) *budget {
 	return b
 }
 
-// acquire blocks until n more bytes fit. A result above the limit would never fit, so any size is accepted while
-// nothing is in use.
+// acquire blocks until n more bytes fit. It never waits for reservations, so any size is accepted while no other
+// result is being stored.
 func (b *budget) acquire(n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.used > 0 && b.used+n > b.limit {
+	for b.brief > 0 && b.brief+min(b.lasting(), b.limit/2)+n > b.limit {
 		b.freed.Wait()
 	}
-	b.used += n
+	b.brief += n
 }
 
-// tryAcquireLongLived reserves n bytes without blocking, and reports whether it did. It is for
-// results that may be buffered for many seconds. It fails if more than half of the budget would
-// then be in use, so that such results cannot starve those that are being stored.
-func (b *budget) tryAcquireLongLived(n uint64) bool {
+// release undoes acquire.
+func (b *budget) release(n uint64) {
+	b.mu.Lock()
+	b.brief -= n
+	b.mu.Unlock()
+	b.freed.Broadcast()
+}
+
+// lasting returns the bytes that are held for an unknown time. The caller holds mu.
+func (b *budget) lasting() uint64 { return b.reserved + uint64(b.queued.Load()) }
+
+// fits reports whether n more bytes may be held for an unknown time. The caller holds mu.
+func (b *budget) fits(n uint64) bool {
+	lasting := b.lasting() + n
+	return lasting <= b.limit/2 && lasting+b.brief <= b.limit
+}
+
+// hasSpace reports whether n more bytes may be queued for a connection.
+func (b *budget) hasSpace(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.used+n > b.limit/2 {
+	return b.fits(n)
+}
+
+// TryReserve reserves n bytes for an unknown time, and reports whether they fitted.
+func (b *budget) TryReserve(n uint64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.fits(n) {
 		return false
 	}
-	b.used += n
+	b.reserved += n
 	return true
 }
 
-func (b *budget) release(n uint64) {
+// Unreserve undoes TryReserve.
+func (b *budget) Unreserve(n uint64) {
 	b.mu.Lock()
-	b.used -= n
-	b.mu.Unlock()
-	b.freed.Broadcast()
+	defer b.mu.Unlock()
+	b.reserved -= n
+}
+
+// used returns the number of bytes in use.
+func (b *budget) used() uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.brief + b.lasting()
 }
 
 // sessionBudget limits the bytes of one session's results that are being checked and stored, and charges them to the

@@ -3,8 +3,6 @@ package gateway
 import (
 	"math/bits"
 	"sync"
-
-	"github.com/shardy-network/orchestrator/events"
 )
 
 const (
@@ -18,9 +16,6 @@ const (
 type buffer struct {
 	b     []byte
 	class int
-	// payload is the part of b that holds a result's payload, with its hash. It is set by
-	// messageReader.read.
-	payload events.Blob
 }
 
 var bufferPools [maxClass + 1]sync.Pool

@@ -87,11 +87,15 @@ type Config struct {
 	// MaxQueue limits the bytes queued for one worker, besides the largest message. Inputs wait
 	// for space. A session whose other messages exceed it is closed with SLOW_READER. Default 32 MiB.
 	MaxQueue int
-	// MaxBytesInFlight limits the total size, over all sessions, of the results being checked and
-	// written to the blob store. Default 512 MiB.
+	// MaxBytesInFlight limits the memory, over all sessions, of the inputs that are being sent and of the results that
+	// are arriving or being stored. The default is 256 MiB, or SessionBytesInFlight if that is more.
 	MaxBytesInFlight uint64
-	// SessionBytesInFlight is like MaxBytesInFlight, but for one session. Default 64 MiB.
+	// SessionBytesInFlight limits the size of one session's results that are being checked and stored. Default 64 MiB.
 	SessionBytesInFlight uint64
+	// TempDir is the directory for the arriving results that do not fit into memory. The default is that of the system.
+	TempDir string
+	// MaxTempBytes limits the total size of those results. Beyond it, the slowest uploads must be repeated. Default 16 GiB.
+	MaxTempBytes uint64
 	// MaxCredits limits a worker's credits, the number of tasks that it may hold at once. Default
 	// 2,048.
 	MaxCredits uint32
@@ -199,8 +203,9 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.PayloadTimeout, 30*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.MaxQueue, 32*mebibyte)
-	setDefault(&c.MaxBytesInFlight, 512*mebibyte)
 	setDefault(&c.SessionBytesInFlight, 64*mebibyte)
+	setDefault(&c.MaxBytesInFlight, max(256*mebibyte, c.SessionBytesInFlight))
+	setDefault(&c.MaxTempBytes, 16<<10*mebibyte)
 	setDefault(&c.MaxCredits, 2048)
 	setDefault(&c.MessagesPerSecond, 20_000)
 	setDefault(&c.MaxOutput, c.MaxFrame)

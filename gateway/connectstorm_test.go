@@ -32,7 +32,8 @@ func TestConnectionsAreRefusedWhileManyHandshakesWaitForTheHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		g := &Gateway{
-			cfg: cfg, ctx: t.Context(), limiter: newConnLimiter(cfg), log: slog.New(slog.DiscardHandler),
+			budget: newBudget(mebibyte),
+			cfg:    cfg, ctx: t.Context(), limiter: newConnLimiter(cfg), log: slog.New(slog.DiscardHandler),
 			commands: commandSender{ctx: t.Context(), host: overloadedHost{}, timeout: cfg.CommandTimeout},
 		}
 		refused := func() bool {

@@ -42,9 +42,12 @@
 //   - In a cluster, a worker keeps its tasks when it moves to another member's gateway, and when
 //     the member that owns their slots dies.
 //
-// The gateway limits the memory for each worker's arriving result and unsent inputs, but not their sum over all
-// workers. A result must only keep up the minimum rate, so at the default of 16 KiB/s one of 16 MiB can stay in
-// memory for 17 minutes. The limit on connections is therefore the only bound on that memory.
+// # Memory
+//
+// All sessions share one budget for payloads (budget.go), and no transfer waits for another worker's. An input that does
+// not fit is read from the blob store while it is sent. A result that does not fit arrives in a temporary file (package
+// gateway/internal/spool), and is in memory only while it is checked and stored. A result without a task is read and
+// discarded. Beyond the budget, a connection holds about 100 KiB of payloads and one message.
 //
 // # Refusals
 //

@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/internal/spool"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -59,6 +60,7 @@ type Gateway struct {
 	downloads       downloadTable
 	limiter         *connLimiter
 	budget          *budget
+	spool           *spool.Spool
 	networks        *networkTable
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
 	draining        atomic.Bool
@@ -126,6 +128,7 @@ func (g *Gateway) buildParts() {
 		inputs:         newInputCache(g.cfg.InputCache),
 		smallBlobQueue: g.pool.Queue(runtime.GOMAXPROCS(0) / 2),
 	}
+	g.spool = spool.New(spool.Config{Memory: g.budget, Dir: g.cfg.TempDir, MaxFiles: g.cfg.MaxTempBytes, SpareDisk: g.deps.SpareDisk})
 	g.tickets = ticketIssuer{key: g.cfg.GroupKey, mirrors: g.cfg.Mirrors, requireInvitation: g.deps.RequireInvitation}
 	g.proxies = trustedProxies{
 		prefixes: g.cfg.TrustedProxies,
@@ -184,6 +187,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s := newSession(g, ip, r.Header.Get("Origin") != "")
 	conn, err := socket.Accept(w, r, wire.Subprotocol, g.originCheck(), socket.Options{
 		MaxQueue: g.cfg.MaxQueue, WriteTimeout: g.cfg.WriteTimeout, Gather: s.gather, Go: g.pool.Go, Lobby: g.poller,
+		Memory: &g.budget.queued,
 	})
 	if err != nil {
 		g.limiter.release(ip, false)
@@ -267,6 +271,7 @@ func (g *Gateway) shutdown() {
 	g.workers.eachSession(func(s *session) { s.close(err) })
 	g.goroutines.Wait()
 	g.pool.Close()
+	g.partials.removeAll()
 	g.poller.Close()
 }
 

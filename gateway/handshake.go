@@ -105,17 +105,16 @@ func (c *workerConn) readHandshakeMessage() (*workerv1.FromWorker, error) {
 		if err != nil {
 			return nil, err
 		}
-		in, buf, done, err := c.in.read(binary, body)
-		releaseBuffer(buf)
+		in, p, done, err := c.in.read(binary, body)
+		p.release()
 		if err != nil {
 			return nil, err
 		}
 		if done {
 			return in.Message, wire.Phase(c.phase.Load()).Check(in.Message)
 		}
-		// Reading a payload with an offset consumes the broken upload that is kept for the key in Hello. The peer
-		// has not proved that key yet, so it is refused before it can destroy another worker's upload.
-		if m := c.in.decoder.Announcement(); m.GetTaskResult().GetOutputOffset() > 0 {
+		// The peer has not proved its key yet, so it may neither take space nor continue that key's broken upload.
+		if m := c.in.decoder.Announcement(); isSpooled(m.GetTaskResult()) {
 			return nil, wire.Phase(c.phase.Load()).Check(m)
 		}
 	}

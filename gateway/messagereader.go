@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/internal/spool"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -19,8 +20,7 @@ type messageReader struct {
 	conn         *socket.Conn
 	decoder      *wire.Reader[*workerv1.FromWorker]
 	maxPerSecond int
-	partials     *partialResults
-	worker       *[32]byte   // the key that Hello has claimed
+	budget       *sessionBudget
 	hashed       events.Blob // the payload that the decoder has just hashed
 	window       messageWindow
 	lastUpload   time.Duration // the upload time of the last payload
@@ -51,47 +51,94 @@ func (r *messageReader) allowOutput(n uint64) {
 // It grows while the worker sends only pongs.
 func (r *messageReader) secondsSinceMessage() int64 { return r.conn.Heard().Unix() - r.window.second }
 
-// read reads one WebSocket message. If done is true, in is complete, and buf holds its payload, if
-// any. The caller must release buf.
-func (r *messageReader) read(
-	binary bool, body io.Reader,
-) (in wire.Incoming[*workerv1.FromWorker], buf *buffer, done bool, err error) {
+// incoming is a complete message from a worker.
+type incoming = wire.Incoming[*workerv1.FromWorker]
+
+// read reads one WebSocket message. If done is true, in is complete, and the caller must release p.
+func (r *messageReader) read(binary bool, body io.Reader) (in incoming, p payload, done bool, err error) {
 	if !r.window.allow(r.conn.Heard(), r.maxPerSecond) {
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE,
+		return in, p, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE,
 			"the worker sent more than %d messages in one second", r.maxPerSecond)
 	}
 	r.decoder.SetMaxPayload(max(r.maxFrame.Load(), r.maxOutput.Load()))
-	size, payload := r.decoder.Pending()
-	var data []byte
-	if payload {
-		data, buf, err = r.readPayload(body, int(size))
-	} else {
-		data, buf, err = r.readMessage(body)
-	}
+	_, pending := r.decoder.Pending()
 	switch {
-	case errors.Is(err, socket.ErrTooLong) && !payload:
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE,
-			"the message is larger than the limit of %d bytes", wire.MaxMeta)
-	case errors.Is(err, socket.ErrTooLong):
-		// The data is too long to be either the payload or a message. Passing one byte more than
-		// announced makes the decoder report a length mismatch.
-		data = make([]byte, size+1)
-	case err != nil:
-		return in, nil, false, err
+	case pending && !binary:
+		in, done, err = r.decoder.Feed(binary, nil)
+	case isSpooled(r.decoder.Announcement().GetTaskResult()):
+		in, done, err = r.readSpooled(body, &p)
+	default:
+		in, done, err = r.readDirect(binary, body, &p)
 	}
-	in, done, err = r.decoder.Feed(binary, data)
-	hashed := r.hashed
+	p.blob = r.hashed
 	r.hashed = events.Blob{}
-	switch {
-	case err != nil:
-	case in.Carries:
-		buf.payload = hashed
-		return in, buf, true, nil
-	case !done:
+	if err == nil && pending {
+		return in, p, true, nil
+	}
+	if err == nil && !done {
 		r.upload.announce(r.decoder.Announcement().GetTaskResult())
 	}
-	releaseBuffer(buf)
-	return in, nil, done, err
+	p.release()
+	return in, payload{}, done, err
+}
+
+// isSpooled reports whether the payload that m announces goes through the spool. m may be nil.
+func isSpooled(m *workerv1.TaskResult) bool {
+	return m.GetOutputSize() > maxDirectPayload || m.GetOutputOffset() > 0
+}
+
+// readDirect reads a message or a small payload into p.buf, and decodes it.
+func (r *messageReader) readDirect(binary bool, body io.Reader, p *payload) (in incoming, done bool, err error) {
+	var data []byte
+	size, pending := r.decoder.Pending()
+	if pending {
+		data, p.buf, err = r.readPayload(body, int(size))
+	} else {
+		data, p.buf, err = r.readMessage(body)
+	}
+	switch {
+	case errors.Is(err, socket.ErrTooLong) && !pending:
+		return in, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE,
+			"the message is larger than the limit of %d bytes", wire.MaxMeta)
+	case errors.Is(err, socket.ErrTooLong): // The data is too long to be either the payload or a message.
+		return r.decoder.Skip(wire.MaxMeta + 1)
+	case err != nil:
+		return in, false, err
+	}
+	return r.decoder.Feed(binary, data)
+}
+
+// readSpooled receives a large payload. Only once it is complete does it wait for memory, and decode it in p.buf.
+func (r *messageReader) readSpooled(body io.Reader, p *payload) (in incoming, done bool, err error) {
+	size, _ := r.decoder.Pending()
+	length, err := r.upload.spoolAll(body, max(size, wire.MaxMeta))
+	if err != nil {
+		return in, false, err // The upload keeps what has arrived, so that it can be resumed.
+	}
+	var spooled *spool.Payload
+	var unclaimed bool
+	spooled, unclaimed, r.lastUpload = r.upload.finish()
+	if spooled == nil {
+		p.lost = errUnexpectedPayload
+		return r.decoder.Skip(length)
+	}
+	if unclaimed {
+		p.spooled = spooled
+	} else {
+		defer spooled.Close()
+	}
+	if length != size && length > wire.MaxMeta { // Shorter data may be a message in place of the payload.
+		return r.decoder.Skip(length)
+	}
+	p.lost = spooled.Err()
+	if p.lost != nil {
+		return r.decoder.Skip(length)
+	}
+	data := p.load(spooled, length, r.budget)
+	if p.lost != nil {
+		return r.decoder.Skip(length)
+	}
+	return r.decoder.Feed(true, data)
 }
 
 func (r *messageReader) readMessage(body io.Reader) ([]byte, *buffer, error) {
@@ -103,50 +150,19 @@ func (r *messageReader) readMessage(body io.Reader) ([]byte, *buffer, error) {
 	return buf.b[:n], buf, err
 }
 
-// A payload's buffer starts with at most firstPayloadBuffer bytes, and grows by the factor
-// payloadGrowth when it is full. Announcing a large payload therefore takes little memory.
-const firstPayloadBuffer, payloadGrowth = wire.MaxMeta, 4
-
-// payloadBuffer returns a buffer that begins with the received part of a payload of the given size.
-func payloadBuffer(received []byte, size int) *buffer {
-	buf := getBuffer(min(size, max(firstPayloadBuffer, payloadGrowth*len(received))))
-	copy(buf.b, received)
-	return buf
-}
-
-// readPayload reads the pending payload, after any part of it that an earlier session received.
+// readPayload reads a pending payload of at most maxDirectPayload bytes.
 func (r *messageReader) readPayload(body io.Reader, size int) ([]byte, *buffer, error) {
-	var prefix []byte
-	if m := r.decoder.Announcement().GetTaskResult(); m.GetOutputOffset() > 0 {
-		var ok bool
-		prefix, ok = r.partials.take(*r.worker, m)
-		if !ok {
-			return nil, nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
-				"the first %d bytes of the result are not here; reconnect and send all of it", m.GetOutputOffset())
-		}
-	}
-	buf := payloadBuffer(prefix, size)
-	offset := len(prefix)
-	end := min(size, len(buf.b))
-	r.upload.receive(body, buf.b[:offset:end])
-	n, next, err := r.conn.Read(&r.upload, buf.b[offset:end])
-	for end < size && errors.Is(err, socket.ErrTooLong) {
-		full := buf
-		buf = payloadBuffer(full.b[:end], size)
-		buf.b[end] = next
-		offset, end = end+1, min(size, len(buf.b))
-		r.upload.receive(body, buf.b[:offset:end])
-		releaseBuffer(full)
-		n, next, err = r.conn.Read(&r.upload, buf.b[offset:end])
-	}
+	buf := getBuffer(size)
+	r.upload.body = body
+	n, next, err := r.conn.Read(&r.upload, buf.b[:size])
 	if err != nil && !errors.Is(err, socket.ErrTooLong) {
-		return nil, nil, err // The upload keeps the buffer, so that it can be resumed.
+		return nil, buf, err
 	}
-	r.lastUpload = r.upload.finish()
-	if err != nil && size < wire.MaxMeta { // This may be a message in place of the payload.
-		return r.readLonger(body, buf, offset+n, next)
+	_, _, r.lastUpload = r.upload.finish()
+	if err != nil { // This may be a message in place of the payload.
+		return r.readLonger(body, buf, n, next)
 	}
-	return buf.b[:offset+n], buf, err
+	return buf.b[:n], buf, nil
 }
 
 // readLonger continues a message that did not fit into buf, of which n bytes and next have been

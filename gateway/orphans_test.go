@@ -93,6 +93,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 	t.Run("finished, over budget", func(t *testing.T) {
 		r, w, m, task := joinWithOrphan(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.MaxFrame, c.MaxFrameTier3, c.SessionBytesInFlight, c.MaxBytesInFlight = 1<<20, 1<<20, 1<<20, 1<<20
+			c.MaxTempBytes = 1 << 20
 		})
 		out := make([]byte, 1<<20)
 		w.sendResult(w.result(m, out), out)

@@ -5,24 +5,38 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 )
 
-// parkedResults holds the payloads of a session's results until a slot claims their tasks; see tasktable.Unclaimed. The
-// session's lock guards it.
+// maxParkedBytes limits the memory of a session's parked results. A worker can invent their tasks.
+const maxParkedBytes = 256 << 10
+
+// parkedResults holds the payloads of a session's results until a slot claims their tasks; see tasktable.Unclaimed. Large
+// ones stay in the spool. The session's lock guards it.
 type parkedResults struct {
 	gw    *Gateway
 	m     map[uint64]*pendingResult // by token
-	bytes uint64                    // the total size of the results, which is reserved in the gateway's budget
+	bytes uint64                    // the total size of the results in memory, which is reserved in the gateway's budget
 }
 
-// add keeps a result, unless it has one for the task or the memory limits leave no space. The worker still has a result
+// memory returns the number of bytes that a result's output takes while it is parked.
+func (p *pendingResult) memory() uint64 {
+	if p.output.spooled != nil {
+		return 0
+	}
+	return p.meta.GetOutputSize()
+}
+
+// add keeps a result, unless it has one for the task or the limits leave no space. The worker still has a result
 // that is not kept.
 func (pr *parkedResults) add(p *pendingResult, timing tasktable.Timing) {
-	token := p.meta.GetToken()
-	size := uint64(len(p.output))
-	if pr.m[token] != nil || pr.bytes+size > pr.gw.cfg.SessionBytesInFlight || !pr.gw.budget.tryAcquireLongLived(size) {
+	token, size := p.meta.GetToken(), p.memory()
+	lost := p.output.lost != nil || isSpooled(p.meta) && p.output.spooled == nil
+	if lost || pr.m[token] != nil || pr.bytes+size > maxParkedBytes || size > 0 && !pr.gw.budget.TryReserve(size) {
 		return
 	}
 	if pr.m == nil {
 		pr.m = make(map[uint64]*pendingResult)
+	}
+	if p.output.spooled != nil {
+		p.output.releaseMemory()
 	}
 	p.timing = timing
 	p.fate = resultParked
@@ -30,37 +44,44 @@ func (pr *parkedResults) add(p *pendingResult, timing tasktable.Timing) {
 	pr.bytes += size
 }
 
-// remove returns a task's result and its size, or nil. The caller takes over its buffer and its share of the budget.
-func (pr *parkedResults) remove(token uint64) (_ *pendingResult, size uint64) {
+// remove returns a task's result, or nil. The caller must release its output.
+func (pr *parkedResults) remove(token uint64) *pendingResult {
 	p := pr.m[token]
 	if p == nil {
-		return nil, 0
+		return nil
 	}
 	delete(pr.m, token)
-	size = uint64(len(p.output))
-	pr.bytes -= size
-	return p, size
+	pr.bytes -= p.memory()
+	pr.gw.budget.Unreserve(p.memory())
+	return p
 }
 
 // record checks and records a task's result in the background. It reports false if there is none.
 func (pr *parkedResults) record(t actors.Task) bool {
-	p, size := pr.remove(t.Token)
+	p := pr.remove(t.Token)
 	if p == nil {
 		return false
 	}
+	if spooled := p.output.spooled; spooled != nil {
+		spooled.Claim()
+	}
 	p.task = t
 	pr.gw.pool.Go(func() {
-		defer pr.gw.budget.release(size)
-		p.check()
-		p.Run()
+		size, budget := p.meta.GetOutputSize(), &p.session.bytes
+		if p.output.spooled != nil {
+			p.output.reload(size, p.meta.GetOutputSha256(), budget)
+		}
+		if p.check() {
+			p.output.charge(budget, size)
+			p.Run()
+		}
 	})
 	return true
 }
 
 func (pr *parkedResults) discard(token uint64) {
-	if p, size := pr.remove(token); p != nil {
-		releaseBuffer(p.buf)
-		pr.gw.budget.release(size)
+	if p := pr.remove(token); p != nil {
+		p.output.release()
 	}
 }
 

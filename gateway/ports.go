@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"time"
 
@@ -75,6 +76,14 @@ type sizedBlobs interface {
 	Size(ctx context.Context, sum [32]byte) (int64, error)
 }
 
+// streamedBlobs is an optional extension of Blobs. Without it, inputs are sent from memory even if that exceeds
+// Config.MaxBytesInFlight.
+type streamedBlobs interface {
+	sizedBlobs
+	// Open returns a blob and its size. If the blob is damaged, the reader MUST fail before it returns the last byte.
+	Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error)
+}
+
 // packedBlobs is an optional extension of Blobs for a store that writes small blobs in batches.
 type packedBlobs interface {
 	// Packs reports whether the store does so now. A Put of a small blob then takes milliseconds.
@@ -146,6 +155,9 @@ type Deps struct {
 	// Earlier releases make no requests, and would take the receipt and the old settlement for a proof of cheating.
 	// A failure withholds the receipts of all the jobs until a later call succeeds. It MUST return when ctx is done.
 	PaidBeforeRestore func(ctx context.Context, jobs []string) (paid []string, err error)
+	// SpareDisk, if set, returns the number of bytes that can be written to Config.TempDir without harm. Temporary files
+	// take at most half of them.
+	SpareDisk func() int64
 	// Log defaults to slog.Default.
 	Log *slog.Logger
 }

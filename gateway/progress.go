@@ -8,6 +8,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
+	"github.com/shardy-network/orchestrator/gateway/socket"
 )
 
 const (
@@ -60,7 +61,7 @@ type transferWatch struct {
 // sentInput is the position of a task's input in the connection's data.
 type sentInput struct {
 	token uint64
-	end   uint64 // socket.Delivery.Sent after the input
+	end   uint64 // socket.Conn.Admitted after the input
 }
 
 // start starts the transferWatch unless it is running.
@@ -81,11 +82,15 @@ func (w *transferWatch) inputSentLocked(table *tasktable.Table, token uint64) {
 	for len(w.inputs) > 0 && table.State(w.inputs[0].token) != tasktable.Sent {
 		w.inputs = w.inputs[1:]
 	}
-	d := w.conn.Delivery()
-	w.inputs = append(w.inputs, sentInput{token: token, end: d.Sent})
-	if d.Confirmed < d.Marked {
+	w.inputs = append(w.inputs, sentInput{token: token, end: w.conn.Admitted()})
+	if w.isSending(w.conn.Delivery()) {
 		w.start()
 	}
+}
+
+// isSending reports whether the connection has data that it has yet to read, or that the worker has yet to confirm.
+func (w *transferWatch) isSending(d socket.Delivery) bool {
+	return d.Confirmed < d.Marked || d.Sent < w.conn.Admitted()
 }
 
 // checkTransfers tells the table which transfers make progress.
@@ -96,6 +101,7 @@ func (w *transferWatch) checkTransfers() {
 	w.work.withTable(func(entry *workerEntry) {
 		e := w.measureLocked(&entry.table, time.Now())
 		entry.step(e)
+		w.in.upload.followTable(&entry.table)
 		uploading := e.Receiving && entry.table.UploadExpected()
 		transferring := w.busy || e.Sending || uploading || entry.table.Blocked()
 		// A pending upload also delays the tasks that are delivered or claimed before it ends.
@@ -123,7 +129,7 @@ func (w *transferWatch) measureLocked(table *tasktable.Table, now time.Time) tas
 	}
 	w.download.advance(d.Confirmed-w.confirmed, now)
 	w.confirmed = d.Confirmed
-	w.busy = d.Confirmed < d.Marked
+	w.busy = w.isSending(d)
 	pending, lag := w.in.upload.status(now)
 	e := tasktable.Transfers{Sending: w.download.lag(now) < 0, Receiving: lag < 0, Pending: pending}
 	for _, input := range w.inputs {

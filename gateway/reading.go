@@ -49,14 +49,18 @@ func (s *session) deactivateIfIdle() {
 //
 //go:noinline
 func (s *session) processFrame(binary bool, body io.Reader) error {
-	in, buf, done, err := s.in.read(binary, body)
+	in, p, done, err := s.in.read(binary, body)
 	switch {
 	case err != nil:
 		s.rejectBadPayload(in, err)
 		return err
 	case !done:
-		if size, _ := s.in.decoder.Pending(); size >= minWatchedUpload {
-			s.watch.watchUpload(s.in.decoder.Announcement().GetTaskResult())
+		m := s.in.decoder.Announcement().GetTaskResult()
+		if m.GetOutputSize() >= minWatchedUpload {
+			s.watch.watchUpload(m)
+		}
+		if isSpooled(m) {
+			return s.beginSpooling(m)
 		}
 		return nil
 	}
@@ -64,17 +68,17 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 		s.work.markResponsive()
 	}
 	if err := wire.Phase(s.phase.Load()).Check(in.Message); err != nil {
-		releaseBuffer(buf)
+		p.release()
 		return err
 	}
-	return s.handle(in, buf)
+	return s.handle(in, p)
 }
 
 // handle dispatches one message that arrived in PhaseProfile or later.
-func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
+func (s *session) handle(in incoming, p payload) error {
 	switch m := in.Message.GetKind().(type) {
 	case *workerv1.FromWorker_TaskResult:
-		return s.handleResult(m.TaskResult, in, buf)
+		return s.handleResult(m.TaskResult, p)
 	case *workerv1.FromWorker_TaskAck:
 		s.work.step(tasktable.Acked{Tokens: m.TaskAck.GetTokens()})
 	case *workerv1.FromWorker_TaskProgress:

@@ -31,10 +31,7 @@ type pendingResult struct {
 	task       actors.Task
 	timing     tasktable.Timing // up to receivedAt
 	meta       *workerv1.TaskResult
-	output     []byte
-	sum        [32]byte // SHA-256 of output
-	buf        *buffer
-	reserved   uint64 // bytes reserved in the sessionBudget
+	output     payload
 	outcome    checkOutcome
 	receivedAt time.Time
 	command    *eventv1.Command // set once the output is stored
@@ -76,11 +73,11 @@ func (s *session) offerResult(p *pendingResult, malformed bool) (fate resultFate
 
 // handleResult handles a complete TaskResult. It runs the quick checks on the reader goroutine and
 // leaves all I/O to the pool.
-func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
-	p := &pendingResult{session: s, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now()}
+func (s *session) handleResult(m *workerv1.TaskResult, output payload) error {
+	p := &pendingResult{session: s, meta: m, output: output, receivedAt: time.Now()}
 	fate, err := s.offerResult(p, false)
 	if fate == resultDropped {
-		releaseBuffer(buf)
+		p.output.release()
 	}
 	if fate != resultAccepted {
 		return err
@@ -88,27 +85,35 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	// A result and its payload have counted as two messages towards the rate limit. The orchestrator sets the rate of
 	// expected results by sending tasks, so the worker is not to blame for them.
 	s.in.window.refund(2)
-	p.check()
-	p.reserved = uint64(len(in.Payload))
-	s.bytes.acquire(p.reserved)
+	if !p.check() {
+		return nil
+	}
+	p.output.charge(&s.bytes, m.GetOutputSize())
 	if p.task.Spec.GetProof() != nil || s.gw.content.packer() != nil {
 		// Verifying a proof or waiting for a pack takes milliseconds. That would hold up the queue that small blobs
 		// share, so each such result gets its own goroutine.
 		s.gw.pool.Go(p.Run)
 	} else {
-		s.gw.content.runBlobJob(p.reserved, p)
+		s.gw.content.runBlobJob(m.GetOutputSize(), p)
 	}
 	return nil
 }
 
-func (p *pendingResult) check() {
-	g := p.session.gw
-	p.outcome = checkResult(&p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, p.output, p.sum, g.deps.Attested)
+// check runs the quick checks. If the output was not kept, it has the worker send it again, and reports false.
+func (p *pendingResult) check() (proceed bool) {
+	if err := p.output.lost; err != nil {
+		p.output.release()
+		p.postpone(err)
+		return false
+	}
+	g, output := p.session.gw, p.output.blob
+	p.outcome = checkResult(&p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, output.Data(), output.Sum(), g.deps.Attested)
+	return true
 }
 
 // rejectBadPayload reports a result whose payload violated the protocol to its slot, so that the
 // reason is recorded even though the session ends.
-func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err error) {
+func (s *session) rejectBadPayload(in incoming, err error) {
 	m := in.Message.GetTaskResult()
 	code, ok := wire.CodeOf(err)
 	if m == nil || !ok {
@@ -132,8 +137,7 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 // Run verifies any additional proof, writes the output to the blob store, and submits the result to
 // the slot.
 func (p *pendingResult) Run() {
-	defer p.session.bytes.release(p.reserved)
-	defer releaseBuffer(p.buf)
+	defer p.output.release()
 	g := p.session.gw
 	r := &eventv1.ReturnResult{
 		Token: p.task.Token, Status: p.meta.GetStatus(), Fuel: p.meta.GetFuel(), Attestation: p.meta.GetAttestation(),
@@ -174,7 +178,6 @@ func (p *pendingResult) Run() {
 		r.SinceAckMs = uint32(min((p.timing.SinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}
 	p.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
-	p.output = nil // The output is stored, and its buffer is about to be released.
 	p.submit()
 }
 
@@ -222,13 +225,13 @@ func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, erro
 	// The delay of a batch would be noticed for a single job, but a worker's credits cover it for the chunks of a
 	// pipeline.
 	if packer := p.session.gw.content.packer(); packer != nil && p.task.Spec.GetPipeline() != "" {
-		return packer.PutBatched(ctx, p.buf.payload)
+		return packer.PutBatched(ctx, p.output.blob)
 	}
 	store := p.session.gw.deps.Blobs
 	if hashed, ok := store.(hashedBlobs); ok {
-		return hashed.PutBlob(ctx, p.buf.payload)
+		return hashed.PutBlob(ctx, p.output.blob)
 	}
-	return store.Put(ctx, p.output)
+	return store.Put(ctx, p.output.blob.Data())
 }
 
 // verifyProof runs the verifier that the job specifies. The random seed is drawn only now, when the
@@ -249,7 +252,7 @@ func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult
 		p.outcome = refuseResult(eventv1.RejectReason_REJECT_REASON_PROOF, "no verifier for %s", system)
 		return nil
 	}
-	e := proof.Evidence{Output: p.output, Proof: p.meta.GetProof()}
+	e := proof.Evidence{Output: p.output.blob.Data(), Proof: p.meta.GetProof()}
 	var err error
 	e.Input, err = g.content.readBlob([32]byte(spec.GetInput().GetSha256()))
 	if err != nil {

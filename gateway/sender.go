@@ -2,12 +2,15 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
+	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -16,6 +19,24 @@ import (
 // inputWindow is the number of bytes, being read or queued for one worker, from which further
 // inputs wait in the blob store.
 const inputWindow = 4 * mebibyte
+
+// minInputMemory is the number of bytes that may be queued for one worker whatever the budget. Small tasks thus keep
+// their speed while slow workers have used it up.
+const minInputMemory = 64 << 10
+
+// A taskInput is the input of a task that is ready to be sent.
+type taskInput struct {
+	data  []byte
+	place inputPlace
+}
+
+type inputPlace uint8
+
+const (
+	inputInMemory inputPlace = iota // it is sent from there if the budget has space
+	inputReserved                   // it is in memory for which the budget has a reservation
+	inputInStore                    // it is read while it is sent
+)
 
 // taskSender reads the inputs of a session's tasks, and passes the tasks to the connection. The caller of each method
 // holds the lock of w, which is the session's lock.
@@ -53,7 +74,7 @@ func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
 		return
 	}
 	if input, ok := q.gw.content.inputs.get([32]byte(ref.GetSha256())); ok {
-		w.apply(tasktable.Loaded{Token: t.Token}, attachment{input: input}, now)
+		w.apply(tasktable.Loaded{Token: t.Token}, attachment{input: taskInput{data: input}}, now)
 		return
 	}
 	later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
@@ -63,13 +84,31 @@ func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
 	}))
 }
 
+// loadInput reads an input into memory if it is small or fits into the budget. The caller must undo a reservation, also
+// after an error.
+func (g *Gateway) loadInput(ref *eventv1.BlobRef) (input taskInput, err error) {
+	sum := [32]byte(ref.GetSha256())
+	switch {
+	case ref.GetSize() <= minInputMemory || !g.content.streams():
+	case g.budget.TryReserve(ref.GetSize()):
+		input.place = inputReserved
+	default:
+		return taskInput{place: inputInStore}, g.content.findBlob(sum)
+	}
+	input.data, err = g.content.readBlob(sum)
+	return input, err
+}
+
 // readInput reads a task's input and tells the table the outcome. It reports false if it must be called again, which is
 // the case until shortly before the slot's acknowledgement deadline. If it gave up early, the slot would be reassigned
 // and fail again at once, and a blob store outage of a minute would use up all deliveries that the job is allowed. An
 // input that is damaged or missing fails the slot instead. The caller holds no lock.
 func (ws *workState) readInput(t actors.Task) (done bool) {
 	sum := [32]byte(t.Spec.GetInput().GetSha256())
-	input, err := ws.gw.content.readBlob(sum)
+	input, err := ws.gw.loadInput(t.Spec.GetInput())
+	if input.place == inputReserved { // The connection's queue counts the input before this ends.
+		defer ws.gw.budget.Unreserve(t.Spec.GetInput().GetSize())
+	}
 	failure := tasktable.Undeliverable{Token: t.Token}
 	if isLost(err) {
 		failure.Reason = eventv1.StripReason_STRIP_REASON_CONTENT_LOST
@@ -109,7 +148,7 @@ func (q *taskSender) inputOffset(input *eventv1.BlobRef) uint64 {
 }
 
 // assign passes a task and its input to the connection.
-func (q *taskSender) assign(w *workerEntry, t actors.Task, input []byte, now time.Time) {
+func (q *taskSender) assign(w *workerEntry, t actors.Task, input taskInput, now time.Time) {
 	giveBack := func(why eventv1.StripReason, detail string) {
 		w.apply(tasktable.Undeliverable{Token: t.Token, Reason: why, Detail: detail}, attachment{}, now)
 	}
@@ -124,7 +163,7 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input []byte, now tim
 	offset := q.inputOffset(spec.GetInput())
 	m := workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskAssign{TaskAssign: &workerv1.TaskAssign{
 		Token: t.Token, Job: t.Job, Slot: t.Slot, Attempt: t.Attempt,
-		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
+		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: spec.GetInput().GetSize(),
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
 		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset, Title: spec.GetTitle(),
@@ -134,7 +173,7 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input []byte, now tim
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
-	if err != nil || uint64(len(input)) != spec.GetInput().GetSize() {
+	if err != nil || input.place != inputInStore && uint64(len(input.data)) != spec.GetInput().GetSize() {
 		w.logTaskError("cannot encode the task", t.Job, t.Slot, err)
 		giveBack(eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the task cannot be encoded")
 		return
@@ -142,12 +181,48 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input []byte, now tim
 	if !t.Acked && ack > 0 {
 		q.work.status.expectAck(time.Duration(ack) * time.Millisecond)
 	}
-	if err := q.conn.Send(b, input[offset:]); err != nil {
+	if err := q.sendInput(b, &t, input, offset); err != nil {
 		q.failLater(err)
 		return
 	}
 	q.gw.count.delivered.Add(1)
 	q.watch.inputSentLocked(&w.table, t.Token)
+}
+
+// sendInput queues a task's message, followed by its input from the given offset on.
+func (q *taskSender) sendInput(message []byte, t *actors.Task, input taskInput, offset uint64) error {
+	ref, token := t.Spec.GetInput(), t.Token
+	size := ref.GetSize() - offset
+	switch {
+	case size == 0:
+		return q.conn.Send(message, nil)
+	case input.place == inputInStore:
+	case input.place == inputReserved, uint64(q.conn.Queued())+ref.GetSize() <= minInputMemory,
+		!q.gw.content.streams(), q.gw.budget.hasSpace(ref.GetSize()):
+		return q.conn.Send(message, input.data[offset:])
+	}
+	return q.conn.SendStream(message, socket.Stream{
+		Size:   int(size),
+		Open:   func(ctx context.Context) (io.ReadCloser, error) { return q.gw.content.openBlob(ctx, ref, offset) },
+		Failed: func(err error) { q.handleStreamFailure(token, err) },
+	})
+}
+
+// handleStreamFailure ends the session, because a message cannot be taken back once it has begun. The worker keeps its
+// other tasks, and this one too unless its input is lost. The caller holds no lock.
+func (q *taskSender) handleStreamFailure(token uint64, err error) {
+	var t actors.Task
+	var held bool
+	q.work.withTable(func(w *workerEntry) { t, held = w.table.Task(token) })
+	switch {
+	case !held: // The task has ended, and its input may have been deleted.
+	case isLost(err):
+		detail := q.gw.commands.logLost(t, fmt.Sprintf("the input %x", t.Spec.GetInput().GetSha256()))
+		q.work.step(tasktable.Undeliverable{Token: token, Reason: eventv1.StripReason_STRIP_REASON_CONTENT_LOST, Detail: detail})
+	default:
+		q.gw.log.Error("cannot read the task's input", "job", t.Job, "slot", t.Slot, "error", err)
+	}
+	q.onSendError(socket.ErrIncomplete)
 }
 
 func (w *workerEntry) logTaskError(message, job string, slot uint32, err error) {

@@ -72,7 +72,7 @@ func (s *session) attach(conn *socket.Conn) {
 	s.conn = conn
 	s.in = messageReader{
 		conn: conn, decoder: wire.NewWorkerReader(s.gw.cfg.MaxFrameTier3), maxPerSecond: s.gw.cfg.MessagesPerSecond,
-		partials: &s.gw.partials, worker: &s.key,
+		budget: &s.bytes,
 	}
 	s.in.decoder.SetHash(s.in.hash)
 }
@@ -117,6 +117,9 @@ var errParked = errors.New("gateway: session is parked")
 func (s *session) finish() {
 	defer s.gw.goroutines.Done()
 	s.conn.Discard()
+	if spooled, _ := s.in.upload.interrupt(); spooled != nil {
+		spooled.Close()
+	}
 	s.gw.limiter.release(s.ip, s.exempt)
 }
 
@@ -248,6 +251,8 @@ func (s *session) handleSendError(err error) {
 	case errors.Is(err, socket.ErrQueueFull):
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER,
 			"the worker reads too slowly: %d bytes are queued for it", s.conn.Queued()))
+	case errors.Is(err, socket.ErrIncomplete):
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "an input cannot be read now; reconnect"))
 	case errors.Is(err, socket.ErrCloseSent): // The reader goroutine handles the peer's close frame.
 	case !s.work.hasEnded():
 		s.handleBrokenConn(err)

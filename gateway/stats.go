@@ -29,6 +29,10 @@ type Stats struct {
 	Tested      uint64            // benchmarks started
 	Receipts    uint64            // receipts signed for recorded results
 	Closed      map[string]uint64 // sessions closed by the gateway, by error code
+
+	PayloadMemory  uint64 // bytes of Config.MaxBytesInFlight that are in use
+	PayloadFiles   uint64 // bytes of Config.MaxTempBytes that are in use
+	DroppedUploads uint64 // uploads that were dropped for lack of space
 }
 
 // Stats returns the current statistics.
@@ -48,6 +52,8 @@ func (g *Gateway) Stats() Stats {
 		Receipts:    g.count.receipts.Load(),
 		Closed:      make(map[string]uint64),
 	}
+	s.PayloadMemory = g.budget.used()
+	s.PayloadFiles, s.DroppedUploads = g.spool.Usage()
 	for code := range g.count.closed {
 		if n := g.count.closed[code].Load(); n > 0 {
 			s.Closed[codeName(code)] = n

@@ -29,6 +29,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
+// minTransferMiB is the size of the largest payload, which must fit into each of the budgets for transfers.
+const minTransferMiB = 64
+
 const mebibyte = 1 << 20
 
 // serveFlags are the flags shared by serve and dev.
@@ -53,6 +56,7 @@ type serveFlags struct {
 	archiveAfter                    time.Duration
 	api                             operator.Config // only the limits are set
 	diskReserveMiB                  int
+	transferMiB, transferFilesMiB   uint32
 	moduleMiB                       uint64
 	logURL, logAddressFile          string
 	logServer                       logserver.Flags
@@ -118,6 +122,10 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.referees, "referee", nil,
 		"public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
 	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
+	flags.Uint32Var(&f.transferMiB, "transfer-memory", 256,
+		"memory in MiB for all inputs and results that are on their way to or from workers; the others are read from or written to the disk")
+	flags.Uint32Var(&f.transferFilesMiB, "transfer-files", 16<<10,
+		"space in MiB for the temporary files of arriving results; they also take at most half of the data directory's spare space")
 	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10,
 		"maximum number of worker handshakes per second from each IP address")
 	flags.Float64Var(&f.api.RequestRate, "request-rate", 5000,
@@ -171,7 +179,7 @@ func groupServeFlags(cmd *cobra.Command) {
 	cmdline.GroupFlags(cmd, "Public page", "public", "operator-name", "operator-description", "operator-site",
 		"leaderboard", "release-dir")
 	cmdline.GroupFlags(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
-		"handshakes-per-ip", "ping-interval", "drop-grace")
+		"handshakes-per-ip", "ping-interval", "drop-grace", "transfer-memory", "transfer-files")
 	cmdline.GroupFlags(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
 	cmdline.GroupFlags(cmd, "API Limit", "request-rate", "request-burst", "max-requests", "max-request-bytes",
 		"max-streams", "max-streams-per-token", "visitor-rate")
@@ -293,6 +301,14 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, fmt.Errorf("--traces-endpoint: %w", err)
 		}
 	}
+	if f.transferMiB < minTransferMiB {
+		return cfg, cli.Usage(fmt.Errorf("--transfer-memory %d: must be at least %d MiB", f.transferMiB, minTransferMiB))
+	}
+	if f.transferFilesMiB < minTransferMiB {
+		return cfg, cli.Usage(fmt.Errorf("--transfer-files %d: must be at least %d MiB", f.transferFilesMiB, minTransferMiB))
+	}
+	cfg.Door.MaxBytesInFlight = uint64(f.transferMiB) * mebibyte
+	cfg.Door.MaxTempBytes = uint64(f.transferFilesMiB) * mebibyte
 	cfg.Door.MaxConnections = f.maxConnections
 	cfg.Door.HandshakesPerIPPerSecond = f.handshakesPerIP
 	if f.pingInterval <= 0 {

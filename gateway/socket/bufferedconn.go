@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -23,6 +24,8 @@ const (
 	tinySize = 32
 	// writeSize is the number of bytes after which a write gets a new deadline.
 	writeSize = 256 << 10
+	// maxQueuedPongs is the number of pings that an accepted connection answers between two writes.
+	maxQueuedPongs = 64
 )
 
 var chunks = sync.Pool{New: func() any { return new([chunkSize]byte) }}
@@ -35,16 +38,19 @@ var ErrQueueFull = errors.New("socket: outgoing queue is full")
 // Read takes a pooled buffer when data is available and returns it once it is consumed.
 type bufferedConn struct {
 	traffic *atomic.Int64 // may be nil
+	memory  *atomic.Int64 // Options.Memory; may be nil
 
 	raw          net.Conn
 	rawConn      syscall.RawConn // nil if raw does not expose a file descriptor
 	writeTimeout time.Duration
 	poller       *Lobby // nil if idle connections keep their reader goroutine; see Conn.Rest
 	gather       func() // Options.Gather; may be nil
+	refill       func() // Conn.refill
 	start        func(func())
 	writer       func() // the method value flush, stored to avoid an allocation per use
 
-	lastRead atomic.Int64 // Clock time at which data was last received
+	lastRead   atomic.Int64 // Clock time at which data was last received
+	backlogged atomic.Bool  // messages wait in the backlog; written under mu
 
 	// The following fields belong to the reader goroutine, except where noted.
 	in       *[chunkSize]byte
@@ -69,6 +75,13 @@ type bufferedConn struct {
 	onReadable func()    // set while parked; called once when data arrives or the connection ends; guarded by mu
 	closed     chan struct{}
 	once       sync.Once
+
+	// mu also guards these fields.
+	pongs           int             // the number of pongs in queue
+	waiting         int             // the bytes in the backlog
+	waitingInMemory int             // of these, the bytes that are not in a Stream
+	ctx             context.Context // see lifetime
+	cancel          context.CancelFunc
 }
 
 type segment struct {
@@ -90,6 +103,7 @@ func newBufferedConn(raw net.Conn, opt Options) *bufferedConn {
 	}
 	bc.writer = bc.flush
 	bc.traffic = opt.Traffic
+	bc.memory = opt.Memory
 	bc.lastRead.Store(Clock())
 	if sc, ok := raw.(syscall.Conn); ok && canTryRead {
 		if rc, err := sc.SyscallConn(); err == nil {
@@ -172,6 +186,7 @@ func (bc *bufferedConn) Write(p []byte) (int, error) {
 		return 0, bc.err
 	}
 	bc.queued += len(p)
+	bc.countMemory(len(p))
 	switch {
 	case bc.zeroCopy && len(p) >= zeroCopyThreshold:
 		bc.queue = append(bc.queue, segment{b: p})
@@ -234,7 +249,8 @@ func (bc *bufferedConn) admit(n, limit int) error {
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
 	// The flusher cannot reset largest, because the queue may run empty while a message is written.
-	if bc.queued == 0 {
+	queued := bc.queued + bc.waiting
+	if queued == 0 {
 		bc.largest = 0
 	}
 	switch {
@@ -242,11 +258,19 @@ func (bc *bufferedConn) admit(n, limit int) error {
 		return bc.err
 	case bc.ending:
 		return net.ErrClosed
-	case bc.queued+min(n-bc.largest, 0) > limit:
+	case queued+min(n-bc.largest, 0) > limit:
 		return ErrQueueFull
 	}
 	bc.largest = max(bc.largest, n)
 	return nil
+}
+
+// admitPong reports whether another pong may be queued. The protocol allows an answer to only the latest ping.
+func (bc *bufferedConn) admitPong() bool {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	bc.pongs++
+	return bc.pongs <= maxQueuedPongs
 }
 
 // isFull reports whether the queue exceeds limit, not counting its largest message.
@@ -266,9 +290,13 @@ func (bc *bufferedConn) flush() {
 			bc.mu.Unlock()
 			bc.gather()
 		}
+		if bc.backlogged.Load() {
+			bc.refill()
+		}
 		bc.mu.Lock()
+		bc.pongs = 0
 		if len(bc.queue) == 0 || bc.err != nil {
-			if bc.kicked && bc.err == nil {
+			if bc.kicked && bc.err == nil || bc.backlogged.Load() {
 				bc.mu.Unlock()
 				continue
 			}
@@ -289,6 +317,7 @@ func (bc *bufferedConn) flush() {
 		n, err := bc.write(batch)
 		bc.mu.Lock()
 		bc.queued -= n
+		bc.countMemory(-n)
 		bc.spare = batch[:0]
 		if err != nil && bc.err == nil {
 			bc.err = err
@@ -349,6 +378,12 @@ func (bc *bufferedConn) count(bytes int64) {
 	}
 }
 
+func (bc *bufferedConn) countMemory(bytes int) {
+	if bc.memory != nil && bytes != 0 {
+		bc.memory.Add(int64(bytes))
+	}
+}
+
 // releaseQueue drops any unwritten data and frees the queue's memory. The caller holds mu.
 func (bc *bufferedConn) releaseQueue() {
 	for i := range bc.queue {
@@ -358,6 +393,7 @@ func (bc *bufferedConn) releaseQueue() {
 	}
 	bc.queue = nil
 	bc.spare = nil
+	bc.countMemory(-bc.queued)
 	bc.queued = 0
 }
 
@@ -401,6 +437,9 @@ func (bc *bufferedConn) Close() error {
 		}
 		if !bc.flushing {
 			bc.releaseQueue()
+		}
+		if bc.cancel != nil {
+			bc.cancel()
 		}
 		bc.mu.Unlock()
 		bc.unpark()

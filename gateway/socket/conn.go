@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -34,6 +35,9 @@ const (
 
 var acceptBuffers, dialBuffers sync.Pool
 
+// noDeadline is the deadline of control frames, which are only queued.
+var noDeadline time.Time
+
 // Options configures a connection. The zero value selects the defaults.
 type Options struct {
 	MaxQueue     int           // limit of the write queue in bytes, not counting its largest message
@@ -48,6 +52,8 @@ type Options struct {
 	Lobby *Lobby
 	// Traffic, if set, counts the bytes that are read and written.
 	Traffic *atomic.Int64
+	// Memory, if set, counts the bytes that wait in memory to be written. Connections can share it.
+	Memory *atomic.Int64
 	// Dial, if set, opens the network connection of an outgoing WebSocket. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -71,7 +77,9 @@ type Conn struct {
 	in           *bufio.Reader
 	pooledReader *bufio.Reader
 
-	sendMu sync.Mutex // held while messages are passed to ws, to keep those of one Send together
+	sendMu   sync.Mutex // held while messages are passed to ws, to keep those of one Send together
+	backlog  backlog
+	admitted atomic.Uint64 // see Admitted
 }
 
 // Accept upgrades an HTTP request to a WebSocket connection. If it returns an error, it has already
@@ -94,7 +102,7 @@ func Accept(
 	}
 	if ws.Subprotocol() != subprotocol {
 		_ = ws.WriteControl(websocket.CloseMessage,
-			websocket.FormatCloseMessage(websocket.CloseProtocolError, "subprotocol"), time.Time{})
+			websocket.FormatCloseMessage(websocket.CloseProtocolError, "subprotocol"), noDeadline)
 		c.buffered.end(time.Second)
 		return nil, fmt.Errorf("accept: the client did not request subprotocol %s", subprotocol)
 	}
@@ -167,11 +175,15 @@ func (o Options) writeTimeout() time.Duration {
 
 func (c *Conn) start(ws *websocket.Conn) {
 	c.ws = ws
+	if c.accepted {
+		c.buffered.refill = c.refill
+	}
 	ws.SetReadLimit(0) // Callers limit the size of the messages that they read.
 	ws.SetPongHandler(c.handlePong)
 	answer := ws.PingHandler()
 	ws.SetPingHandler(func(data string) error {
-		if c.buffered.isFull(c.maxQueue) { // A flood of pings must not grow the queue.
+		// A flood of pings must not grow the queue. A client answers more of them, because they measure its downloads.
+		if c.accepted && !c.buffered.admitPong() || c.buffered.isFull(c.maxQueue) {
 			return nil
 		}
 		return answer(data)
@@ -221,7 +233,7 @@ func (c *Conn) Send(messages ...[]byte) error {
 	}
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
-	if err := c.buffered.admit(total, c.maxQueue); err != nil {
+	if err := c.admit(total); err != nil {
 		return err
 	}
 	for _, m := range messages {
@@ -232,8 +244,24 @@ func (c *Conn) Send(messages ...[]byte) error {
 	return nil
 }
 
+// admit returns an error unless messages of n bytes may be queued. The caller holds sendMu.
+func (c *Conn) admit(n int) error {
+	if err := cmp.Or(c.buffered.admit(n, c.maxQueue), c.backlog.broken); err != nil {
+		return err
+	}
+	c.admitted.Add(uint64(n))
+	return nil
+}
+
+// Admitted returns the number of bytes of all messages so far. Delivery.Sent reaches it once no Stream holds them up.
+func (c *Conn) Admitted() uint64 { return c.admitted.Load() }
+
 // write queues one message. The caller holds sendMu.
 func (c *Conn) write(m []byte) error {
+	if len(c.backlog.messages) > 0 {
+		c.postpone(m, false)
+		return nil
+	}
 	if c.accepted {
 		return c.writeMarked(m)
 	}
@@ -247,7 +275,7 @@ func (c *Conn) Kick() { c.buffered.kick() }
 func (c *Conn) Queued() int {
 	c.buffered.mu.Lock()
 	defer c.buffered.mu.Unlock()
-	return c.buffered.queued
+	return c.buffered.queued + c.buffered.waiting
 }
 
 // Ping sends a ping. The pong shows that the peer is alive and measures the round-trip time.
@@ -256,7 +284,7 @@ func (c *Conn) Ping() {
 	c.lastPing.Store(now)
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(now)&^markFlag) // A fake clock can be negative.
-	_ = c.ws.WriteControl(websocket.PingMessage, b[:], time.Time{})
+	_ = c.ws.WriteControl(websocket.PingMessage, b[:], noDeadline)
 }
 
 func (c *Conn) handlePong(data string) error {
@@ -310,12 +338,27 @@ func (c *Conn) End(code int, reason string, linger time.Duration, last ...[]byte
 		reason = reason[:120]
 	}
 	c.sendMu.Lock()
-	for _, m := range last {
-		_ = c.ws.WriteMessage(websocket.BinaryMessage, m)
-	}
-	_ = c.ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(code, reason), time.Time{})
+	c.writeLast(last, websocket.FormatCloseMessage(code, reason), linger)
 	c.sendMu.Unlock()
 	c.buffered.end(linger)
+}
+
+// writeLast queues the final messages and the close frame. The caller holds sendMu.
+func (c *Conn) writeLast(last [][]byte, closeFrame []byte, linger time.Duration) {
+	if len(c.backlog.messages) > 0 {
+		for _, m := range last {
+			c.postpone(m, false)
+		}
+		c.postpone(closeFrame, true)
+		time.AfterFunc(linger, func() { _ = c.Close() }) // The deadline of the socket does not end the read of a Stream.
+		return
+	}
+	for _, m := range last {
+		if c.backlog.broken == nil {
+			_ = c.ws.WriteMessage(websocket.BinaryMessage, m)
+		}
+	}
+	_ = c.ws.WriteControl(websocket.CloseMessage, closeFrame, noDeadline)
 }
 
 // Discard reads and drops data until the peer closes the connection or the linger time given to End

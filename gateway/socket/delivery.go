@@ -24,13 +24,14 @@ const (
 // Delivery tells how much of an accepted connection's data has reached the peer. The counts are
 // bytes of messages since the connection opened.
 type Delivery struct {
-	Sent      uint64 // passed to Send
+	Sent      uint64 // queued for writing; see Conn.Admitted
 	Marked    uint64 // followed by a ping that asks the peer to confirm them
 	Confirmed uint64 // read by the peer, according to its pongs
 	Rate      uint64 // the throughput of recent large messages in bytes per second; 0 if unknown
 }
 
-// deliveryTracker maintains a Delivery. Only the holder of Conn.sendMu changes Sent and Marked.
+// deliveryTracker maintains a Delivery. Only the holder of Conn.sendMu changes Sent and Marked, or the flusher while
+// there is a backlog.
 type deliveryTracker struct {
 	mu sync.Mutex // guards all fields
 	Delivery
@@ -126,7 +127,7 @@ func (c *Conn) writeMarked(m []byte) error {
 // mark counts n bytes as sent, and sends a mark if one is due.
 func (c *Conn) mark(n, distance int) error {
 	if mark := c.delivery.advance(n, distance); mark != nil {
-		return c.ws.WriteControl(websocket.PingMessage, mark, time.Time{})
+		return c.ws.WriteControl(websocket.PingMessage, mark, noDeadline)
 	}
 	return nil
 }

@@ -5,6 +5,8 @@
 // one write goes out in the next. Delivery is not guaranteed: when the queue exceeds its limit,
 // Send fails and the caller closes the connection.
 //
+// A message need not be in memory: [Conn.SendStream] reads it as fast as the peer does.
+//
 // Writing fails only when it stops making progress. [Conn.Delivery] tells how much the peer has read.
 //
 // An idle connection can be parked with [Conn.Rest]. It then holds no goroutine and only a few

@@ -82,6 +82,27 @@ func (r *Reader[M]) Feed(binary bool, data []byte) (in Incoming[M], done bool, e
 	return in, done, err
 }
 
+// Skip is like Feed for a pending payload of the given length that the caller has not kept. It checks only that length,
+// and in has neither Payload nor Sum.
+func (r *Reader[M]) Skip(length uint64) (in Incoming[M], done bool, err error) {
+	if r.err != nil {
+		return in, false, r.err
+	}
+	in = Incoming[M]{Message: r.meta, Carries: true}
+	if size, _ := r.endPayload(); length != size {
+		r.err = lengthMismatch(length, size)
+	}
+	return in, r.err == nil, r.err
+}
+
+// endPayload returns the announcement of the pending payload, and expects a message next.
+func (r *Reader[M]) endPayload() (size uint64, sum []byte) {
+	size, sum = r.size, r.sum
+	var none M
+	r.pending, r.meta, r.size, r.sum = false, none, 0, nil
+	return size, sum
+}
+
 func (r *Reader[M]) feed(binary bool, data []byte) (in Incoming[M], done bool, err error) {
 	if !binary {
 		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "received a text message, but only binary messages are allowed")
@@ -107,9 +128,7 @@ func (r *Reader[M]) feed(binary bool, data []byte) (in Incoming[M], done bool, e
 
 func (r *Reader[M]) payload(data []byte) (in Incoming[M], done bool, err error) {
 	in = Incoming[M]{Message: r.meta, Carries: true, Payload: data}
-	size, sum := r.size, r.sum
-	var none M
-	r.pending, r.meta, r.size, r.sum = false, none, 0, nil
+	size, sum := r.endPayload()
 	if uint64(len(data)) != size {
 		return in, false, r.lengthError(data, size)
 	}
@@ -128,7 +147,11 @@ func (r *Reader[M]) lengthError(data []byte, size uint64) error {
 			return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "received a message instead of the announced payload of %d bytes", size)
 		}
 	}
-	return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "the payload has %d bytes, but %d were announced", len(data), size)
+	return lengthMismatch(uint64(len(data)), size)
+}
+
+func lengthMismatch(length, size uint64) error {
+	return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "the payload has %d bytes, but %d were announced", length, size)
 }
 
 // End should be called when the connection ends. It returns PAYLOAD_MISSING if an announced payload

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
@@ -21,7 +22,12 @@ type contentStore interface {
 	PutBlob(ctx context.Context, content events.Blob) (blobs.Ref, error)
 	PutBatched(ctx context.Context, content events.Blob) (blobs.Ref, error)
 	Size(ctx context.Context, sum [32]byte) (int64, error)
+	Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error)
 	Packs() bool
+}
+
+func (s blobStore) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
+	return s.Store.Open(ctx, sum)
 }
 
 func (s blobStore) Size(ctx context.Context, sum [32]byte) (int64, error) {

@@ -42,6 +42,11 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		counter("ringers", "Settled jobs issued again as ringers to test workers.", float64(stats.Ringers)),
 		counter("handshakes_refused", "Worker connections that were refused.", float64(gw.Refused)),
 		counter("stale_messages", "Acknowledgements and results ignored because they arrived too late.", float64(gw.Stale)),
+		gauge("transfer_memory_bytes", "Memory for the inputs and results that are on their way to or from workers.",
+			float64(gw.PayloadMemory)),
+		gauge("transfer_file_bytes", "Temporary files for the results that are arriving from workers.", float64(gw.PayloadFiles)),
+		counter("uploads_dropped", "Results that workers must send again, because slower uploads yield when their space is full.",
+			float64(gw.DroppedUploads)),
 	}
 	all = append(all, o.backups.lastSuccessMetric(ctx, o.storage.log, o.logUnavailable(stats)))
 	all = append(all, o.backups.unfinishedMetric(ctx, o.storage.log, o.logUnavailable(stats)))

@@ -282,6 +282,10 @@ func (o *Orchestrator) buildGateway(ctx context.Context) error {
 		MinWorkerVersion: func() string { return o.policy.Load().GetMinWorkerVersion() },
 		Events:           o.storage.history(),
 	}
+	if cfg.TempDir == "" && o.cfg.DataDir != "" {
+		cfg.TempDir = o.cfg.DataDir
+		deps.SpareDisk = func() int64 { return o.storage.disk.Disks()[0].Spare() }
+	}
 	if o.needsPaidCheck() {
 		if err := o.restoreLedgerMarker(ctx); err != nil {
 			return err

@@ -37,6 +37,11 @@ func (tb *Table) result(e Result) {
 	}
 }
 
+// AwaitsResult reports whether a result for a task in this state may be recorded, at once or when a slot claims it.
+func (s State) AwaitsResult() bool {
+	return s.InFlight() || s == Lapsed || s == Awaited || s == Unclaimed
+}
+
 func (tb *Table) record(t *task, e Result) {
 	timing := Timing{NotRunning: tb.uploadTime - t.uploadAtAck}
 	if !t.ackedAt.IsZero() {

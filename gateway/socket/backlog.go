@@ -1,0 +1,238 @@
+package socket
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/gorilla/websocket"
+)
+
+// This file sends messages that are not in memory. Such a message is read in pieces, each after the previous one has
+// been written, and all later messages wait behind it in the backlog. While there is a backlog, only the flusher
+// passes messages to the WebSocket library.
+
+// pieceSize is the number of bytes of a Stream that a connection holds in memory.
+const pieceSize = minMarkDistance
+
+// ErrIncomplete means that a Stream has failed, after which the protocol allows only a close frame.
+var ErrIncomplete = errors.New("socket: an earlier message could not be completed")
+
+// A Stream is a message that is read while it is written.
+type Stream struct {
+	Size int // in bytes
+	// Open is called when the message's turn has come. Its context ends when the connection is closed.
+	Open func(ctx context.Context) (io.ReadCloser, error)
+	// Failed is called if the message cannot be opened or read. No further message is sent then, and the owner MUST
+	// end the connection.
+	Failed func(error)
+}
+
+// A waiting message is a Stream, a message in memory, or the close frame.
+type waiting struct {
+	stream  *Stream
+	data    []byte
+	closing bool
+}
+
+// A backlog holds the messages from the first Stream on. Conn.sendMu guards it.
+type backlog struct {
+	messages []waiting
+	broken   error // why no further message can be sent; nil until then
+
+	current *streaming // belongs to the flusher
+}
+
+// streaming is the progress of the Stream at the head of a backlog.
+type streaming struct {
+	body     io.ReadCloser
+	message  io.WriteCloser
+	left     int // bytes
+	distance int // between marks
+	piece    []byte
+}
+
+// SendStream is like Send for a message and a Stream that follows it. It needs an accepted connection.
+func (c *Conn) SendStream(first []byte, s Stream) error {
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	if err := c.admit(len(first) + s.Size); err != nil {
+		return err
+	}
+	if err := c.write(first); err != nil {
+		return err
+	}
+	c.backlog.messages = append(c.backlog.messages, waiting{stream: &s})
+	c.buffered.addWaiting(s.Size, 0)
+	return nil
+}
+
+// postpone adds a message to a backlog that is not empty. The caller holds sendMu.
+func (c *Conn) postpone(data []byte, closing bool) {
+	if len(data) < zeroCopyThreshold {
+		data = bytes.Clone(data)
+	}
+	c.backlog.messages = append(c.backlog.messages, waiting{data: data, closing: closing})
+	c.buffered.addWaiting(len(data), len(data))
+}
+
+// refill moves the next part of the backlog to the write queue. The flusher calls it when it has written all earlier
+// parts, so the buffer of a piece can be used again.
+func (c *Conn) refill() {
+	s, err := c.writeUpToStream()
+	if s != nil {
+		err = c.writePiece(s)
+	}
+	if err == nil {
+		return
+	}
+	failed := new(readError)
+	if !errors.As(err, failed) {
+		c.dropBacklog(err)
+		return
+	}
+	c.dropBacklog(ErrIncomplete)
+	if c.buffered.failure() == nil { // Otherwise Close has interrupted the read.
+		s.Failed(failed.error)
+	}
+}
+
+// writeUpToStream queues the messages before the first Stream, and returns that, or nil.
+func (c *Conn) writeUpToStream() (*Stream, error) {
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	if err := c.buffered.failure(); err != nil {
+		return nil, err
+	}
+	for len(c.backlog.messages) > 0 {
+		m := c.backlog.messages[0]
+		if m.stream != nil {
+			return m.stream, nil
+		}
+		var err error
+		if m.closing {
+			err = c.ws.WriteControl(websocket.CloseMessage, m.data, noDeadline)
+		} else {
+			err = c.writeMarked(m.data)
+		}
+		if err != nil {
+			return nil, err
+		}
+		c.buffered.addWaiting(-len(m.data), -len(m.data))
+		c.popBacklog()
+	}
+	return nil, nil
+}
+
+// popBacklog removes the first message. The caller holds sendMu.
+func (c *Conn) popBacklog() {
+	c.backlog.messages[0] = waiting{}
+	c.backlog.messages = c.backlog.messages[1:]
+	if len(c.backlog.messages) == 0 {
+		c.backlog.messages = nil
+		c.buffered.clearWaiting()
+	}
+}
+
+// A readError is a failure of a Stream rather than of the connection.
+type readError struct{ error }
+
+// writePiece queues the next piece of the Stream at the head of the backlog. It holds no lock while it reads.
+func (c *Conn) writePiece(s *Stream) error {
+	if c.backlog.current == nil {
+		body, err := s.Open(c.buffered.lifetime())
+		if err != nil {
+			return readError{err}
+		}
+		c.backlog.current = &streaming{body: body, left: s.Size, piece: make([]byte, min(s.Size, pieceSize))}
+		c.backlog.current.distance = c.delivery.begin(s.Size)
+		c.backlog.current.message, err = c.ws.NextWriter(websocket.BinaryMessage)
+		if err != nil {
+			return err
+		}
+	}
+	cur := c.backlog.current
+	piece := cur.piece[:min(cur.left, pieceSize)]
+	if _, err := io.ReadFull(cur.body, piece); err != nil {
+		return readError{err}
+	}
+	if _, err := cur.message.Write(piece); err != nil {
+		return err
+	}
+	cur.left -= len(piece)
+	c.buffered.addWaiting(-len(piece), 0)
+	if cur.left > 0 {
+		return c.mark(len(piece), cur.distance)
+	}
+	if err := errors.Join(cur.message.Close(), c.mark(len(piece), cur.distance)); err != nil {
+		return err
+	}
+	c.endStream()
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	c.popBacklog()
+	return nil
+}
+
+func (c *Conn) endStream() {
+	if cur := c.backlog.current; cur != nil {
+		_ = cur.body.Close() // It was only read.
+		c.backlog.current = nil
+	}
+}
+
+// dropBacklog abandons all waiting messages but the close frame.
+func (c *Conn) dropBacklog(cause error) {
+	c.endStream()
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	for _, m := range c.backlog.messages {
+		if m.closing {
+			_ = c.ws.WriteControl(websocket.CloseMessage, m.data, noDeadline)
+		}
+	}
+	c.backlog.messages = nil
+	c.backlog.broken = cause
+	c.buffered.clearWaiting()
+}
+
+// addWaiting counts bytes of the backlog, of which some are in memory, and makes the flusher work on it.
+func (bc *bufferedConn) addWaiting(bytes, inMemory int) {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	bc.waiting += bytes
+	bc.waitingInMemory += inMemory
+	bc.countMemory(inMemory)
+	bc.backlogged.Store(true)
+	bc.startFlusher()
+}
+
+// clearWaiting notes that the backlog is empty.
+func (bc *bufferedConn) clearWaiting() {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	bc.countMemory(-bc.waitingInMemory)
+	bc.waiting = 0
+	bc.waitingInMemory = 0
+	bc.backlogged.Store(false)
+}
+
+func (bc *bufferedConn) failure() error {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	return bc.err
+}
+
+// lifetime returns a context that ends with Close. Most connections never need one.
+func (bc *bufferedConn) lifetime() context.Context {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	if bc.ctx == nil {
+		bc.ctx, bc.cancel = context.WithCancel(context.Background())
+	}
+	if bc.err != nil {
+		bc.cancel()
+	}
+	return bc.ctx
+}
