@@ -74,11 +74,9 @@ func (w *workerEntry) perform(a *tasktable.Action, with attachment, now time.Tim
 	case tasktable.Reply:
 		s.replies.add(a.Task.Token, with.reply)
 	case tasktable.ReplyDuplicate:
-		g.count.stale.Add(1)
-		s.replies.add(a.Task.Token, newReply(a.Task.Token, workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE))
+		s.replies.addUnwanted(a.Task.Token, workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE)
 	case tasktable.ReplyStale:
-		g.count.stale.Add(1)
-		s.replies.add(a.Task.Token, newReply(a.Task.Token, workerv1.TaskOutcome_TASK_OUTCOME_STALE))
+		s.replies.addUnwanted(a.Task.Token, workerv1.TaskOutcome_TASK_OUTCOME_STALE)
 	case tasktable.Reconnect:
 		g.trySpawn(func() {
 			s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,

@@ -21,6 +21,8 @@ type budget struct {
 	freed    sync.Cond // uses mu
 	brief    uint64    // guarded by mu
 	reserved uint64    // guarded by mu
+	// Calls of acquire are served in the order of their tickets, so that small results cannot starve a large one.
+	nextTicket, served uint64 // guarded by mu
 }
 
 func newBudget(limit uint64) *budget {
@@ -34,10 +36,16 @@ func newBudget(limit uint64) *budget {
 func (b *budget) acquire(n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.brief > 0 && b.brief+min(b.lasting(), b.limit/2)+n > b.limit {
+	ticket := b.nextTicket
+	b.nextTicket++
+	for ticket != b.served || b.brief > 0 && b.brief+min(b.lasting(), b.limit/2)+n > b.limit {
 		b.freed.Wait()
 	}
 	b.brief += n
+	b.served++
+	if b.served != b.nextTicket {
+		b.freed.Broadcast()
+	}
 }
 
 // release undoes acquire.
@@ -51,24 +59,11 @@ func (b *budget) release(n uint64) {
 // lasting returns the bytes that are held for an unknown time. The caller holds mu.
 func (b *budget) lasting() uint64 { return b.reserved + uint64(b.queued.Load()) }
 
-// fits reports whether n more bytes may be held for an unknown time. The caller holds mu.
-func (b *budget) fits(n uint64) bool {
-	lasting := b.lasting() + n
-	return lasting <= b.limit/2 && lasting+b.brief <= b.limit
-}
-
-// hasSpace reports whether n more bytes may be queued for a connection.
-func (b *budget) hasSpace(n uint64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.fits(n)
-}
-
 // TryReserve reserves n bytes for an unknown time, and reports whether they fitted.
 func (b *budget) TryReserve(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.fits(n) {
+	if lasting := b.lasting() + n; lasting > b.limit/2 || lasting+b.brief > b.limit {
 		return false
 	}
 	b.reserved += n

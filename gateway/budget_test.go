@@ -9,7 +9,6 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
-	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -25,12 +24,17 @@ import (
 // size never fits.
 const testBudget = 2 << 20
 
-// streamingBlobs is a store whose streams end with a given error.
+// streamingBlobs is a store that counts its streams.
 type streamingBlobs struct {
 	*fakeBlobs
-	failure atomic.Pointer[error] // of the next stream
-	opened  atomic.Int32
+	opened atomic.Int32
+	// lastByte, if set, is called before a stream returns its last byte, and can delay or fail that.
+	lastByte func(context.Context) error
 }
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (b *streamingBlobs) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	data, err := b.Get(ctx, sum)
@@ -40,11 +44,16 @@ func (b *streamingBlobs) Size(ctx context.Context, sum [32]byte) (int64, error) 
 func (b *streamingBlobs) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
 	b.opened.Add(1)
 	data, err := b.Get(ctx, sum)
-	var r io.Reader = bytes.NewReader(data)
-	if failure := b.failure.Swap(nil); failure != nil {
-		r = io.MultiReader(io.LimitReader(r, int64(len(data)-1)), iotest.ErrReader(*failure))
-	}
-	return io.NopCloser(r), int64(len(data)), err
+	r := bytes.NewReader(data)
+	last := readerFunc(func(p []byte) (int, error) {
+		if b.lastByte != nil {
+			if err := b.lastByte(ctx); err != nil {
+				return 0, err
+			}
+		}
+		return r.Read(p)
+	})
+	return io.NopCloser(io.MultiReader(io.LimitReader(r, int64(len(data)-1)), last)), int64(len(data)), err
 }
 
 // newBudgetRig returns a timed rig with small budgets. At the end of the test, it checks that they are free again.
@@ -119,7 +128,7 @@ func TestSlowWorkersShareOneBudget(t *testing.T) {
 		for job, input := range inputs {
 			r.expectReversed(t, job, input)
 		}
-		if memory > testBudget || files == 0 || store.opened.Load() < workers-1 {
+		if memory > testBudget/2+workers*(32<<10) || files == 0 || store.opened.Load() < workers-1 {
 			t.Errorf("the payloads took %d bytes of memory and %d of files, and %d were streamed", memory, files, store.opened.Load())
 		}
 	})
@@ -158,21 +167,64 @@ func TestStreamedInputAndSpooledResultResume(t *testing.T) {
 	})
 }
 
-func TestFailureOfAStreamedInput(t *testing.T) {
+func TestFailureOfAStreamedInputIsNotTheWorkers(t *testing.T) {
 	t.Parallel()
-	for _, failure := range []error{events.ErrUnavailable, events.ErrCorruptBlob} {
-		bubbletest.Run(t, func(t *testing.T) {
-			r, store := newBudgetRig(t, 0, nil)
-			a := new(link).startAgent(t, r, nil)
-			store.failure.Store(&failure)
-			input := r.start(t, "job", testBudget, a.PublicKey())
-			if failure == events.ErrUnavailable {
-				r.expectReversed(t, "job", input)
-				return
-			}
-			r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_CONTENT_LOST)
+	hang := func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	fail := func(err error) func(context.Context) error { return func(context.Context) error { return err } }
+	for name, c := range map[string]struct {
+		lastByte func(context.Context) error
+		streams  int32               // the number of streams that are affected
+		want     eventv1.StripReason // unless the task succeeds
+	}{
+		"reset":     {lastByte: fail(io.ErrUnexpectedEOF), streams: 2},
+		"long wait": {lastByte: hang, streams: 2},
+		"outage":    {lastByte: fail(events.ErrUnavailable), streams: 100, want: eventv1.StripReason_STRIP_REASON_UNDELIVERED},
+		"hang":      {lastByte: hang, streams: 100, want: eventv1.StripReason_STRIP_REASON_UNDELIVERED},
+		"damage":    {lastByte: fail(events.ErrCorruptBlob), streams: 100, want: eventv1.StripReason_STRIP_REASON_CONTENT_LOST},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r, store := newBudgetRig(t, 0, nil)
+				store.lastByte = func(ctx context.Context) error {
+					if store.opened.Load() > c.streams {
+						return nil
+					}
+					return c.lastByte(ctx)
+				}
+				a := new(link).startAgent(t, r, nil)
+				input := r.start(t, "job", testBudget, a.PublicKey())
+				if c.want == eventv1.StripReason_STRIP_REASON_UNSPECIFIED {
+					r.expectReversed(t, "job", input)
+					return
+				}
+				r.expectStripped(t, "job", c.want)
+			})
 		})
 	}
+}
+
+func TestInventedTasksTakeLittleMemory(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r, _ := newBudgetRig(t, 0, func(d *gateway.Deps) { d.Elsewhere = noRemoteTasks })
+		var tokens []uint64
+		for token := range uint64(100) {
+			tokens = append(tokens, 1+token)
+		}
+		w, _ := r.join(t, nil, tokens...)
+		empty := sha256.Sum256(nil)
+		for _, token := range tokens {
+			w.sendResult(&workerv1.TaskResult{Token: token, OutputSha256: empty[:], Proof: make([]byte, 60_000)}, nil)
+		}
+		w.barrier()
+		synctest.Wait()
+		if n := r.gw.Stats().PayloadMemory; n < 60_000 || n > 256<<10 {
+			t.Errorf("the results count as %d bytes", n)
+		}
+	})
 }
 
 func TestResultWithoutATaskTakesNoSpace(t *testing.T) {
@@ -210,7 +262,7 @@ func TestLargeUnclaimedResultWaitsInAFile(t *testing.T) {
 		w.sendResult(w.result(m, output), output)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if s := r.gw.Stats(); s.PayloadMemory > 0 || s.PayloadFiles < uint64(len(output)) {
+		if s := r.gw.Stats(); s.PayloadMemory > 32<<10 || s.PayloadFiles < uint64(len(output)) {
 			t.Errorf("the result takes %d bytes of memory and %d of files", s.PayloadMemory, s.PayloadFiles)
 		}
 		r.gw.Restore(restoredTask(r, "job", public, spec, token))

@@ -1,18 +1,14 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // contentStore is the gateway's access to the blob store, with a cache of inputs. It is safe for concurrent use.
@@ -81,7 +77,7 @@ func (c *contentStore) readBlob(sum [32]byte) ([]byte, error) {
 		return data, nil
 	}
 	var data []byte
-	err := c.retry(func() (err error) {
+	err := c.retry(c.ctx, func() (err error) {
 		data, err = c.readAndCache(sum)
 		return err
 	})
@@ -96,36 +92,17 @@ func (c *contentStore) streams() bool {
 
 // findBlob is like readBlob, but only checks that the store has the blob. It needs streams.
 func (c *contentStore) findBlob(sum [32]byte) error {
-	return c.retry(func() error {
+	return c.retry(c.ctx, func() error {
 		_, err := c.blobs.(streamedBlobs).Size(c.sharedContext(), sum)
 		return err
 	})
 }
 
-// openBlob returns a reader for a blob from the given offset on. It needs streams. The bytes before the offset are read
-// too, because the store verifies the whole.
-func (c *contentStore) openBlob(ctx context.Context, ref *eventv1.BlobRef, offset uint64) (io.ReadCloser, error) {
-	r, size, err := c.blobs.(streamedBlobs).Open(ctx, [32]byte(ref.GetSha256()))
-	if err != nil {
-		return nil, err
-	}
-	if uint64(size) != ref.GetSize() { // Reading all of it shows whether the stored copy is damaged.
-		_, err = io.Copy(io.Discard, r)
-		err = cmp.Or(err, fmt.Errorf("%w: it has %d bytes instead of %d", events.ErrCorruptBlob, size, ref.GetSize()))
-	} else {
-		_, err = io.CopyN(io.Discard, r, int64(offset))
-	}
-	if err != nil {
-		return nil, errors.Join(err, r.Close())
-	}
-	return r, nil
-}
-
 // retry calls read up to fetchAttempts times.
-func (c *contentStore) retry(read func() error) error {
+func (c *contentStore) retry(ctx context.Context, read func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := read()
-		if err == nil || attempt+1 >= fetchAttempts || c.ctx.Err() != nil {
+		if err == nil || attempt+1 >= fetchAttempts || ctx.Err() != nil {
 			return err
 		}
 		pause := 50 * time.Millisecond << attempt
@@ -134,7 +111,7 @@ func (c *contentStore) retry(read func() error) error {
 			// member has just written.
 			pause = time.Second
 		}
-		if ctxtime.Sleep(c.ctx, pause) != nil {
+		if ctxtime.Sleep(ctx, pause) != nil {
 			return err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/gateway/internal/spool"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -115,9 +114,8 @@ func (r *messageReader) readSpooled(body io.Reader, p *payload) (in incoming, do
 	if err != nil {
 		return in, false, err // The upload keeps what has arrived, so that it can be resumed.
 	}
-	var spooled *spool.Payload
-	var unclaimed bool
-	spooled, unclaimed, r.lastUpload = r.upload.finish()
+	spooled, unclaimed := r.upload.complete()
+	defer func() { r.lastUpload = r.upload.finish() }() // The wait for memory is part of the upload.
 	if spooled == nil {
 		p.lost = errUnexpectedPayload
 		return r.decoder.Skip(length)
@@ -127,11 +125,9 @@ func (r *messageReader) readSpooled(body io.Reader, p *payload) (in incoming, do
 	} else {
 		defer spooled.Close()
 	}
-	if length != size && length > wire.MaxMeta { // Shorter data may be a message in place of the payload.
-		return r.decoder.Skip(length)
-	}
-	p.lost = spooled.Err()
-	if p.lost != nil {
+	p.lost = spooled.Seal()
+	tooLong := length != size && length > wire.MaxMeta // Shorter data may be a message in place of the payload.
+	if tooLong || p.lost != nil {
 		return r.decoder.Skip(length)
 	}
 	data := p.load(spooled, length, r.budget)
@@ -158,7 +154,7 @@ func (r *messageReader) readPayload(body io.Reader, size int) ([]byte, *buffer, 
 	if err != nil && !errors.Is(err, socket.ErrTooLong) {
 		return nil, buf, err
 	}
-	_, _, r.lastUpload = r.upload.finish()
+	r.lastUpload = r.upload.finish()
 	if err != nil { // This may be a message in place of the payload.
 		return r.readLonger(body, buf, n, next)
 	}

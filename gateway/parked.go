@@ -1,12 +1,20 @@
 package gateway
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 )
 
-// maxParkedBytes limits the memory of a session's parked results. A worker can invent their tasks.
-const maxParkedBytes = 256 << 10
+const (
+	// maxParkedBytes limits the memory of a session's parked results. A worker can invent their tasks.
+	maxParkedBytes = 256 << 10
+	// parkedOverhead is the memory of a parked result besides its message and its output.
+	parkedOverhead = 512
+	// parkedFileCost is charged for an output in the spool. It limits a session to 16 open files.
+	parkedFileCost = maxParkedBytes / 16
+)
 
 // parkedResults holds the payloads of a session's results until a slot claims their tasks; see tasktable.Unclaimed. Large
 // ones stay in the spool. The session's lock guards it.
@@ -16,12 +24,13 @@ type parkedResults struct {
 	bytes uint64                    // the total size of the results in memory, which is reserved in the gateway's budget
 }
 
-// memory returns the number of bytes that a result's output takes while it is parked.
+// memory returns the number of bytes that a result takes while it is parked.
 func (p *pendingResult) memory() uint64 {
-	if p.output.spooled != nil {
-		return 0
+	message := uint64(proto.Size(p.meta))
+	if isSpooled(p.meta) {
+		return max(parkedOverhead+message, parkedFileCost)
 	}
-	return p.meta.GetOutputSize()
+	return parkedOverhead + message + uint64(len(p.output.buf.b))
 }
 
 // add keeps a result, unless it has one for the task or the limits leave no space. The worker still has a result
@@ -29,7 +38,7 @@ func (p *pendingResult) memory() uint64 {
 func (pr *parkedResults) add(p *pendingResult, timing tasktable.Timing) {
 	token, size := p.meta.GetToken(), p.memory()
 	lost := p.output.lost != nil || isSpooled(p.meta) && p.output.spooled == nil
-	if lost || pr.m[token] != nil || pr.bytes+size > maxParkedBytes || size > 0 && !pr.gw.budget.TryReserve(size) {
+	if lost || pr.m[token] != nil || pr.bytes+size > maxParkedBytes || !pr.gw.budget.TryReserve(size) {
 		return
 	}
 	if pr.m == nil {

@@ -46,8 +46,9 @@ func (p *pace) lag(now time.Time) time.Duration { return now.Sub(p.due) }
 // runs only during transfers.
 type transferWatch struct {
 	*workerConn
-	work    *workState
-	running atomic.Bool // a call of checkTransfers is scheduled
+	work      *workState
+	running   atomic.Bool // a call of checkTransfers is scheduled
+	storeWait storeWait
 
 	// The session's lock guards the fields below.
 	download  pace
@@ -128,6 +129,9 @@ func (w *transferWatch) measureLocked(table *tasktable.Table, now time.Time) tas
 		w.download.start(now.Add(-watchInterval))
 	}
 	w.download.advance(d.Confirmed-w.confirmed, now)
+	if w.storeWait.delays(now) { // This process is holding the input back, so it does not count as falling behind.
+		w.download.start(now.Add(maxLead))
+	}
 	w.confirmed = d.Confirmed
 	w.busy = w.isSending(d)
 	pending, lag := w.in.upload.status(now)

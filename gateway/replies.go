@@ -14,7 +14,14 @@ import (
 type replyQueue struct {
 	*workerConn
 	recorded []uint64                // tokens of recorded results
-	other    []*workerv1.TaskSettled // replies with any other outcome
+	other    []*workerv1.TaskSettled // replies of slots with any other outcome
+	// unwanted has the results that did not reach a slot. A worker can send any number, so each takes few bytes.
+	unwanted []unwantedResult
+}
+
+type unwantedResult struct {
+	token   uint64
+	outcome workerv1.TaskOutcome
 }
 
 func newReply(token uint64, outcome workerv1.TaskOutcome) *workerv1.TaskSettled {
@@ -31,10 +38,21 @@ func (q *replyQueue) add(token uint64, m *workerv1.TaskSettled) {
 	q.conn.Kick()
 }
 
+// addUnwanted is like add for a result that was not passed to a slot.
+func (q *replyQueue) addUnwanted(token uint64, outcome workerv1.TaskOutcome) {
+	q.gw.count.stale.Add(1)
+	q.unwanted = append(q.unwanted, unwantedResult{token: token, outcome: outcome})
+	q.conn.Kick()
+}
+
 // take empties the queue and returns its replies. Recorded results come last, with up to wire.MaxTokens in each
 // message.
 func (q *replyQueue) take() []*workerv1.TaskSettled {
-	messages := q.other
+	var messages []*workerv1.TaskSettled
+	for _, r := range q.unwanted {
+		messages = append(messages, newReply(r.token, r.outcome))
+	}
+	messages = append(messages, q.other...)
 	for tokens := range slices.Chunk(q.recorded, wire.MaxTokens) {
 		messages = append(messages, &workerv1.TaskSettled{
 			Tokens: tokens, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED, AtUs: time.Now().UnixMicro(),
@@ -42,6 +60,7 @@ func (q *replyQueue) take() []*workerv1.TaskSettled {
 	}
 	q.recorded = nil
 	q.other = nil
+	q.unwanted = nil
 	return messages
 }
 
@@ -51,7 +70,7 @@ const maxUnsentReplies = 4 * wire.MaxTokens
 
 // checkBacklog returns an error if the worker keeps sending results without reading the replies.
 func (q *replyQueue) checkBacklog() error {
-	if n := len(q.other); n > maxUnsentReplies {
+	if n := len(q.other) + len(q.unwanted); n > maxUnsentReplies {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER,
 			"the worker reads too slowly: %d replies are queued for it", n)
 	}

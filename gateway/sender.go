@@ -2,15 +2,12 @@ package gateway
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
-	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -20,9 +17,15 @@ import (
 // inputs wait in the blob store.
 const inputWindow = 4 * mebibyte
 
-// minInputMemory is the number of bytes that may be queued for one worker whatever the budget. Small tasks thus keep
-// their speed while slow workers have used it up.
-const minInputMemory = 64 << 10
+const unreadableInputDetail = "the input cannot be read from the blob store"
+
+// Small tasks keep their speed while slow workers have used up the budget, because these inputs do not need it.
+const (
+	// maxTinyInput is the size of the largest input that takes no more memory than the state of its task.
+	maxTinyInput = 4 << 10
+	// minInputMemory is the number of bytes that each connection may always have queued.
+	minInputMemory = 64 << 10
+)
 
 // A taskInput is the input of a task that is ready to be sent.
 type taskInput struct {
@@ -33,9 +36,9 @@ type taskInput struct {
 type inputPlace uint8
 
 const (
-	inputInMemory inputPlace = iota // it is sent from there if the budget has space
-	inputReserved                   // it is in memory for which the budget has a reservation
-	inputInStore                    // it is read while it is sent
+	inputInMemory inputPlace = iota
+	inputReserved            // it is in memory, and has a reservation in the budget until it is queued
+	inputInStore             // it is read while it is sent
 )
 
 // taskSender reads the inputs of a session's tasks, and passes the tasks to the connection. The caller of each method
@@ -73,41 +76,51 @@ func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
 		}, attachment{}, now)
 		return
 	}
-	if input, ok := q.gw.content.inputs.get([32]byte(ref.GetSha256())); ok {
-		w.apply(tasktable.Loaded{Token: t.Token}, attachment{input: taskInput{data: input}}, now)
+	place := q.placeInput(w, ref)
+	if data, ok := q.gw.content.inputs.get([32]byte(ref.GetSha256())); ok && place != inputInStore {
+		w.apply(tasktable.Loaded{Token: t.Token}, attachment{input: taskInput{data: data, place: place}}, now)
+		q.unreserve(place, ref)
 		return
 	}
 	later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
 	q.gw.content.runBlobJob(ref.GetSize(), crew.Func(func() {
-		for !q.work.readInput(later) {
+		defer q.unreserve(place, ref)
+		for !q.work.readInput(later, place) {
 		}
 	}))
 }
 
-// loadInput reads an input into memory if it is small or fits into the budget. The caller must undo a reservation, also
-// after an error.
-func (g *Gateway) loadInput(ref *eventv1.BlobRef) (input taskInput, err error) {
-	sum := [32]byte(ref.GetSha256())
-	switch {
-	case ref.GetSize() <= minInputMemory || !g.content.streams():
-	case g.budget.TryReserve(ref.GetSize()):
-		input.place = inputReserved
-	default:
-		return taskInput{place: inputInStore}, g.content.findBlob(sum)
+// placeInput decides from where an input is sent. The caller must call unreserve once it is queued.
+func (q *taskSender) placeInput(w *workerEntry, ref *eventv1.BlobRef) inputPlace {
+	switch size := ref.GetSize(); {
+	case size <= maxTinyInput, !q.gw.content.streams(), uint64(q.conn.Queued())+w.table.LoadingBytes() <= minInputMemory:
+		return inputInMemory
+	case bytes.Equal(q.partial.GetSha256(), ref.GetSha256()): // The queue would count only the rest, and keep all of it.
+		return inputInStore
+	case q.gw.budget.TryReserve(size):
+		return inputReserved
 	}
-	input.data, err = g.content.readBlob(sum)
-	return input, err
+	return inputInStore
+}
+
+func (q *taskSender) unreserve(place inputPlace, ref *eventv1.BlobRef) {
+	if place == inputReserved {
+		q.gw.budget.Unreserve(ref.GetSize())
+	}
 }
 
 // readInput reads a task's input and tells the table the outcome. It reports false if it must be called again, which is
 // the case until shortly before the slot's acknowledgement deadline. If it gave up early, the slot would be reassigned
 // and fail again at once, and a blob store outage of a minute would use up all deliveries that the job is allowed. An
 // input that is damaged or missing fails the slot instead. The caller holds no lock.
-func (ws *workState) readInput(t actors.Task) (done bool) {
+func (ws *workState) readInput(t actors.Task, place inputPlace) (done bool) {
 	sum := [32]byte(t.Spec.GetInput().GetSha256())
-	input, err := ws.gw.loadInput(t.Spec.GetInput())
-	if input.place == inputReserved { // The connection's queue counts the input before this ends.
-		defer ws.gw.budget.Unreserve(t.Spec.GetInput().GetSize())
+	input := taskInput{place: place}
+	var err error
+	if place == inputInStore {
+		err = ws.gw.content.findBlob(sum)
+	} else {
+		input.data, err = ws.gw.content.readBlob(sum)
 	}
 	failure := tasktable.Undeliverable{Token: t.Token}
 	if isLost(err) {
@@ -128,7 +141,7 @@ func (ws *workState) readInput(t actors.Task) (done bool) {
 	case time.Until(time.UnixMicro(t.AckDeadlineUs)) < tasktable.GiveBackMargin || ws.gw.ctx.Err() != nil:
 		w.logTaskError("cannot read the task's input", t.Job, t.Slot, err)
 		failure.Reason = eventv1.StripReason_STRIP_REASON_UNDELIVERED
-		failure.Detail = "the input cannot be read from the blob store"
+		failure.Detail = unreadableInputDetail
 	default:
 		return false
 	}
@@ -191,38 +204,13 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input taskInput, now 
 
 // sendInput queues a task's message, followed by its input from the given offset on.
 func (q *taskSender) sendInput(message []byte, t *actors.Task, input taskInput, offset uint64) error {
-	ref, token := t.Spec.GetInput(), t.Token
-	size := ref.GetSize() - offset
-	switch {
-	case size == 0:
+	switch ref := t.Spec.GetInput(); {
+	case offset == ref.GetSize():
 		return q.conn.Send(message, nil)
 	case input.place == inputInStore:
-	case input.place == inputReserved, uint64(q.conn.Queued())+ref.GetSize() <= minInputMemory,
-		!q.gw.content.streams(), q.gw.budget.hasSpace(ref.GetSize()):
-		return q.conn.Send(message, input.data[offset:])
+		return q.conn.SendStream(message, q.stream(t.Token, ref, offset))
 	}
-	return q.conn.SendStream(message, socket.Stream{
-		Size:   int(size),
-		Open:   func(ctx context.Context) (io.ReadCloser, error) { return q.gw.content.openBlob(ctx, ref, offset) },
-		Failed: func(err error) { q.handleStreamFailure(token, err) },
-	})
-}
-
-// handleStreamFailure ends the session, because a message cannot be taken back once it has begun. The worker keeps its
-// other tasks, and this one too unless its input is lost. The caller holds no lock.
-func (q *taskSender) handleStreamFailure(token uint64, err error) {
-	var t actors.Task
-	var held bool
-	q.work.withTable(func(w *workerEntry) { t, held = w.table.Task(token) })
-	switch {
-	case !held: // The task has ended, and its input may have been deleted.
-	case isLost(err):
-		detail := q.gw.commands.logLost(t, fmt.Sprintf("the input %x", t.Spec.GetInput().GetSha256()))
-		q.work.step(tasktable.Undeliverable{Token: token, Reason: eventv1.StripReason_STRIP_REASON_CONTENT_LOST, Detail: detail})
-	default:
-		q.gw.log.Error("cannot read the task's input", "job", t.Job, "slot", t.Slot, "error", err)
-	}
-	q.onSendError(socket.ErrIncomplete)
+	return q.conn.Send(message, input.data[offset:])
 }
 
 func (w *workerEntry) logTaskError(message, job string, slot uint32, err error) {

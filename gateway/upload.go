@@ -25,6 +25,7 @@ type upload struct {
 	received  uint64 // in bytes, including those of an earlier session
 	pace      pace
 	spooled   *spool.Payload // nil if the payload is small, or is not being kept
+	arrived   bool           // it is complete, and waits for memory
 	unclaimed bool           // no slot has claimed its task so far
 }
 
@@ -121,18 +122,27 @@ func (u *upload) spoolAll(body io.Reader, limit uint64) (length uint64, _ error)
 	}
 }
 
-// finish ends the payload. The caller must close spooled, unless that is nil. took is the part of the transfer time
-// that counts as upload time rather than run time. Its cap ensures that a worker gains nothing by sending a small
-// payload slowly.
-func (u *upload) finish() (spooled *spool.Payload, unclaimed bool, took time.Duration) {
+// complete takes over a payload whose last byte has arrived. The caller must close spooled, unless that is nil. Any
+// delay until finish is this process's, so the upload counts as making progress.
+func (u *upload) complete() (spooled *spool.Payload, unclaimed bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	spooled = u.spooled
-	took = min(time.Since(u.announced), tasktable.TransferTime(min(u.received, u.result.GetOutputSize())))
+	u.spooled = nil
+	u.arrived = true
+	return spooled, u.unclaimed
+}
+
+// finish ends the payload. It returns the part of the transfer time that counts as upload time rather than run time. The
+// cap ensures that a worker gains nothing by sending a small payload slowly.
+func (u *upload) finish() time.Duration {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	took := min(time.Since(u.announced), tasktable.TransferTime(min(u.received, u.result.GetOutputSize())))
 	u.body = nil
 	u.result = nil
-	u.spooled = nil
-	return spooled, u.unclaimed, took
+	u.arrived = false
+	return took
 }
 
 // interrupt takes the received part from a payload that is still arriving. It returns nil if there is none.
@@ -151,5 +161,8 @@ func (u *upload) interrupt() (_ *spool.Payload, announced *workerv1.TaskResult) 
 func (u *upload) status(now time.Time) (pending bool, lag time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if u.arrived {
+		u.pace.start(now.Add(watchInterval))
+	}
 	return u.result != nil, u.pace.lag(now)
 }

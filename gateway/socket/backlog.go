@@ -16,7 +16,10 @@ import (
 // pieceSize is the number of bytes of a Stream that a connection holds in memory.
 const pieceSize = minMarkDistance
 
-// ErrIncomplete means that a Stream has failed, after which the protocol allows only a close frame.
+// maxBacklog is the number of messages that may wait. It is four for each task that a worker can hold.
+const maxBacklog = 16 << 10
+
+// ErrIncomplete means that a Stream has failed, after which nothing can be sent.
 var ErrIncomplete = errors.New("socket: an earlier message could not be completed")
 
 // A Stream is a message that is read while it is written.
@@ -25,7 +28,7 @@ type Stream struct {
 	// Open is called when the message's turn has come. Its context ends when the connection is closed.
 	Open func(ctx context.Context) (io.ReadCloser, error)
 	// Failed is called if the message cannot be opened or read. No further message is sent then, and the owner MUST
-	// end the connection.
+	// end the connection. The peer sees it break, because it would take a close frame within a message for a violation.
 	Failed func(error)
 }
 
@@ -182,16 +185,11 @@ func (c *Conn) endStream() {
 	}
 }
 
-// dropBacklog abandons all waiting messages but the close frame.
+// dropBacklog abandons all waiting messages.
 func (c *Conn) dropBacklog(cause error) {
 	c.endStream()
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
-	for _, m := range c.backlog.messages {
-		if m.closing {
-			_ = c.ws.WriteControl(websocket.CloseMessage, m.data, noDeadline)
-		}
-	}
 	c.backlog.messages = nil
 	c.backlog.broken = cause
 	c.buffered.clearWaiting()

@@ -139,7 +139,7 @@ func TestFailedStreamNeverArrivesAsAMessage(t *testing.T) {
 	if err == nil {
 		_, err = io.ReadAll(body)
 	}
-	if code, _, _ := CloseCode(err); code != 4001 {
+	if !Broke(err) {
 		t.Errorf("the message ends with %v", err)
 	}
 }
@@ -165,5 +165,21 @@ func TestPingsDoNotFillTheQueue(t *testing.T) {
 	readOne(t, server)
 	if n := server.Queued(); n > 1000 {
 		t.Errorf("%d bytes are queued", n)
+	}
+}
+
+func TestBacklogIsBounded(t *testing.T) {
+	server, _ := pair(t, Options{}, Options{}, nil)
+	s := streamOf(t, []byte{1})
+	s.Open = func(ctx context.Context) (io.ReadCloser, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	err := server.SendStream(nil, s)
+	for i := 0; i < maxBacklog && err == nil; i++ {
+		err = server.Send([]byte{1})
+	}
+	if !errors.Is(err, ErrQueueFull) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -265,7 +265,7 @@ func (bc *bufferedConn) admit(n, limit int) error {
 	return nil
 }
 
-// admitPong reports whether another pong may be queued. The protocol allows an answer to only the latest ping.
+// admitPong reports whether another pong may be queued. A peer that pings faster than it reads loses the others.
 func (bc *bufferedConn) admitPong() bool {
 	bc.mu.Lock()
 	defer bc.mu.Unlock()

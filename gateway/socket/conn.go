@@ -249,6 +249,9 @@ func (c *Conn) admit(n int) error {
 	if err := cmp.Or(c.buffered.admit(n, c.maxQueue), c.backlog.broken); err != nil {
 		return err
 	}
+	if len(c.backlog.messages) >= maxBacklog {
+		return ErrQueueFull
+	}
 	c.admitted.Add(uint64(n))
 	return nil
 }
@@ -353,10 +356,11 @@ func (c *Conn) writeLast(last [][]byte, closeFrame []byte, linger time.Duration)
 		time.AfterFunc(linger, func() { _ = c.Close() }) // The deadline of the socket does not end the read of a Stream.
 		return
 	}
+	if c.backlog.broken != nil {
+		return
+	}
 	for _, m := range last {
-		if c.backlog.broken == nil {
-			_ = c.ws.WriteMessage(websocket.BinaryMessage, m)
-		}
+		_ = c.ws.WriteMessage(websocket.BinaryMessage, m)
 	}
 	_ = c.ws.WriteControl(websocket.CloseMessage, closeFrame, noDeadline)
 }

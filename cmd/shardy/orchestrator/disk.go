@@ -3,6 +3,7 @@ package orchestrator
 import (
 	"cmp"
 	"context"
+	"math"
 	"path/filepath"
 	"slices"
 	"time"
@@ -33,6 +34,14 @@ func (s *stores) watchDisks() {
 	s.disk = diskspace.New(cfg)
 	s.closers.run(s.disk.Run)
 	s.closers.run(func(ctx context.Context) { s.disk.Record(ctx, historyFile) })
+}
+
+// spareInDataDir returns the bytes beyond the reserve. A disk that cannot be measured sets no limit.
+func (s *stores) spareInDataDir() int64 {
+	if d := s.disk.Disks()[0]; d.Size > 0 {
+		return d.Spare()
+	}
+	return math.MaxInt64
 }
 
 // diskForecast returns the forecast for the disk that will be full first, or false if there is none yet.

@@ -284,7 +284,7 @@ func (o *Orchestrator) buildGateway(ctx context.Context) error {
 	}
 	if cfg.TempDir == "" && o.cfg.DataDir != "" {
 		cfg.TempDir = o.cfg.DataDir
-		deps.SpareDisk = func() int64 { return o.storage.disk.Disks()[0].Spare() }
+		deps.SpareDisk = o.storage.spareInDataDir
 	}
 	if o.needsPaidCheck() {
 		if err := o.restoreLedgerMarker(ctx); err != nil {

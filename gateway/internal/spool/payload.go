@@ -10,8 +10,12 @@ import (
 const (
 	// rateWindow is the time after which a received byte counts 1/e times as much towards a payload's rate.
 	rateWindow = 5 * time.Second
-	// unknownRateFor is how long a payload counts as about to finish, because its rate cannot be measured yet.
+	// A payload's first bytes say little about its rate. For unknownRateFor, it counts as finishing within newcomerTime.
 	unknownRateFor = 2 * time.Second
+	newcomerTime   = time.Minute
+	// An open payload counts as lacking at least 1/minLeftShare of its size, so that it gains nothing by stalling just
+	// before its end.
+	minLeftShare = 8
 )
 
 var errClosed = errors.New("the upload has ended")
@@ -25,6 +29,7 @@ type Payload struct {
 	// The spool's lock guards the fields below.
 	storage
 	err     error // why the payload has no bytes and takes no more; nil until then
+	sealed  bool  // all bytes have arrived
 	reading bool  // CopyTo is running
 
 	began, written time.Time
@@ -75,6 +80,9 @@ func (p *Payload) Move() *Payload {
 		return nil
 	}
 	moved := s.add(p.size, p.storage)
+	moved.began = p.began
+	moved.written = p.written
+	moved.recent = p.recent
 	p.storage = storage{}
 	s.free(p, errClosed)
 	return moved
@@ -87,10 +95,12 @@ func (p *Payload) Len() uint64 {
 	return p.length
 }
 
-// Err returns the reason why the payload has lost its bytes, or nil.
-func (p *Payload) Err() error {
+// Seal notes that the last byte has arrived, after which only an unclaimed payload can be dropped. It returns the reason
+// why the payload has lost its bytes, or nil.
+func (p *Payload) Seal() error {
 	p.spool.mu.Lock()
 	defer p.spool.mu.Unlock()
+	p.sealed = true
 	return p.err
 }
 
@@ -103,9 +113,9 @@ func (p *Payload) Close() {
 
 // Write appends bytes. After an error, the payload has lost all of its bytes, and every later call fails.
 func (p *Payload) Write(data []byte) (n int, err error) {
-	spare := p.spool.spareDisk()
+	p.spool.measureDisk()
 	for n < len(data) {
-		k, err := p.writeBlock(data[n:], spare)
+		k, err := p.writeBlock(data[n:])
 		if err != nil {
 			return n, err
 		}
@@ -115,7 +125,7 @@ func (p *Payload) Write(data []byte) (n int, err error) {
 }
 
 // writeBlock appends as many bytes as belong into one block.
-func (p *Payload) writeBlock(data []byte, spare int64) (int, error) {
+func (p *Payload) writeBlock(data []byte) (int, error) {
 	s, now := p.spool, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +134,7 @@ func (p *Payload) writeBlock(data []byte, spare int64) (int, error) {
 	p.recent = p.recentAt(now) + float64(len(data))
 	p.written = now
 	if at == uint64(len(p.blocks))*blockSize {
-		s.addBlock(p, spare, now)
+		s.addBlock(p, now)
 	}
 	if p.err != nil {
 		return 0, p.err
@@ -200,13 +210,18 @@ func (p *Payload) recentAt(now time.Time) float64 {
 // secondsLeft estimates the time until the payload is complete. It uses the recent rate, so that a fast start does not
 // protect an upload that then trickles.
 func (p *Payload) secondsLeft(now time.Time) float64 {
-	age := now.Sub(p.began)
 	switch {
 	case p.unclaimed:
 		return math.Inf(1)
-	case p.length >= p.size || age < unknownRateFor:
+	case p.sealed:
 		return 0
 	}
-	window := rateWindow.Seconds() * (1 - math.Exp(-age.Seconds()/rateWindow.Seconds()))
-	return float64(p.size-p.length) * window / p.recentAt(now)
+	age := now.Sub(p.began)
+	window := rateWindow.Seconds() * (1 - math.Exp(-max(age, time.Second).Seconds()/rateWindow.Seconds()))
+	left := max(float64(p.size)-float64(p.length), float64(p.size)/minLeftShare, 1)
+	seconds := left * window / p.recentAt(now)
+	if age < unknownRateFor {
+		return min(seconds, newcomerTime.Seconds())
+	}
+	return seconds
 }

@@ -2,8 +2,8 @@
 //
 // A payload takes space only as its bytes arrive, in blocks. A block is in memory while that limit allows, and
 // otherwise in a temporary file. Nothing waits for space, because a worker whose upload stalls drops its connection.
-// If neither limit allows another block, the payload that would take longest to finish is dropped instead. The one
-// that finishes first therefore always does, and a worker can keep space from others only by being faster than they are.
+// If neither limit allows another block, the payload that would take longest to finish is dropped instead. The
+// estimate follows its recent rate, so a worker can keep space from others only while it sends faster than they do.
 //
 // Temporary files have no name where the system allows that, so their content ends with the process.
 package spool
@@ -24,6 +24,7 @@ const (
 	blockSize = 64 << 10
 	// unclaimedShare is the inverse of the part of the file limit that all unclaimed payloads together may take.
 	unclaimedShare = 16
+	measureEvery   = 100 * time.Millisecond
 	filePattern    = "shardy-upload-*"
 )
 
@@ -56,6 +57,8 @@ type Spool struct {
 	inFiles   uint64 // the bytes of all blocks in files
 	unclaimed uint64 // of these, the bytes of unclaimed payloads
 	dropped   uint64
+	fileLimit uint64    // for inFiles
+	measured  time.Time // when fileLimit was last derived from the disk
 }
 
 // New returns an empty spool, and removes the files that a crash has left.
@@ -69,7 +72,7 @@ func New(cfg Config) *Spool {
 			_ = os.Remove(filepath.Join(cfg.Dir, e.Name())) // It fails for a file that another process uses.
 		}
 	}
-	return &Spool{cfg: cfg, payloads: map[*Payload]struct{}{}}
+	return &Spool{cfg: cfg, fileLimit: cfg.MaxFiles, payloads: map[*Payload]struct{}{}}
 }
 
 // Usage returns the bytes in temporary files, and the number of payloads that were dropped for lack of space.
@@ -79,25 +82,29 @@ func (s *Spool) Usage() (inFiles, dropped uint64) {
 	return s.inFiles, s.dropped
 }
 
-// spareDisk must be called without the lock, because a measurement can block.
-func (s *Spool) spareDisk() int64 {
-	if s.cfg.SpareDisk == nil {
-		return math.MaxInt64 / 2
+// measureDisk renews the limit for files, if it is old. It holds no lock during the measurement, which can block.
+func (s *Spool) measureDisk() {
+	s.mu.Lock()
+	due := s.cfg.SpareDisk != nil && time.Since(s.measured) >= measureEvery
+	if due {
+		s.measured = time.Now()
 	}
-	return min(s.cfg.SpareDisk(), math.MaxInt64/2)
-}
-
-func (s *Spool) fileLimit(spare int64) uint64 {
-	return min(s.cfg.MaxFiles, uint64(max(spare+int64(s.inFiles), 0))/2)
+	s.mu.Unlock()
+	if !due {
+		return
+	}
+	spare := min(s.cfg.SpareDisk(), math.MaxInt64/2)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fileLimit = min(s.cfg.MaxFiles, uint64(max(spare+int64(s.inFiles), 0))/2)
 }
 
 // addBlock gives p its next block, or drops it.
-func (s *Spool) addBlock(p *Payload, spare int64, now time.Time) {
-	limit := s.fileLimit(spare)
+func (s *Spool) addBlock(p *Payload, now time.Time) {
 	for p.err == nil {
-		fits := s.inFiles+blockSize <= limit
+		fits := s.inFiles+blockSize <= s.fileLimit
 		switch {
-		case p.unclaimed && (!fits || s.unclaimed+blockSize > limit/unclaimedShare):
+		case p.unclaimed && (!fits || s.unclaimed+blockSize > s.fileLimit/unclaimedShare):
 			s.evict(p)
 		case !p.unclaimed && s.cfg.Memory.TryReserve(blockSize):
 			p.blocks = append(p.blocks, blockPool.Get().(*block))

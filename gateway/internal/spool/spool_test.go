@@ -44,6 +44,12 @@ func begin(t *testing.T, s *Spool, blocks uint64, unclaimed bool) *Payload {
 	return p
 }
 
+func failure(p *Payload) error {
+	p.spool.mu.Lock()
+	defer p.spool.mu.Unlock()
+	return p.err
+}
+
 func write(p *Payload, blocks int) error {
 	_, err := p.Write(make([]byte, blocks*blockSize))
 	return err
@@ -63,7 +69,7 @@ func TestPayloadsKeepTheirBytesOrReportTheLoss(t *testing.T) {
 				case p == nil:
 					payloads[i] = begin(t, s, 16, rng.IntN(4) == 0)
 					want[i] = nil
-				case op == 0 || errors.Is(p.Err(), ErrDropped):
+				case op == 0 || errors.Is(failure(p), ErrDropped):
 					p.Close()
 					payloads[i] = nil
 				case op == 1:
@@ -91,24 +97,52 @@ func TestPayloadsKeepTheirBytesOrReportTheLoss(t *testing.T) {
 	}
 }
 
-func TestFastStartDoesNotProtectATricklingUpload(t *testing.T) {
+func TestFastStartDoesNotProtectAStalledUpload(t *testing.T) {
+	for name, c := range map[string]struct {
+		sent       int // in blocks, of 100
+		reconnects bool
+	}{
+		"most of it":       {sent: 80},
+		"all but its end":  {sent: 100},
+		"a resumed upload": {sent: 100, reconnects: true},
+	} {
+		bubbletest.Run(t, func(t *testing.T) {
+			s := newSpool(t, 10, 95)
+			hoarder := begin(t, s, 100, false)
+			if err := write(hoarder, c.sent); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(30 * time.Second)
+			steady := begin(t, s, 100, false)
+			for range 100 {
+				time.Sleep(100 * time.Millisecond)
+				if c.reconnects && failure(hoarder) == nil {
+					hoarder = hoarder.Move()
+					t.Cleanup(hoarder.Close)
+				}
+				if err := write(steady, 1); err != nil {
+					t.Fatalf("%s: %v", name, err)
+				}
+			}
+			if err := failure(hoarder); !errors.Is(err, ErrDropped) {
+				t.Errorf("%s: the stalled upload: %v", name, err)
+			}
+		})
+	}
+}
+
+func TestNewUploadDoesNotDisplaceOneThatWillFinishSoon(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		s := newSpool(t, 10, 90)
-		hoarder := begin(t, s, 100, false)
-		if err := write(hoarder, 80); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
+		s := newSpool(t, 0, 50)
 		steady := begin(t, s, 100, false)
-		for range 100 {
+		for range 50 {
 			time.Sleep(100 * time.Millisecond)
-			_, _ = hoarder.Write([]byte{1})
 			if err := write(steady, 1); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := hoarder.Err(); !errors.Is(err, ErrDropped) {
-			t.Errorf("the trickling upload: %v", err)
+		if err := write(begin(t, s, 100, false), 1); !errors.Is(err, ErrDropped) || failure(steady) != nil {
+			t.Errorf("the new upload: %v; the other: %v", err, failure(steady))
 		}
 	})
 }
@@ -142,8 +176,8 @@ func TestUnclaimedPayloadsTakeLittleAndYield(t *testing.T) {
 		t.Errorf("beyond their share: %v", err)
 	}
 	const all = 4 + 2*unclaimedShare
-	if err := write(begin(t, s, all, false), all); err != nil || !errors.Is(small.Err(), ErrDropped) {
-		t.Errorf("the claimed payload: %v; the unclaimed one: %v", err, small.Err())
+	if err := write(begin(t, s, all, false), all); err != nil || !errors.Is(failure(small), ErrDropped) {
+		t.Errorf("the claimed payload: %v; the unclaimed one: %v", err, failure(small))
 	}
 }
 

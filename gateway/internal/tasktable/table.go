@@ -233,6 +233,9 @@ func (tb *Table) Locates(token uint64) bool {
 // Blocked reports whether tasks wait for space on the connection.
 func (tb *Table) Blocked() bool { return tb.link.admitted && tb.Count(Queued) > 0 }
 
+// LoadingBytes returns the total size of the inputs of the tasks in the state Loading.
+func (tb *Table) LoadingBytes() uint64 { return tb.loading }
+
 // MaxOutput returns the largest output that any task of the current connection has allowed explicitly, in bytes.
 func (tb *Table) MaxOutput() uint64 { return tb.link.maxOutput }
 
