@@ -17,11 +17,12 @@ type budget struct {
 	// queued is the number of bytes in the write queues of all connections. They count as reserved.
 	queued atomic.Int64
 
-	mu       sync.Mutex
-	freed    sync.Cond // uses mu
-	brief    uint64    // guarded by mu
-	reserved uint64    // guarded by mu
-	// Calls of acquire are served in the order of their tickets, so that small results cannot starve a large one.
+	mu    sync.Mutex
+	freed sync.Cond // uses mu
+	// small and large are the bytes that are held briefly, by payloads of up to maxDirectPayload and by the others.
+	small, large uint64 // guarded by mu
+	reserved     uint64 // guarded by mu
+	// Large payloads are served in the order of their tickets, so that none starves.
 	nextTicket, served uint64 // guarded by mu
 }
 
@@ -31,17 +32,27 @@ func newBudget(limit uint64) *budget {
 	return b
 }
 
-// acquire blocks until n more bytes fit. It never waits for reservations, so any size is accepted while no other
-// result is being stored.
+// smallShare is the inverse of the part of the budget that small results may take. They never wait for large ones.
+const smallShare = 8
+
+// acquire blocks until n more bytes fit. It waits only for results of the same class, so any size is accepted while none
+// of those is being stored.
 func (b *budget) acquire(n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if n <= maxDirectPayload {
+		for b.small > 0 && b.small+n > b.limit/smallShare {
+			b.freed.Wait()
+		}
+		b.small += n
+		return
+	}
 	ticket := b.nextTicket
 	b.nextTicket++
-	for ticket != b.served || b.brief > 0 && b.brief+min(b.lasting(), b.limit/2)+n > b.limit {
+	for ticket != b.served || b.large > 0 && b.small+b.large+min(b.lasting(), b.limit/2)+n > b.limit {
 		b.freed.Wait()
 	}
-	b.brief += n
+	b.large += n
 	b.served++
 	if b.served != b.nextTicket {
 		b.freed.Broadcast()
@@ -51,9 +62,16 @@ func (b *budget) acquire(n uint64) {
 // release undoes acquire.
 func (b *budget) release(n uint64) {
 	b.mu.Lock()
-	b.brief -= n
-	b.mu.Unlock()
-	b.freed.Broadcast()
+	defer b.mu.Unlock()
+	if n > maxDirectPayload {
+		b.large -= n
+		b.freed.Broadcast()
+		return
+	}
+	if b.small+maxDirectPayload > b.limit/smallShare { // Otherwise no small result waits.
+		b.freed.Broadcast()
+	}
+	b.small -= n
 }
 
 // lasting returns the bytes that are held for an unknown time. The caller holds mu.
@@ -63,7 +81,7 @@ func (b *budget) lasting() uint64 { return b.reserved + uint64(b.queued.Load()) 
 func (b *budget) TryReserve(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if lasting := b.lasting() + n; lasting > b.limit/2 || lasting+b.brief > b.limit {
+	if lasting := b.lasting() + n; lasting > b.limit/2 || lasting+b.small+b.large > b.limit {
 		return false
 	}
 	b.reserved += n
@@ -81,7 +99,7 @@ func (b *budget) Unreserve(n uint64) {
 func (b *budget) used() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.brief + b.lasting()
+	return b.small + b.large + b.lasting()
 }
 
 // sessionBudget limits the bytes of one session's results that are being checked and stored, and charges them to the

@@ -147,6 +147,18 @@ func TestDroppedUploadsAreRepeated(t *testing.T) {
 	})
 }
 
+func TestResultThatNeverFitsIsNotTheWorkersFault(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r, _ := newBudgetRig(t, 0, func(d *gateway.Deps) { d.SpareDisk = func() int64 { return 0 } })
+		l := new(link)
+		a := l.startAgent(t, r, nil)
+		l.up.rate.Store(2 * megabit)
+		r.start(t, "job", testBudget, a.PublicKey())
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
+	})
+}
+
 func TestStreamedInputAndSpooledResultResume(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {

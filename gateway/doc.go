@@ -47,7 +47,8 @@
 // All sessions share one budget for payloads (budget.go), and no transfer waits for another worker's. An input that does
 // not fit is read from the blob store while it is sent. A result that does not fit arrives in a temporary file (package
 // gateway/internal/spool), and is in memory only while it is checked and stored. A result without a task is read and
-// discarded. Beyond the budget, a connection holds at most about 1 MiB, and its tasks with their tiny inputs.
+// discarded. Beyond the budget, a connection holds at most about 1 MiB, and its tasks with their tiny
+// inputs.
 //
 // # Refusals
 //

@@ -77,13 +77,20 @@ type inputReader struct {
 func (r *inputReader) Read(p []byte) (n int, err error) {
 	r.wait.since.Store(new(time.Now()))
 	defer r.wait.since.Store(nil)
+	var damage error
 	err = r.store.retry(r.ctx, func() error {
 		n, err = r.readOnce(p)
-		if n == 0 {
+		switch {
+		case errors.Is(err, events.ErrCorruptBlob): // Another copy cannot correct the bytes that were sent.
+			damage = err
+		case n == 0:
 			return errors.Join(cmp.Or(err, io.ErrNoProgress), r.Close())
 		}
-		return nil // The reader repeats any error in its next call.
+		return nil // After some bytes, the reader repeats any error in its next call.
 	})
+	if damage != nil {
+		return 0, damage
+	}
 	r.next += uint64(n)
 	return n, err
 }

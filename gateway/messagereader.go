@@ -127,7 +127,7 @@ func (r *messageReader) readSpooled(body io.Reader, p *payload) (in incoming, do
 	}
 	p.lost = spooled.Seal()
 	tooLong := length != size && length > wire.MaxMeta // Shorter data may be a message in place of the payload.
-	if tooLong || p.lost != nil {
+	if tooLong || unclaimed || p.lost != nil {
 		return r.decoder.Skip(length)
 	}
 	data := p.load(spooled, length, r.budget)

@@ -44,9 +44,6 @@ func (pr *parkedResults) add(p *pendingResult, timing tasktable.Timing) {
 	if pr.m == nil {
 		pr.m = make(map[uint64]*pendingResult)
 	}
-	if p.output.spooled != nil {
-		p.output.releaseMemory()
-	}
 	p.timing = timing
 	p.fate = resultParked
 	pr.m[token] = p
@@ -76,12 +73,7 @@ func (pr *parkedResults) record(t actors.Task) bool {
 	}
 	p.task = t
 	pr.gw.pool.Go(func() {
-		size, budget := p.meta.GetOutputSize(), &p.session.bytes
-		if p.output.spooled != nil {
-			p.output.reload(size, p.meta.GetOutputSha256(), budget)
-		}
 		if p.check() {
-			p.output.charge(budget, size)
 			p.Run()
 		}
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/internal/spool"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 // maxDirectPayload is the size, in bytes, of the largest payload that is read into memory whatever the budget.
@@ -23,7 +24,7 @@ type payload struct {
 	budget  *sessionBudget // to which the bytes are charged; nil if they are not
 	charged uint64
 
-	// spooled is a second copy of an unclaimed task's large result, which can wait for its slot without taking memory.
+	// spooled takes the place of blob for the large result of an unclaimed task, until a slot has claimed that.
 	spooled *spool.Payload
 }
 
@@ -44,26 +45,25 @@ func (p *payload) load(from *spool.Payload, size uint64, budget *sessionBudget) 
 	return p.buf.b[:size]
 }
 
-// reload undoes releaseMemory for a payload that is spooled and has the given hash.
-func (p *payload) reload(size uint64, sum []byte, budget *sessionBudget) {
-	p.blob = events.NewBlob(p.load(p.spooled, size, budget))
-	if got := p.blob.Sum(); p.lost == nil && !bytes.Equal(got[:], sum) {
-		p.lost = errors.New("the temporary file of the upload is damaged")
+// loadSpooled loads a payload that was unclaimed when it arrived, and verifies its hash. After a mismatch the worker
+// sends it again, so a wrong one is refused on the usual path.
+func (p *payload) loadSpooled(m *workerv1.TaskResult, budget *sessionBudget) {
+	if p.spooled == nil || p.lost != nil {
+		return
+	}
+	p.blob = events.NewBlob(p.load(p.spooled, m.GetOutputSize(), budget))
+	if got := p.blob.Sum(); p.lost == nil && !bytes.Equal(got[:], m.GetOutputSha256()) {
+		p.lost = errors.New("the payload does not have the announced SHA-256")
 	}
 }
 
-func (p *payload) releaseMemory() {
+func (p *payload) release() {
 	releaseBuffer(p.buf)
 	if p.budget != nil {
 		p.budget.release(p.charged)
 	}
-	*p = payload{spooled: p.spooled}
-}
-
-func (p *payload) release() {
-	p.releaseMemory()
 	if p.spooled != nil {
 		p.spooled.Close()
-		p.spooled = nil
 	}
+	*p = payload{}
 }

@@ -88,7 +88,6 @@ func (s *session) handleResult(m *workerv1.TaskResult, output payload) error {
 	if !p.check() {
 		return nil
 	}
-	p.output.charge(&s.bytes, m.GetOutputSize())
 	if p.task.Spec.GetProof() != nil || s.gw.content.packer() != nil {
 		// Verifying a proof or waiting for a pack takes milliseconds. That would hold up the queue that small blobs
 		// share, so each such result gets its own goroutine.
@@ -99,14 +98,19 @@ func (s *session) handleResult(m *workerv1.TaskResult, output payload) error {
 	return nil
 }
 
-// check runs the quick checks. If the output was not kept, it has the worker send it again, and reports false.
+// check waits for the output's memory, and runs the quick checks. If the output was not kept, it has the worker send it
+// again, and reports false.
 func (p *pendingResult) check() (proceed bool) {
+	g, budget := p.session.gw, &p.session.bytes
+	p.output.loadSpooled(p.meta, budget)
 	if err := p.output.lost; err != nil {
 		p.output.release()
-		p.postpone(err)
+		g.log.Warn("result could not be kept", "job", p.task.Job, "slot", p.task.Slot, "error", err)
+		g.stepWorker(p.session.key, tasktable.Postponed{Token: p.task.Token, Grace: g.restartGrace(), NotKept: true})
 		return false
 	}
-	g, output := p.session.gw, p.output.blob
+	p.output.charge(budget, p.meta.GetOutputSize())
+	output := p.output.blob
 	p.outcome = checkResult(&p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, output.Data(), output.Sum(), g.deps.Attested)
 	return true
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"crypto/ed25519"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -99,7 +100,7 @@ func (ws *workState) handleTaskFailed(m *workerv1.TaskFailed) {
 	ws.withTable(func(w *workerEntry) {
 		w.step(tasktable.Failed{
 			Token:      m.GetToken(),
-			Detail:     clip(m.GetDetail()),
+			Detail:     strings.Clone(clip(m.GetDetail())), // The table may keep it, but must not keep the rest.
 			HandedBack: m.GetHandedBack(),
 			NotStarted: m.GetNotStarted(),
 			Draining:   ws.status.draining,

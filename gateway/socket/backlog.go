@@ -11,7 +11,7 @@ import (
 
 // This file sends messages that are not in memory. Such a message is read in pieces, each after the previous one has
 // been written, and all later messages wait behind it in the backlog. While there is a backlog, only the flusher
-// passes messages to the WebSocket library.
+// passes messages to the WebSocket library. Another goroutine reads the pieces, so that a slow one holds up no pings.
 
 // pieceSize is the number of bytes of a Stream that a connection holds in memory.
 const pieceSize = minMarkDistance
@@ -44,7 +44,9 @@ type backlog struct {
 	messages []waiting
 	broken   error // why no further message can be sent; nil until then
 
-	current *streaming // belongs to the flusher
+	// current belongs to the goroutine that reads a piece while reading is set, and otherwise to the flusher.
+	current *streaming
+	reading bool
 }
 
 // streaming is the progress of the Stream at the head of a backlog.
@@ -53,7 +55,9 @@ type streaming struct {
 	message  io.WriteCloser
 	left     int // bytes
 	distance int // between marks
-	piece    []byte
+	buffer   []byte
+	piece    []byte // the part of buffer that has been read and not queued; nil if there is none
+	err      error  // of the last read
 }
 
 // SendStream is like Send for a message and a Stream that follows it. It needs an accepted connection.
@@ -85,26 +89,28 @@ func (c *Conn) postpone(data []byte, closing bool) {
 func (c *Conn) refill() {
 	s, err := c.writeUpToStream()
 	if s != nil {
-		err = c.writePiece(s)
+		err = c.advanceStream(s)
 	}
 	if err == nil {
 		return
 	}
-	failed := new(readError)
-	if !errors.As(err, failed) {
+	if s == nil || c.backlog.current == nil || c.backlog.current.err == nil {
 		c.dropBacklog(err)
 		return
 	}
 	c.dropBacklog(ErrIncomplete)
-	if c.buffered.failure() == nil { // Otherwise Close has interrupted the read.
-		s.Failed(failed.error)
-	}
+	s.Failed(err)
 }
 
-// writeUpToStream queues the messages before the first Stream, and returns that, or nil.
+// writeUpToStream queues the messages before the first Stream, and returns that. It returns nil if there is none, or if
+// a piece is being read.
 func (c *Conn) writeUpToStream() (*Stream, error) {
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
+	if c.backlog.reading {
+		c.buffered.backlogged.Store(false)
+		return nil, nil
+	}
 	if err := c.buffered.failure(); err != nil {
 		return nil, err
 	}
@@ -138,28 +144,51 @@ func (c *Conn) popBacklog() {
 	}
 }
 
-// A readError is a failure of a Stream rather than of the connection.
-type readError struct{ error }
-
-// writePiece queues the next piece of the Stream at the head of the backlog. It holds no lock while it reads.
-func (c *Conn) writePiece(s *Stream) error {
+// advanceStream queues the piece that has been read of the Stream at the head of the backlog, or starts to read one.
+func (c *Conn) advanceStream(s *Stream) error {
 	if c.backlog.current == nil {
-		body, err := s.Open(c.buffered.lifetime())
-		if err != nil {
-			return readError{err}
-		}
-		c.backlog.current = &streaming{body: body, left: s.Size, piece: make([]byte, min(s.Size, pieceSize))}
-		c.backlog.current.distance = c.delivery.begin(s.Size)
-		c.backlog.current.message, err = c.ws.NextWriter(websocket.BinaryMessage)
+		c.backlog.current = &streaming{left: s.Size, buffer: make([]byte, min(s.Size, pieceSize))}
+	}
+	switch cur := c.backlog.current; {
+	case cur.err != nil:
+		return cur.err
+	case cur.piece != nil:
+		return c.writePiece(cur)
+	default:
+		c.sendMu.Lock()
+		defer c.sendMu.Unlock()
+		c.backlog.reading = true
+		c.buffered.backlogged.Store(false)
+		go c.readPiece(s, cur)
+		return nil
+	}
+}
+
+// readPiece reads the next piece of a Stream, and wakes the flusher.
+func (c *Conn) readPiece(s *Stream, cur *streaming) {
+	if cur.body == nil {
+		cur.body, cur.err = s.Open(c.buffered.lifetime())
+	}
+	if cur.err == nil {
+		cur.piece = cur.buffer[:min(cur.left, pieceSize)]
+		_, cur.err = io.ReadFull(cur.body, cur.piece)
+	}
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	c.backlog.reading = false
+	c.buffered.addWaiting(0, 0)
+}
+
+func (c *Conn) writePiece(cur *streaming) (err error) {
+	if cur.message == nil {
+		cur.distance = c.delivery.begin(cur.left)
+		cur.message, err = c.ws.NextWriter(websocket.BinaryMessage)
 		if err != nil {
 			return err
 		}
 	}
-	cur := c.backlog.current
-	piece := cur.piece[:min(cur.left, pieceSize)]
-	if _, err := io.ReadFull(cur.body, piece); err != nil {
-		return readError{err}
-	}
+	piece := cur.piece
+	cur.piece = nil
 	if _, err := cur.message.Write(piece); err != nil {
 		return err
 	}
@@ -179,10 +208,10 @@ func (c *Conn) writePiece(s *Stream) error {
 }
 
 func (c *Conn) endStream() {
-	if cur := c.backlog.current; cur != nil {
+	if cur := c.backlog.current; cur != nil && cur.body != nil {
 		_ = cur.body.Close() // It was only read.
-		c.backlog.current = nil
 	}
+	c.backlog.current = nil
 }
 
 // dropBacklog abandons all waiting messages.

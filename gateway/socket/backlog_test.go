@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
@@ -20,10 +21,10 @@ func streamOf(t *testing.T, data []byte) Stream {
 	}
 }
 
-// awaitZero waits until a counter is zero.
-func awaitZero(t *testing.T, counter *atomic.Int64) {
+// awaitCount waits until a counter has a value.
+func awaitCount(t *testing.T, counter *atomic.Int64, want int64) {
 	t.Helper()
-	for end := time.Now().Add(testTimeout); counter.Load() != 0; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); counter.Load() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%d bytes are still counted", counter.Load())
 		}
@@ -61,7 +62,7 @@ func TestStreamsKeepTheirPlaceAmongMessages(t *testing.T) {
 	if code, _, _ := CloseCode(err); code != 4000 || server.Admitted() != total || server.Delivery().Sent < total {
 		t.Errorf("the end is %v, after %d of %d bytes", err, server.Delivery().Sent, total)
 	}
-	awaitZero(t, &memory)
+	awaitCount(t, &memory, 0)
 }
 
 // blockedBody returns zeros and then blocks until its context ends.
@@ -106,12 +107,13 @@ func TestStreamTakesNoMemoryAndEndsWithItsConnection(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-body.blocked
-			if memory.Load() != 5 || server.Queued() != s.Size-pieceSize+5 {
-				t.Errorf("%d bytes are queued, and %d of them are in memory", server.Queued(), memory.Load())
+			awaitCount(t, &memory, 5)
+			if server.Queued() != s.Size-pieceSize+5 {
+				t.Errorf("%d bytes are queued", server.Queued())
 			}
 			end(server)
 			<-body.closed
-			awaitZero(t, &memory)
+			awaitCount(t, &memory, 0)
 		})
 	}
 }
@@ -144,18 +146,35 @@ func TestFailedStreamNeverArrivesAsAMessage(t *testing.T) {
 	}
 }
 
-func TestPingsDoNotFillTheQueue(t *testing.T) {
+func TestBlockedStreamHoldsUpNoPing(t *testing.T) {
 	server, client := pair(t, Options{}, Options{}, nil)
-	body := &blockedBody{blocked: make(chan struct{}), closed: make(chan struct{})}
+	opened := make(chan struct{})
 	s := streamOf(t, []byte{1})
 	s.Open = func(ctx context.Context) (io.ReadCloser, error) {
-		body.ctx = ctx
-		return body, nil
+		close(opened)
+		<-ctx.Done()
+		return nil, ctx.Err()
 	}
-	if err := server.SendStream(nil, s); err != nil {
+	if err := server.SendStream([]byte("first"), s); err != nil {
 		t.Fatal(err)
 	}
-	<-body.blocked // Nothing is written any more, as for a peer that does not read.
+	<-opened
+	readOne(t, client)
+	go func() { _, _, _ = client.Next() }() // These calls answer pings and count pongs, until the connection is closed.
+	go func() { _, _, _ = server.Next() }()
+	server.Ping()
+	awaitCount(t, &server.pongs, 1)
+}
+
+func TestPingsDoNotFillTheQueue(t *testing.T) {
+	var writing sync.RWMutex
+	gather := func() {
+		writing.RLock()
+		defer writing.RUnlock()
+	}
+	server, client := pair(t, Options{Gather: gather}, Options{}, nil)
+	writing.Lock() // Nothing is written any more, as for a peer that does not read.
+	defer writing.Unlock()
 	for range 10_000 {
 		client.Ping()
 	}

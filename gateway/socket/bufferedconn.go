@@ -50,7 +50,7 @@ type bufferedConn struct {
 	writer       func() // the method value flush, stored to avoid an allocation per use
 
 	lastRead   atomic.Int64 // Clock time at which data was last received
-	backlogged atomic.Bool  // messages wait in the backlog; written under mu
+	backlogged atomic.Bool  // the flusher must call refill; set under mu
 
 	// The following fields belong to the reader goroutine, except where noted.
 	in       *[chunkSize]byte
@@ -301,7 +301,7 @@ func (bc *bufferedConn) flush() {
 				continue
 			}
 			bc.flushing = false
-			ending := bc.ending
+			ending := bc.ending && bc.waiting == 0
 			over := bc.readDone || bc.err != nil
 			bc.releaseQueue()
 			bc.mu.Unlock()

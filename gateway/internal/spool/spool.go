@@ -101,7 +101,8 @@ func (s *Spool) measureDisk() {
 
 // addBlock gives p its next block, or drops it.
 func (s *Spool) addBlock(p *Payload, now time.Time) {
-	for p.err == nil {
+	// Memory that a victim frees may go to the connections' queues instead. Only files are worth freeing then.
+	for onlyFiles := false; p.err == nil; {
 		fits := s.inFiles+blockSize <= s.fileLimit
 		switch {
 		case p.unclaimed && (!fits || s.unclaimed+blockSize > s.fileLimit/unclaimedShare):
@@ -118,16 +119,18 @@ func (s *Spool) addBlock(p *Payload, now time.Time) {
 			}
 			return
 		default:
-			s.evict(s.slowest(p, now))
+			victim := s.slowest(p, now, onlyFiles)
+			onlyFiles = onlyFiles || victim.inFile == 0
+			s.evict(victim)
 		}
 	}
 }
 
 // slowest returns the payload that would take longest to finish. Among equals, that is p.
-func (s *Spool) slowest(p *Payload, now time.Time) *Payload {
+func (s *Spool) slowest(p *Payload, now time.Time, onlyFiles bool) *Payload {
 	longest := p.secondsLeft(now)
 	for other := range s.payloads {
-		if len(other.blocks) == 0 || other.reading {
+		if len(other.blocks) == 0 || other.reading || onlyFiles && other.inFile == 0 {
 			continue
 		}
 		if left := other.secondsLeft(now); left > longest {

@@ -180,8 +180,9 @@ type Settled struct {
 // Postponed answers a Record action: the result cannot be stored now. The worker sends it again after reconnecting.
 type Postponed struct {
 	event
-	Token uint64
-	Grace Grace // applies if the worker is absent
+	Token   uint64
+	Grace   Grace // applies if the worker is absent
+	NotKept bool  // the gateway had no space for the payload
 }
 
 // ResultLost answers a RecordParked action: there was no memory to keep the result.

@@ -9,6 +9,9 @@ import (
 
 // This file holds the path of a result or failure from the worker to its slot.
 
+// maxNotKept is the number of uploads of one result that a gateway without space lets a worker make.
+const maxNotKept = 5
+
 func (tb *Table) result(e Result) {
 	tb.results++
 	tb.uploadTime += e.Upload
@@ -76,11 +79,19 @@ func (tb *Table) settled(e Settled) {
 }
 
 // postponed returns a task to the worker, which keeps a result until it receives a reply.
+//
+// If the gateway had no space for the result, the next upload extends the deadline again. After maxNotKept such uploads
+// the task is given back, so that it neither takes the link for ever nor ends as the worker's timeout.
 func (tb *Table) postponed(e Postponed) {
 	t, state := tb.lookUp(e.Token)
+	if state == Recording && e.NotKept {
+		t.notKept++
+		t.deadline.lastUpload = 0
+	}
 	switch {
 	case state != Recording:
-	case t.slot == slotClosed:
+	case t.slot == slotClosed || t.notKept >= maxNotKept:
+		tb.strip(t, undelivered, "the orchestrator has no space for the result", nil)
 		if tb.link.connected {
 			tb.emit(Action{Kind: ReplyStale, Task: t.Task})
 		}

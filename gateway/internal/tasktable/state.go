@@ -135,6 +135,7 @@ type task struct {
 
 	deadline deadline
 	limit    timeLimit
+	notKept  int    // the number of its results that the gateway had no space for
 	loadSize uint64 // its share of Table.loading
 
 	// The worker's last word about an unclaimed task is either a failure, or a result that the caller keeps.
