@@ -123,9 +123,9 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 		"public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
 	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
 	flags.Uint32Var(&f.transferMiB, "transfer-memory", 256,
-		"memory in MiB for all inputs and results that are on their way to or from workers; the others are read from or written to the disk")
+		"memory in MiB, at least 64, for all inputs and results that are on their way to or from workers; the others are read from or written to the disk")
 	flags.Uint32Var(&f.transferFilesMiB, "transfer-files", 16<<10,
-		"space in MiB for the temporary files of arriving results; they also take at most half of the data directory's spare space")
+		"space in MiB, at least 64, for the temporary files of arriving results; they also take at most half of the data directory's spare space")
 	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10,
 		"maximum number of worker handshakes per second from each IP address")
 	flags.Float64Var(&f.api.RequestRate, "request-rate", 5000,
