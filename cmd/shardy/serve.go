@@ -29,8 +29,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// minTransferMiB is the size of the largest payload, which must fit into each of the budgets for transfers.
-const minTransferMiB = 64
+// These are the limits of the budgets for transfers. The largest payload must fit into each of them.
+const minTransferMiB, maxTransferMiB = 64, 1 << 30
 
 const mebibyte = 1 << 20
 
@@ -56,7 +56,7 @@ type serveFlags struct {
 	archiveAfter                    time.Duration
 	api                             operator.Config // only the limits are set
 	diskReserveMiB                  int
-	transferMiB, transferFilesMiB   uint32
+	transferMiB, transferFilesMiB   int
 	moduleMiB                       uint64
 	logURL, logAddressFile          string
 	logServer                       logserver.Flags
@@ -122,9 +122,9 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.referees, "referee", nil,
 		"public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
 	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
-	flags.Uint32Var(&f.transferMiB, "transfer-memory", 256,
+	flags.IntVar(&f.transferMiB, "transfer-memory", 256,
 		"memory in MiB, at least 64, for all inputs and results that are on their way to or from workers; the others are read from or written to the disk")
-	flags.Uint32Var(&f.transferFilesMiB, "transfer-files", 16<<10,
+	flags.IntVar(&f.transferFilesMiB, "transfer-files", 16<<10,
 		"space in MiB, at least 64, for the temporary files of arriving results; they also take at most half of the data directory's spare space")
 	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10,
 		"maximum number of worker handshakes per second from each IP address")
@@ -301,11 +301,11 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, fmt.Errorf("--traces-endpoint: %w", err)
 		}
 	}
-	if f.transferMiB < minTransferMiB {
-		return cfg, cli.Usage(fmt.Errorf("--transfer-memory %d: must be at least %d MiB", f.transferMiB, minTransferMiB))
+	if f.transferMiB < minTransferMiB || f.transferMiB > maxTransferMiB {
+		return cfg, cli.Usage(fmt.Errorf("--transfer-memory %d: must be %d to %d MiB", f.transferMiB, minTransferMiB, maxTransferMiB))
 	}
-	if f.transferFilesMiB < minTransferMiB {
-		return cfg, cli.Usage(fmt.Errorf("--transfer-files %d: must be at least %d MiB", f.transferFilesMiB, minTransferMiB))
+	if f.transferFilesMiB < minTransferMiB || f.transferFilesMiB > maxTransferMiB {
+		return cfg, cli.Usage(fmt.Errorf("--transfer-files %d: must be %d to %d MiB", f.transferFilesMiB, minTransferMiB, maxTransferMiB))
 	}
 	cfg.Door.MaxBytesInFlight = uint64(f.transferMiB) * mebibyte
 	cfg.Door.MaxTempBytes = uint64(f.transferFilesMiB) * mebibyte

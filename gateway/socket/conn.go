@@ -78,7 +78,7 @@ type Conn struct {
 	pooledReader *bufio.Reader
 
 	sendMu   sync.Mutex // held while messages are passed to ws, to keep those of one Send together
-	backlog  backlog
+	backlog  *backlog
 	admitted atomic.Uint64 // see Admitted
 }
 
@@ -159,7 +159,7 @@ func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, err
 }
 
 func newConn(opt Options) *Conn {
-	c := &Conn{maxQueue: opt.MaxQueue}
+	c := &Conn{maxQueue: opt.MaxQueue, backlog: new(backlog)}
 	if c.maxQueue <= 0 {
 		c.maxQueue = DefaultMaxQueue
 	}
