@@ -86,6 +86,9 @@ func compute(ctx context.Context, in []byte) (agent.Result, error) {
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: reversed(in)}, nil
 }
 
+// lieSize is the size of a runner's wrong output. Every right one is empty or longer.
+const lieSize = 8
+
 // runner is a worker's sandbox. A test can make its next task fail, hang or return a wrong result.
 type runner struct{ fails, hangs, lies atomic.Bool }
 

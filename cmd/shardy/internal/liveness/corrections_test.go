@@ -157,8 +157,8 @@ func (s *simulation) quarantinesEnd() time.Time {
 	return time.UnixMicro(untilUs)
 }
 
-// checkQuarantines checks that only forged outputs have put a worker into quarantine, and that each has counted once.
-// A worker can return several, because pipelines that do not reuse the chunk compute it again.
+// checkQuarantines checks that only forged outputs and lies have put a worker into quarantine, and that each has counted
+// once. A worker can forge several, because pipelines that do not reuse the chunk compute it again.
 func (s *simulation) checkQuarantines() {
 	forged := s.blobs.put(forgedOutput)
 	forgeries := map[string]uint64{} // by the worker's stream
@@ -169,12 +169,12 @@ func (s *simulation) checkQuarantines() {
 		}
 		switch f := fact.(type) {
 		case *eventv1.ReplicaReturned:
-			if proto.Equal(f.Output, forged) {
+			if proto.Equal(f.Output, forged) || f.Output.GetSize() == lieSize {
 				forgeries[actors.WorkerAddress(f.Worker).Stream()]++
 			}
 		case *eventv1.WorkerQuarantined:
 			if f.Cause != eventv1.QuarantineCause_QUARANTINE_CAUSE_WRONG_RESULTS || f.Count > forgeries[r.Stream] {
-				s.t.Errorf("%s is in quarantine after %d forged outputs: %v", r.Stream, forgeries[r.Stream], f)
+				s.t.Errorf("%s is in quarantine after %d wrong outputs: %v", r.Stream, forgeries[r.Stream], f)
 			}
 		}
 	}
