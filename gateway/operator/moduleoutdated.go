@@ -6,6 +6,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -37,7 +38,8 @@ func newLegacyModules(content *contentStore) *legacyModules {
 // isOutdated reports whether a stored module is a program whose admission no longer stands.
 func (lm *legacyModules) isOutdated(ctx context.Context, m *eventv1.ModuleAdmitted) (bool, error) {
 	if m.Rewriter >= firstSourceRewriter {
-		return m.Source != nil && m.Rewriter < oldestProgramRewriter, nil
+		cannotBeSaved := m.Resumable && m.Rewriter < framing.PauseRewriter
+		return m.Source != nil && (m.Rewriter < oldestProgramRewriter || cannotBeSaved), nil
 	}
 	legacy, err := lm.examine(ctx, m)
 	return legacy.Program, err

@@ -26,7 +26,8 @@ import (
 //   - Version 10 has the working directory /work, arguments and files in the chunk, and the settings KeepStderr
 //     and Resumable.
 //   - Version 11 omits deleted files from the states of a resumable program.
-const RewriterVersion = 11
+//   - Version 12 makes a resumable program pause, so that a worker can save it.
+const RewriterVersion = 12
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

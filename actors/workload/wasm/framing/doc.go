@@ -23,5 +23,12 @@
 // If an input does not end in a trailer, the module runs the whole chunk, returns the plain result, and uses as much
 // fuel as the last trailer of any chain for that chunk states.
 //
+// # Pauses
+//
+// A resumable module pauses after every second or two of fuel, and more often at its start. A host may call
+// [StartFunction] instead of shardy_run, and then [ContinueFunction] for as long as the result is [Paused]. That is all
+// that shardy_run does, so the result is the same for every program. At a pause, the memory holds the whole state,
+// including the fuel counter. Any instance of the module can continue from a copy of it.
+//
 // This package is not offered to other programs, and may change in any release.
 package framing

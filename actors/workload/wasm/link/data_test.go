@@ -99,7 +99,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "11 ab1803efeaacff650d67c6fe8b412a9be9fd7b1d84f5e86836a8e302b77a5a0d"
+	const want = "12 ab1803efeaacff650d67c6fe8b412a9be9fd7b1d84f5e86836a8e302b77a5a0d"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}

@@ -138,6 +138,7 @@ func (r *rewriter) addWrapper() {
 		"set_fuel":       asm{}.SetGlobal(r.fuel),
 		"set_stop":       asm{}.SetGlobal(r.stop),
 		"stopped":        asm{}.GetGlobal(r.site),
+		"set_stopped":    asm{}.SetGlobal(r.site),
 		"cursor":         asm{}.GetGlobal(r.cursor),
 		"set_cursor":     asm{}.SetGlobal(r.cursor),
 		"globals_size":   asm{}.I32(size),

@@ -8,6 +8,9 @@
 //
 // The program can read and write all memory. Nothing that depends on the fuel limit may thus be stored there, and each
 // frame is checked just before it is resumed.
+//
+// The program also stops now and then for a pause, in which a worker can save the memory. A program can see the traces
+// of a stop in the workspace. The pauses therefore fall at the same points on every machine, whether it saves or not.
 typedef unsigned char u8;
 typedef unsigned int u32;
 typedef unsigned long long u64;
@@ -29,6 +32,7 @@ i64 IMPORT(alloc_fuel)(void);
 void IMPORT(set_alloc_fuel)(i64);
 void IMPORT(set_stop)(i64);
 u32 IMPORT(stopped)(void);
+void IMPORT(set_stopped)(u32);
 u32 IMPORT(cursor)(void);
 void IMPORT(set_cursor)(u32);
 u32 IMPORT(globals_size)(void);
@@ -53,6 +57,13 @@ enum { KIB = 1024, PAGE = 4 * KIB, MAX_FRAME = 32 * KIB, MAX_FRAMES = 600 * KIB 
 #define FRAMES_END (FRAMES + MAX_FRAMES)
 #define DIGEST(page) AT(u64, FRAMES_END + 8 * (page))
 #define BITMAP (FRAMES_END + 8 * PAGES)
+
+// The fuel between two pauses is a part of the fuel so far, within these bounds. A worker that is told to stop waits for
+// the next pause. The calls that were open at a pause continue in slower code, so short calls should seldom meet one.
+#define PAUSE_DIVISOR 4
+#define MIN_PAUSE_INTERVAL 1000000000ull
+#define MAX_PAUSE_INTERVAL 20000000000ull
+#define PAUSED (~0ull) // see framing.Paused
 
 enum { CHUNK, STATE, RESULT, TOO_LARGE };
 #define MAGIC_START 0x6472616873009ef3u
@@ -84,6 +95,7 @@ INLINE u32 page_floor(u32 address) { return address & -PAGE; }
 INLINE u32 page_ceiling(u32 address) { return page_floor(address + PAGE - 1); }
 INLINE u64 max(u64 a, u64 b) { return a > b ? a : b; }
 INLINE u32 min(u32 a, u32 b) { return a < b ? a : b; }
+INLINE u64 clamp(u64 a, u64 least, u64 most) { return a > most ? most : max(a, least); }
 INLINE u32 is_marked(u32 page) { return AT(u8, BITMAP + page / 8) >> page % 8 & 1; }
 INLINE u32 is_workspace(u32 page) { return page * PAGE >= workspace() && page * PAGE < BITMAP + BITMAP_SIZE; }
 
@@ -268,6 +280,11 @@ INLINE u32 chunk_size(struct trailer t, u32 shared, u32 end) {
   return f.chunk;
 }
 
+// copy_trailer assigns each field, because the compiler would keep a trailer that is only passed on in a stack frame.
+INLINE struct trailer copy_trailer(const struct trailer *t) {
+  return (struct trailer){t->kind, t->body, t->used, t->state_size, t->min_length, t->fuel_per_byte, t->max_size, MAGIC_START, MAGIC_END};
+}
+
 // output appends the trailer to a body, and returns their range.
 INLINE u64 output(struct trailer t, u32 kind, u32 body, u32 size) {
   if ((u64)body + size > workspace()) refuse();
@@ -289,7 +306,53 @@ INLINE u64 output_state(struct trailer t, struct layout l, u32 pending) {
   return output(t, STATE, 0, body);
 }
 
-INLINE u64 run_segment(struct trailer t, u32 input, u32 end) {
+// A context holds the wrapper's variables while the program runs. During a pause it lies at RESULTS.
+struct context {
+  struct trailer t;
+  struct layout l;
+  u32 whole;   // whether the input has no trailer, so that t and l are unused
+  u32 pending; // the address of the frames that have yet to be resumed
+  i64 start;   // the fuel counter before the program's first instruction in this segment
+  i64 end;     // the value of that counter below which the segment ends
+  i64 fuel;    // that counter at the pause
+};
+
+// schedule_stop makes the program stop for the next pause, or at the end of the segment.
+INLINE void schedule_stop(struct context c) {
+  u64 interval = clamp((c.start - fuel()) / PAUSE_DIVISOR, MIN_PAUSE_INTERVAL, MAX_PAUSE_INTERVAL);
+  set_stop(max(max(fuel(), interval) - interval, c.end));
+}
+
+// pause puts the new frames before the pending ones, and moves all other state into the memory.
+INLINE u64 pause(struct context c) {
+  if (cursor() > c.pending) refuse();
+  u32 size = cursor() - FRAMES;
+  c.pending -= size;
+  move(c.pending, FRAMES, size);
+  c.fuel = fuel();
+  save_globals();
+  AT(struct context, RESULTS) = c;
+  return PAUSED;
+}
+
+// conclude handles the program's return to the wrapper.
+INLINE u64 conclude(struct context c) {
+  if (stopped() && fuel() >= c.end) return pause(c);
+  if (c.whole) return AT(u64, RESULTS) == PAUSED ? PAUSED - 1 : AT(u64, RESULTS); // Neither is a valid range.
+  charge(0); // The program's last charges may have been unchecked.
+  c.t.used += c.start - fuel();
+  c.t.state_size = 0;
+  return stopped() ? output_state(c.t, c.l, c.pending) : output(c.t, RESULT, AT(u32, RESULTS + 4), AT(u32, RESULTS));
+}
+
+INLINE struct context run_whole(u32 input, u32 size) {
+  struct context c = {.whole = 1, .pending = FRAMES_END, .start = fuel()};
+  schedule_stop(c);
+  AT(u64, RESULTS) = run(input, size);
+  return c;
+}
+
+INLINE struct context run_segment(struct trailer t, u32 input, u32 end) {
   struct layout l;
   l.shared = end - input - t.body;
   l.chunk = chunk_size(t, l.shared, end);
@@ -301,22 +364,30 @@ INLINE u64 run_segment(struct trailer t, u32 input, u32 end) {
   charge(overhead(l));
 
   u64 start = fuel() + spent, length = max(t.min_length, (u64)t.body * t.fuel_per_byte);
-  set_stop(max(start, length) - length);
-  u32 pending = FRAMES_END;
+  struct context c = {.t = t, .l = l, .pending = FRAMES_END, .start = start, .end = max(start, length) - length};
+  schedule_stop(c);
   if (t.kind == CHUNK) {
     move(l.input, input, end - input);
     record_baseline(l);
     AT(u64, RESULTS) = run(l.input, end - input);
   } else {
-    pending = resume(unpack(l, input, t.body));
+    c.pending = resume(unpack(l, input, t.body));
   }
-  charge(0); // The program's last charges may have been unchecked.
-  t.used += start - fuel();
-  t.state_size = 0;
-  return stopped() ? output_state(t, l, pending) : output(t, RESULT, AT(u32, RESULTS + 4), AT(u32, RESULTS));
+  return c;
 }
 
-__attribute__((export_name("shardy_alloc"))) u32 shardy_alloc(u32 size) {
+INLINE struct context run_input(u32 input, u32 size) {
+  if (size < sizeof(struct trailer)) return run_whole(input, size);
+  u32 end = input + size - sizeof(struct trailer);
+  struct trailer t = AT(struct trailer, end);
+  if (t.magic_start != MAGIC_START || t.magic_end != MAGIC_END || t.body > end - input) return run_whole(input, size);
+  clear(end, input + size);
+  return run_segment(t, input, end);
+}
+
+#define EXPORT(name) __attribute__((export_name(#name), noinline)) name
+
+u32 EXPORT(shardy_alloc)(u32 size) {
   set_cursor(FRAMES);
   i64 before = fuel();
   u32 input = alloc(size);
@@ -324,11 +395,24 @@ __attribute__((export_name("shardy_alloc"))) u32 shardy_alloc(u32 size) {
   return input;
 }
 
-__attribute__((export_name("shardy_run"))) u64 shardy_run(u32 input, u32 size) {
-  if (size < sizeof(struct trailer)) return run(input, size);
-  u32 end = input + size - sizeof(struct trailer);
-  struct trailer t = AT(struct trailer, end);
-  if (t.magic_start != MAGIC_START || t.magic_end != MAGIC_END || t.body > end - input) return run(input, size);
-  clear(end, input + size);
-  return run_segment(t, input, end);
+u64 EXPORT(shardy_start)(u32 input, u32 size) { return conclude(run_input(input, size)); }
+
+// shardy_continue needs nothing but the memory of a pause. It erases the context, which depends on the fuel limit.
+u64 EXPORT(shardy_continue)(void) {
+  struct context c = AT(struct context, RESULTS);
+  c.t = copy_trailer(&AT(struct context, RESULTS).t);
+  set_fuel(c.fuel);
+  load_globals();
+  clear(CURRENT, FRAMES);
+  set_cursor(FRAMES);
+  set_stopped(0);
+  schedule_stop(c);
+  c.pending = resume(c.pending);
+  return conclude(c);
+}
+
+u64 EXPORT(shardy_run)(u32 input, u32 size) {
+  u64 result = shardy_start(input, size);
+  while (result == PAUSED) result = shardy_continue();
+  return result;
 }
