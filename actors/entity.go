@@ -40,7 +40,7 @@ import (
 // deletion can name the time at which its work was submitted, which a pipeline therefore records. A round of erasure can
 // record the deletion's totals.
 // A pipeline stores the description of a sweep's table, and can retry omitted chunks after its completion. A stage in
-// segments reuses the verdicts of its ordinary module.
+// segments reuses the verdicts of its ordinary module. A slot waits for a worker that has saved its task.
 const Rules = 8
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

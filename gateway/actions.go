@@ -85,6 +85,8 @@ func (w *workerEntry) perform(a *tasktable.Action, with attachment, now time.Tim
 
 	case tasktable.RecordAck:
 		g.commands.recordTaskAck(a.Task, a.At)
+	case tasktable.RecordSave:
+		g.commands.recordSave(a.Task)
 	case tasktable.Extend:
 		if !a.Task.Acked {
 			s.work.status.postponeAck(a.Timeout)

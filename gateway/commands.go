@@ -68,6 +68,13 @@ func (cs *commandSender) extendDeadline(t actors.Task, timeout time.Duration) {
 	}}, 0)
 }
 
+// recordSave tells a task's slot that the worker has a save.
+func (cs *commandSender) recordSave(t actors.Task) {
+	cs.send(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
+		Kind: &eventv1.Command_RecordSave{RecordSave: &eventv1.RecordSave{Token: t.Token}},
+	}, 0)
+}
+
 // recordTaskAck sends a slot the time at which its worker acknowledged the task.
 func (cs *commandSender) recordTaskAck(t actors.Task, since time.Time) {
 	cs.send(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{

@@ -180,7 +180,7 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input taskInput, now 
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
 		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset, Title: spec.GetTitle(),
-		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool),
+		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool), SaveIntervalFuel: spec.GetSegment().GetSaveIntervalFuel(),
 	}}}
 	q.gw.tickets.offerMirrors(m.GetTaskAssign(), spec, q.membership.Pool)
 	buf := getBuffer(metaBuffer)

@@ -82,6 +82,9 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 		s.watch.handleDownloadReport(m.GetToken())
 		return
 	}
+	if m.GetSaved() {
+		s.work.step(tasktable.Saved{Token: m.GetToken()})
+	}
 	if s.gw.deps.Progress == nil {
 		return
 	}

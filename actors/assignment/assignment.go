@@ -1,7 +1,8 @@
 // Package assignment implements the state machine of one replica slot. A slot is assigned to one
 // worker at a time. Each assignment is an attempt with its own fencing token, and only commands
 // with the current token are accepted. The exception is the signed result of a worker that could not
-// be reached for a while; see [LateError].
+// be reached for a while; see [LateError]. A slot waits for a worker that leaves with a save of its task; see
+// suspension.go.
 //
 // The package does not choose workers, which the dispatcher does. Nor does it evaluate results: the
 // gateway validates them and the job compares them. A command that is late, is a duplicate or has
@@ -100,6 +101,7 @@ type State struct {
 	Superseded bool                // whether it was cancelled while its job stayed open
 	suspect    suspect
 	departures departures
+	absences   absences
 
 	current   *eventv1.AssignmentDispatched   // the latest attempt
 	lapsed    []*eventv1.AssignmentDispatched // oldest first; see late.go

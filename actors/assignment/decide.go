@@ -31,6 +31,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.ack(k.AckTask, cmd.AtUs)
 	case *eventv1.Command_ExtendDeadline:
 		return s.extendDeadline(k.ExtendDeadline, cmd.AtUs)
+	case *eventv1.Command_RecordSave:
+		return s.recordSave(k.RecordSave, cmd.AtUs)
 	case *eventv1.Command_ReturnResult:
 		return s.returnResult(k.ReturnResult, cmd.AtUs)
 	case *eventv1.Command_ExpireAck:
@@ -38,9 +40,9 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_ExpireExecution:
 		return s.expireExecution(k.ExpireExecution, cmd.AtUs)
 	case *eventv1.Command_StripSlot:
-		return s.strip(k.StripSlot)
+		return s.strip(k.StripSlot, cmd.AtUs)
 	case *eventv1.Command_TakeBackSlot:
-		return s.takeBack(k.TakeBackSlot.GetLateness())
+		return s.takeBack(k.TakeBackSlot.GetLateness(), cmd.AtUs)
 	case *eventv1.Command_CancelSlot:
 		return s.cancel(k.CancelSlot)
 	case *eventv1.Command_AbandonSlot:
@@ -177,14 +179,15 @@ func returned(c *eventv1.ReturnResult, attempt, runMs uint32) *eventv1.ResultRet
 
 // runMs returns the time from the attempt's acknowledgement to its result, excluding the transfer
 // of the result. If the log has no acknowledgement for the attempt, it uses the gateway's
-// measurement, c.SinceAckMs.
+// measurement, c.SinceAckMs. It returns 0 after an absence, in which the worker may have lost work or continued.
 func (s *State) runMs(c *eventv1.ReturnResult, atUs int64) uint32 {
+	if s.absences.any {
+		return 0
+	}
 	if s.Phase != Running {
 		return c.SinceAckMs - min(c.TransferMs, c.SinceAckMs)
 	}
-	atUs -= int64(c.TransferMs) * 1000
-	ackedUs := s.ExecutionDeadlineUs - s.ExtendedUs - int64(s.ExecutionTimeoutMs)*1000
-	return uint32(min(max(atUs-ackedUs, 0)/1000, math.MaxUint32))
+	return uint32(min(s.presentUs(atUs-int64(c.TransferMs)*1000)/1000, math.MaxUint32))
 }
 
 func (s State) expireAck(c *eventv1.ExpireAck, atUs int64) (actors.Decision, error) {
@@ -202,16 +205,19 @@ func (s State) expireExecution(c *eventv1.ExpireExecution, atUs int64) (actors.D
 	if s.Phase != Running || c.Attempt != s.Attempt {
 		return actors.Decision{}, ErrStaleTimer
 	}
-	if atUs < s.ExecutionDeadlineUs {
+	if timer := s.armDeadline(); atUs < timer.AtUs {
 		// The timer has fired before the deadline, as it does if the clock was set back. It is set again.
-		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil
+		return actors.Decision{Effects: []actors.Effect{timer}}, nil
+	}
+	if s.absences.current != nil {
+		return s.endSuspension(atUs)
 	}
 	return s.loseAttempt(
 		&eventv1.ExecutionTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, "",
 	), nil
 }
 
-func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
+func (s State) strip(c *eventv1.StripSlot, atUs int64) (actors.Decision, error) {
 	if err := s.checkToken(c.Token); err != nil {
 		return actors.Decision{}, err
 	}
@@ -227,6 +233,9 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	if len(c.Detail) > MaxDetail || !utf8.ValidString(c.Detail) {
 		return actors.Decision{}, malformed("detail: want at most %d bytes of UTF-8", MaxDetail)
 	}
+	if facts, waits := s.suspend(c, atUs); waits {
+		return actors.Decision{Facts: facts}, nil
+	}
 	if c.Departure != nil {
 		return s.depart(c)
 	}
@@ -240,9 +249,9 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	return s.loseAttempt(nil, c.Reason, c.Detail), nil
 }
 
-// takeBack revokes an attempt that its worker has not started. It is refused if the attempt would
-// count towards the slot's limit.
-func (s State) takeBack(late *eventv1.Lateness) (actors.Decision, error) {
+// takeBack revokes an attempt that is suspended, or that its worker has not started. The latter is refused if the
+// attempt would count towards the slot's limit.
+func (s State) takeBack(late *eventv1.Lateness, atUs int64) (actors.Decision, error) {
 	if err := policy.CheckLateness(late); err != nil {
 		return actors.Decision{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
@@ -251,6 +260,10 @@ func (s State) takeBack(late *eventv1.Lateness) (actors.Decision, error) {
 		return actors.Decision{}, ErrClosed
 	case !s.InFlight() || !bytes.Equal(late.Worker, s.Worker):
 		return actors.Decision{}, ErrStaleToken
+	case late.Absent != (s.absences.current != nil): // The worker has left or returned since.
+		return actors.Decision{}, ErrStaleToken
+	case late.Absent:
+		return s.endSuspension(atUs)
 	case s.TakenBack >= MaxTakeBacks || s.Free >= MaxFreeAttempts:
 		return actors.Decision{}, ErrTakenBack
 	}

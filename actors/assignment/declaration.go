@@ -15,6 +15,9 @@ var declaration = &declare.Entity{
 		declare.Fact[*eventv1.AssignmentDispatched]{Rules: 1},
 		declare.Fact[*eventv1.TaskAcked]{Rules: 1},
 		declare.Fact[*eventv1.DeadlineExtended]{Rules: 4},
+		declare.Fact[*eventv1.ProgressSaved]{Rules: 8},
+		declare.Fact[*eventv1.AttemptSuspended]{Rules: 8},
+		declare.Fact[*eventv1.AttemptResumed]{Rules: 8},
 		declare.Fact[*eventv1.AckTimedOut]{Rules: 1},
 		declare.Fact[*eventv1.ExecutionTimedOut]{Rules: 1},
 		declare.Fact[*eventv1.AssignmentStripped]{Rules: 1},
@@ -63,6 +66,11 @@ var declaration = &declare.Entity{
 			Earlier:       declare.Skip,
 			AddsNoContent: declare.Always[*eventv1.ExtendDeadline],
 		},
+		declare.Command[*eventv1.RecordSave]{
+			Rules:         8,
+			Earlier:       declare.Skip,
+			AddsNoContent: declare.Always[*eventv1.RecordSave],
+		},
 	},
 	Refusals: map[string]error{
 		"assignment.ErrInvalid":    ErrInvalid,
@@ -77,6 +85,9 @@ var declaration = &declare.Entity{
 }
 
 func downgradeStripSlot(c *eventv1.StripSlot, rules uint32) error {
+	if rules < 8 && c.MayReturn {
+		c.MayReturn = false
+	}
 	if rules < 6 && c.Departure != nil {
 		c.Departure = nil
 	}

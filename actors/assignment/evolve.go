@@ -25,6 +25,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.ExecutionTimeoutMs = f.ExecutionTimeoutMs
 		s.MaxAttempts = f.MaxAttempts
 		s.current = f
+		s.absences = absences{total: s.absences.total}
 	case *eventv1.TaskAcked:
 		s.Phase = Running
 		s.ExecutionDeadlineUs = f.ExecutionDeadlineUs
@@ -36,6 +37,12 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		} else {
 			s.AckDeadlineUs = f.DeadlineUs
 		}
+	case *eventv1.ProgressSaved:
+		s.absences.saved = true
+	case *eventv1.AttemptSuspended:
+		s.applySuspended(f)
+	case *eventv1.AttemptResumed:
+		s.applyResumed(f)
 	case *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.ResultRejected:
 		// These facts only record why the attempt was lost. The AssignmentStripped that follows
 		// changes the state.

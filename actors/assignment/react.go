@@ -25,7 +25,7 @@ func (s *State) effectsOf(facts []events.Fact) []actors.Effect {
 	switch f := facts[len(facts)-1].(type) {
 	case *eventv1.AssignmentDispatched:
 		return []actors.Effect{actors.Deliver{Task: s.task()}, s.armDeadline()}
-	case *eventv1.TaskAcked, *eventv1.DeadlineExtended:
+	case *eventv1.TaskAcked, *eventv1.DeadlineExtended, *eventv1.ProgressSaved, *eventv1.AttemptSuspended, *eventv1.AttemptResumed:
 		return []actors.Effect{s.armDeadline()}
 	case *eventv1.ResultReturned:
 		if s.current.GetResumes() > 0 {
@@ -137,20 +137,20 @@ func (s *State) pendingEffects() []actors.Effect {
 }
 
 // armDeadline returns the effect that sets the attempt's timer: to the acknowledgement deadline at
-// first, and to the execution deadline once the task is acknowledged.
-func (s *State) armDeadline() actors.Effect {
-	if s.Phase == Running {
-		return actors.Arm{
-			AtUs:      s.ExecutionDeadlineUs,
-			LongestMs: s.ExecutionTimeoutMs + uint32(s.ExtendedUs/1000),
-			Command: &eventv1.Command{
-				Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: s.Attempt}},
-			},
-		}
+// first, to the execution deadline once the task is acknowledged, and to the end of the wait while it is suspended.
+func (s *State) armDeadline() actors.Arm {
+	if s.Phase != Running {
+		return actors.Arm{AtUs: s.AckDeadlineUs, Command: &eventv1.Command{
+			Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: s.Attempt}},
+		}}
 	}
-	return actors.Arm{AtUs: s.AckDeadlineUs, Command: &eventv1.Command{
-		Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: s.Attempt}},
-	}}
+	expire := &eventv1.Command{
+		Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: s.Attempt}},
+	}
+	if x := s.absences.current; x != nil {
+		return actors.Arm{AtUs: x.UntilUs, LongestMs: uint32((x.UntilUs-x.SinceUs)/1000 + 1), Command: expire}
+	}
+	return actors.Arm{AtUs: s.ExecutionDeadlineUs, LongestMs: s.ExecutionTimeoutMs + uint32(s.ExtendedUs/1000), Command: expire}
 }
 
 func (s *State) release() actors.Effect {

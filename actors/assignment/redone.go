@@ -51,7 +51,7 @@ const easyShare = 8
 func (s *State) countRedone(effects []actors.Effect) []actors.Effect {
 	easyMs := s.ExecutionTimeoutMs / easyShare
 	suspectsAnother := s.suspect.worker != nil && !bytes.Equal(s.suspect.worker, s.Worker)
-	easy := s.Result.GetStatus() == eventv1.ResultStatus_RESULT_STATUS_OK && s.Result.GetRunMs() <= easyMs
+	easy := s.Result.GetStatus() == eventv1.ResultStatus_RESULT_STATUS_OK && s.Result.GetRunMs() <= easyMs && !s.absences.any
 	if !suspectsAnother || !easy {
 		return effects
 	}

@@ -81,7 +81,8 @@
 //
 // The matcher estimates from the ages of connections which workers will stay for a task (stays.go). A job that four
 // workers have lost, not counting ordinary departures, waits for one that has been connected for relatively long and
-// returns results. A worker that returns and is drawn for a job again gets its own slot if that is still free.
+// returns results. A worker that returns and is drawn for a job again gets its own slot if that is still free. One that
+// has saved its task keeps the slot, and idle workers compute spares meanwhile (absence.go).
 //
 // Each spare adds a download, so only four similar tasks that wait for downloads have one at a time, unless finished
 // tasks show that they are late.
@@ -282,6 +283,7 @@ type lease struct {
 	usage  usage
 
 	continuation *continuation // of a reserved slot
+	absence      *absence      // of a held slot whose worker has left with a save
 }
 
 // An identity is a worker's key together with its identity group.
@@ -391,7 +393,7 @@ func (m *Matcher) Hold(h actors.Hold) {
 	switch sl.state {
 	case slotHeld:
 		if sl.holder.key == key {
-			if sl.task.progress == nil { // The earlier Hold may have lacked the spec.
+			if sl.task.progress == nil && sl.absence == nil { // The earlier Hold may have lacked the spec.
 				m.track(j, sl, sl.worker, true)
 			}
 			m.backlog.enqueue(j)

@@ -20,11 +20,7 @@ const maxBlindSpares = 4
 // Extended records that a download has moved the deadline of a held slot. The original deadline is leftUs away, which
 // is negative if it has passed. Call Advance first.
 func (m *Matcher) Extended(s Slot, leftUs int64) {
-	j := m.jobs[s.Job]
-	if j == nil {
-		return
-	}
-	if sl := j.findSlot(s.Number); sl != nil && sl.state == slotHeld {
+	if _, sl := m.heldSlot(s); sl != nil {
 		sl.task.dueUs = max(m.clock.nowUs+leftUs, 1)
 	}
 }

@@ -39,9 +39,10 @@ const (
 type watch struct {
 	workers    map[string]*progress // by key
 	cohorts    map[cohortKey]*cohort
-	unmeasured []string // see Matcher.Unmeasured
-	check      uint64   // number of checks so far
-	nextUs     int64    // the earliest time of the next check
+	absences   []*absence // oldest first; a check removes those that have ended
+	unmeasured []string   // see Matcher.Unmeasured
+	check      uint64     // number of checks so far
+	nextUs     int64      // the earliest time of the next check
 }
 
 // A lateTask is a task that has run or waited for much longer than similar tasks take.
@@ -79,8 +80,8 @@ type load struct {
 }
 
 // Stragglers returns the commands that deal with late tasks: TakeBackSlot for a slot whose task has
-// not started, and OpenSpare for the job of one that has. It reports each task once. Call it after
-// Match, so that the workers that are idle have no first replica to take.
+// not started, and OpenSpare for the job of one that has. It reports each task once, and deals with
+// absent workers too. Call it after Match, so that the workers that are idle have no first replica to take.
 //
 // The function elsewhere reports whether a worker that this matcher does not know may be able to
 // take a slot. It is nil if there are no such workers.
@@ -138,7 +139,7 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 			commands = append(commands, tell)
 		}
 	}
-	return commands
+	return c.appendForAbsences(commands)
 }
 
 // survey notes the age of every running task in its cohort. It returns the workers that may have a
@@ -327,14 +328,13 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 	case t.overdue(c.nowUs):
 		ok = c.canReplace(t, l)
 	case t.started:
-		halfHaveCredit := 2*l.withCredit >= l.groups
-		ok = halfHaveCredit && c.reserve(t, q, l)
+		ok = c.reserveIdle(j, t.slot)
 	case t.stalled:
 		b := j.exclusions()
 		ok = hasUnbarredWorker(q.buckets, &b, false) || c.elsewhere(Slot{Job: j.id, Number: t.slot})
 	default:
 		mostCouldStartIt := l.withFreeCore >= twoThirds(l.groups)
-		ok = mostCouldStartIt && c.reserve(t, q, l)
+		ok = mostCouldStartIt && c.reserve(j, t.slot, q, l)
 	}
 	if !ok {
 		return tell, false
@@ -344,24 +344,39 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 		UsualMs: uint32(t.usualMs), Groups: uint32(t.groups),
 	}
 	if t.started {
-		return actors.Tell{To: actors.JobAddress(j.id), Command: &eventv1.Command{
-			Kind: &eventv1.Command_OpenSpare{OpenSpare: &eventv1.OpenSpare{LateSlot: t.slot, Lateness: lateness}},
-		}}, true
+		return openSpare(j, t.slot, lateness), true
 	}
 	c.holdBack(t.progress)
-	return actors.Tell{To: actors.SlotAddress(j.id, t.slot), Command: &eventv1.Command{
+	return takeBack(j, t.slot, lateness), true
+}
+
+func openSpare(j *job, slot uint32, lateness *eventv1.Lateness) actors.Tell {
+	return actors.Tell{To: actors.JobAddress(j.id), Command: &eventv1.Command{
+		Kind: &eventv1.Command_OpenSpare{OpenSpare: &eventv1.OpenSpare{LateSlot: slot, Lateness: lateness}},
+	}}
+}
+
+func takeBack(j *job, slot uint32, lateness *eventv1.Lateness) actors.Tell {
+	return actors.Tell{To: actors.SlotAddress(j.id, slot), Command: &eventv1.Command{
 		Kind: &eventv1.Command_TakeBackSlot{TakeBackSlot: &eventv1.TakeBackSlot{Lateness: lateness}},
-	}}, true
+	}}
+}
+
+// reserveIdle is like reserve, but also requires half of the groups to have a free credit.
+func (c *stragglerCheck) reserveIdle(j *job, slot uint32) bool {
+	q := c.index.queue(requirementOf(j))
+	l := c.loadOf(q)
+	return 2*l.withCredit >= l.groups && c.reserve(j, slot, q, l)
 }
 
 // reserve reports whether an eligible worker has a credit that no waiting slot wants, and counts
 // that credit as used.
-func (c *stragglerCheck) reserve(t lateTask, q *queue, l *load) bool {
-	if b := t.job.exclusions(); l.credits > 0 && hasIdleWorker(q.buckets, &b, true) {
+func (c *stragglerCheck) reserve(j *job, slot uint32, q *queue, l *load) bool {
+	if b := j.exclusions(); l.credits > 0 && hasIdleWorker(q.buckets, &b, true) {
 		l.credits--
 		return true
 	}
-	return c.waiting == 0 && c.elsewhere(Slot{Job: t.job.id, Number: t.slot})
+	return c.waiting == 0 && c.elsewhere(Slot{Job: j.id, Number: slot})
 }
 
 func (c *stragglerCheck) loadOf(q *queue) *load {

@@ -96,7 +96,7 @@ func (pipelineHooks) beforeEffects(e *entityActor, _ []actors.Effect, _ bool) fu
 	return nil
 }
 
-// slotHooks tell the dispatcher about departures, downloads and late results (see late.go).
+// slotHooks tell the dispatcher about departures, absences, downloads and late results (see late.go).
 type slotHooks struct{ noHooks }
 
 func (slotHooks) afterEffect(e *entityActor, effect actors.Effect) {
@@ -107,12 +107,29 @@ func (slotHooks) afterEffect(e *entityActor, effect actors.Effect) {
 	}
 	switch x := effect.(type) {
 	case actors.Arm:
+		reportAbsence(h, s)
 		reportDownload(h, s)
 	case actors.Release:
 		if s.OrdinaryDeparture() {
 			h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Excuse(x.Job, x.Holder.Worker) }))
 		}
 	}
+}
+
+// reportAbsence tells the dispatcher if the slot's worker has left with a save of its task, or has returned.
+func reportAbsence(h *Host, s *assignment.State) {
+	a, ok := s.Absence(h.wallUs())
+	if !ok {
+		return
+	}
+	slot := dispatch.Slot{Job: s.Job, Number: s.Slot}
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) {
+		if a.Suspended {
+			m.SuspendSlot(slot, a.AbsentUs, a.PresentUs)
+		} else {
+			m.ResumeSlot(slot)
+		}
+	}))
 }
 
 // minDownloadLeadUs tells the extensions for downloads from those for uploads. The former leave a task its time limit

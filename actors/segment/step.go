@@ -82,6 +82,10 @@ func (c Chain) fuelLimit() uint64 {
 // NextSpec returns the spec of the next segment's job, without its workers.
 func (c Chain) NextSpec(input *eventv1.BlobRef) *eventv1.JobSpec {
 	s := c.Spec
+	of := &eventv1.SegmentOf{Job: c.Job, Index: c.Len(), AtLimit: c.fuelLimit() == c.RemainingFuel()}
+	if c.trailer().MinLength == framing.Endless {
+		of.SaveIntervalFuel = s.SegmentFuel
+	}
 	return &eventv1.JobSpec{
 		Module:         s.Module,
 		Shared:         s.Shared,
@@ -102,7 +106,7 @@ func (c Chain) NextSpec(input *eventv1.BlobRef) *eventv1.JobSpec {
 		Resumption:     s.Resumption,
 		Recomputation:  s.Recomputation,
 		Barred:         s.Barred,
-		Segment:        &eventv1.SegmentOf{Job: c.Job, Index: c.Len(), AtLimit: c.fuelLimit() == c.RemainingFuel()},
+		Segment:        of,
 	}
 }
 

@@ -37,6 +37,10 @@ func (v *jobView) explain(slots []*slotView) []string {
 		lines = append(lines, s.explain())
 	}
 	for _, f := range v.spares {
+		if f.Lateness.GetAbsent() {
+			lines = append(lines, fmt.Sprintf("slot %d is a spare for slot %d, whose worker was absent", f.Slot, f.LateSlot))
+			continue
+		}
 		lines = append(lines, fmt.Sprintf("slot %d is a spare for slot %d, which had run for %d ms; similar tasks take %d ms",
 			f.Slot, f.LateSlot, f.Lateness.GetElapsedMs(), f.Lateness.GetUsualMs()))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
@@ -56,6 +57,11 @@ func (v *slotView) apply(f events.Fact, atUs int64) {
 		})
 	case *eventv1.TaskAcked:
 		v.slot.State = "running"
+	case *eventv1.AttemptSuspended:
+		v.slot.Detail = "its worker is absent with a save of the task, and may return until " +
+			time.UnixMicro(f.UntilUs).UTC().Format(time.RFC3339)
+	case *eventv1.AttemptResumed:
+		v.slot.Detail = ""
 	case *eventv1.AckTimedOut:
 		v.lastAttempt().Outcome = "ack_timed_out"
 	case *eventv1.ExecutionTimedOut:

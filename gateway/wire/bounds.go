@@ -22,6 +22,8 @@ const (
 	MaxRequestedReceipts = 256
 	// MaxDetail is the maximum size in bytes of a human-readable text.
 	MaxDetail = 4096
+	// MaxProgressText is the maximum size in bytes of each stream's end in a TaskProgress.
+	MaxProgressText = 1024
 
 	keySize       = 32
 	sumSize       = 32
@@ -86,6 +88,8 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.check(n > 0 && n <= MaxTokens, "tokens")
 	case *workerv1.FromWorker_TaskProgress:
 		b.check(k.TaskProgress.GetPermille() <= 1000, "permille")
+		b.atMost(len(k.TaskProgress.GetStdout()), MaxProgressText, "stdout")
+		b.atMost(len(k.TaskProgress.GetStderr()), MaxProgressText, "stderr")
 	case *workerv1.FromWorker_TaskResult:
 		b.size(len(k.TaskResult.GetOutputSha256()), sumSize, "output_sha256")
 		b.atMost(len(k.TaskResult.GetShape()), maxShape, "shape")

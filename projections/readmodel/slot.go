@@ -167,6 +167,10 @@ func (a *attempt) evolve(fact events.Fact, at int64) bool {
 		} else {
 			a.ackDeadline = f.GetDeadlineUs()
 		}
+	case *eventv1.AttemptSuspended:
+		a.runDeadline = f.GetUntilUs()
+	case *eventv1.AttemptResumed:
+		a.runDeadline = f.GetExecutionDeadlineUs()
 	case *eventv1.AckTimedOut:
 		a.outcome = OutcomeAckTimeout
 	case *eventv1.ExecutionTimedOut:

@@ -32,6 +32,8 @@ const (
 const (
 	// RecordAck tells the slot that the worker acknowledged the task At that time.
 	RecordAck Kind = Reconnect + 1 + iota
+	// RecordSave tells the slot that the worker is connected, and has saved the task.
+	RecordSave
 	// Extend moves the slot's deadline to Timeout from now.
 	Extend
 	// GiveBack sends Strip for a task that the table no longer counts as assigned.

@@ -1,6 +1,7 @@
 package tasktable
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -44,8 +45,9 @@ func (tb *Table) connected(e Connected) {
 	tb.handshake = handshake{}
 	tb.announced = true
 	held := newTokenSet(e.Held)
-	for _, t := range tb.oldestFirst(Awaited, Lapsed) {
+	for _, t := range tb.oldestFirst(Awaited, Suspended, Lapsed) {
 		t.deadline.lastUpload = 0
+		t.savedAt = time.Time{}
 		switch {
 		case !e.MayRun(t.Spec.GetPool()):
 			tb.giveBack(t, drained, ForbiddenDetail)
@@ -155,7 +157,7 @@ func (tb *Table) moved(e Moved) {
 		tb.emit(Action{Kind: Gone})
 	}
 	held := newTokenSet(e.Held)
-	for _, t := range tb.oldestFirst(Awaited, Lapsed, Recording) {
+	for _, t := range tb.oldestFirst(Awaited, Suspended, Lapsed, Recording) {
 		if held.has(t.Token) || t.ack == unacked {
 			tb.emit(Action{Kind: Transfer, Task: t.forTransfer()})
 		} else if t.state != Recording {
@@ -205,21 +207,27 @@ func (tb *Table) departure(t *task) *eventv1.Departure {
 
 // stripEnded is like strip for a task whose connection has ended.
 func (tb *Table) stripEnded(t *task, why eventv1.StripReason, detail string) {
-	var departure *eventv1.Departure
-	if why == socketDropped {
-		departure = t.departure
-		if departure == nil { // The connection was at another gateway, so nothing is known about it.
-			departure = new(eventv1.Departure)
-		}
+	tb.strip(t, why, detail, t.departureFor(why))
+}
+
+// departureFor returns the departure to report with a reason, or nil if that reason is no departure.
+func (t *task) departureFor(why eventv1.StripReason) *eventv1.Departure {
+	if why != socketDropped {
+		return nil
 	}
-	tb.strip(t, why, detail, departure)
+	return cmp.Or(t.departure, new(eventv1.Departure)) // Nothing is known about a connection at another gateway.
 }
 
 // stripAbsent gives back a task of a worker that has not reconnected. The task lapses if the worker may still be
 // computing it in good faith.
 func (tb *Table) stripAbsent(t *task, why eventv1.StripReason, detail string) {
+	mayReturn := why == socketDropped || why == notResumed
+	if mayReturn && t.mayBeSaved() {
+		tb.suspend(t, why, detail)
+		return
+	}
 	tb.stripEnded(t, why, detail)
-	if why == socketDropped || why == notResumed {
+	if mayReturn {
 		tb.lapse(t)
 		return
 	}

@@ -31,7 +31,9 @@ func (tb *Table) deliver(e Deliver) {
 	switch {
 	case state == None:
 		tb.deliverNew(e)
-	case state == Lapsed && e.Origin == Transferred: // The worker resumes it if it holds it.
+	case (state == Suspended || state == Lapsed) && e.Origin == Transferred: // The worker resumes it if it holds it.
+	case state == Suspended: // The slot may not have learnt of the absence.
+		tb.reportAbsence(t, notConnectedDetail)
 	case state == Lapsed || state == Cancelled:
 		// The delivery has probably crossed the end of the attempt, in which case the slot refuses this command.
 		// Otherwise the slot would wait for a task that the worker does not run.

@@ -19,11 +19,11 @@
 //     assigned so that they can be resumed.
 //   - A worker that reports a task in its handshake keeps it, unless the slot has closed or the time limit has passed.
 //   - The dispatcher is told that a worker is gone only when no task counts against the worker's credits.
-//   - The table of a worker that stays away becomes empty, apart from lapsed tasks.
+//   - The table of a worker that stays away becomes empty, apart from suspended and lapsed tasks.
 //
 // A table holds no payloads, and no positions in the data of a connection. Its size is bounded: the dispatcher limits
 // the assigned tasks by the worker's credits, the protocol limits the unclaimed ones, the table limits the cancelled
-// ones, and the caller limits the lapsed ones with [Forget].
+// ones, the suspended ones lapse after a day, and the caller limits the lapsed ones with [Forget].
 //
 // Slots fence every result by its token, so a mistake in this package can waste work but cannot change a verdict.
 package tasktable

@@ -142,6 +142,12 @@ type Acked struct {
 	Tokens []uint64
 }
 
+// Saved is the worker's report that it has a save of a task on its disk.
+type Saved struct {
+	event
+	Token uint64
+}
+
 // Failed is the worker's report that it will not finish a task.
 type Failed struct {
 	event

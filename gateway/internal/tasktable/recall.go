@@ -27,6 +27,8 @@ func (tb *Table) recall(e Recall) {
 			tb.cancel(&task{Task: actors.Task{Token: e.Token}})
 		}
 	case state == Cancelled, state == Lapsed && e.Reason != Final:
+	case state == Suspended && e.Reason != Final:
+		tb.lapse(t)
 	case state == Recording && e.Reason == Final:
 		t.slot = slotClosed
 	case state == Recording:

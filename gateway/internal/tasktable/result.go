@@ -33,7 +33,7 @@ func (tb *Table) result(e Result) {
 		tb.emit(Action{Kind: CountStale})
 	case state == Recording:
 		tb.emit(Action{Kind: ReplyDuplicate, Task: token})
-	case (state == Lapsed || state == Awaited) && e.MayRun(t.Spec.GetPool()):
+	case (state == Suspended || state == Lapsed || state == Awaited) && e.MayRun(t.Spec.GetPool()):
 		tb.record(t, e)
 	default:
 		tb.emit(Action{Kind: ReplyStale, Task: token})
@@ -42,7 +42,7 @@ func (tb *Table) result(e Result) {
 
 // AwaitsResult reports whether a result for a task in this state may be recorded, at once or when a slot claims it.
 func (s State) AwaitsResult() bool {
-	return s.InFlight() || s == Lapsed || s == Awaited || s == Unclaimed
+	return s.InFlight() || s == Suspended || s == Lapsed || s == Awaited || s == Unclaimed
 }
 
 func (tb *Table) record(t *task, e Result) {

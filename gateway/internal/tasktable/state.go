@@ -47,6 +47,8 @@ import (
 //   - A task in flight lapses at once if its connection ends without a grace period.
 //   - Recording leads to Awaited if the result is postponed while the worker is absent, and to Queued if the gateway
 //     had no memory to keep the result of an unclaimed task. It leads to Cancelled if a copy of the result is expected.
+//   - A long task whose worker is absent becomes Suspended instead of Lapsed, because its slot may wait for the worker.
+//     It lapses if the slot recalls it, and is otherwise treated like a lapsed task.
 //   - An awaited task accepts a result from the connection that the worker is about to replace.
 type State uint8
 
@@ -70,6 +72,8 @@ const (
 	// Unclaimed means that the worker holds a task of which only the token is known. This happens in a cluster when the
 	// slot's owner has died, and the new owner is still reading the log.
 	Unclaimed
+	// Suspended means that the task's slot has been told of the worker's absence, and has not revoked the attempt.
+	Suspended
 	// Lapsed means that the task was taken from a worker that could not be reached. Its slot accepts a late result for
 	// as long as it is open.
 	Lapsed
@@ -81,7 +85,8 @@ const (
 )
 
 var stateNames = [numStates]string{
-	"None", "Queued", "Loading", "Sent", "Running", "Resumed", "Recording", "Awaited", "Unclaimed", "Lapsed", "Cancelled",
+	"None", "Queued", "Loading", "Sent", "Running", "Resumed", "Recording", "Awaited", "Unclaimed", "Suspended", "Lapsed",
+	"Cancelled",
 }
 
 func (s State) String() string { return stateNames[s] }
@@ -118,7 +123,7 @@ type task struct {
 	arrival    uint64 // orders the tasks of a table by their age
 	slot       slotState
 
-	// due is the time at which an awaited, unclaimed or cancelled task expires, or at which a lapsed one lapsed.
+	// due is the time at which an awaited, unclaimed, suspended or cancelled task expires, or at which a lapsed one lapsed.
 	due time.Time
 	// absence is the reason for giving an awaited task back. departure describes the end of its last connection, and
 	// is nil if that was at another gateway.
@@ -132,6 +137,8 @@ type task struct {
 
 	started bool      // see Table.startTasks
 	since   time.Time // when it started or, until then, when it first came into flight
+
+	savedAt time.Time // when its slot was last told of a save on this connection
 
 	deadline deadline
 	limit    timeLimit

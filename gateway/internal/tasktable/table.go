@@ -122,6 +122,8 @@ func (tb *Table) apply(e Event) {
 		tb.undeliverable(e)
 	case Acked:
 		tb.acked(e)
+	case Saved:
+		tb.saved(e)
 	case Failed:
 		tb.failed(e)
 	case Uploading:
@@ -227,7 +229,7 @@ func (tb *Table) Specs() iter.Seq[*eventv1.JobSpec] {
 // connected here, or is expected here with the task.
 func (tb *Table) Locates(token uint64) bool {
 	state := tb.State(token)
-	return tb.link.connected || state == Awaited || state == Recording || tb.handshake.held.has(token)
+	return tb.link.connected || state == Awaited || state == Suspended || state == Recording || tb.handshake.held.has(token)
 }
 
 // Blocked reports whether tasks wait for space on the connection.

@@ -52,6 +52,7 @@ func (tb *Table) tick(e Tick) {
 	}
 	tb.expireCancelled()
 	tb.expireAwaited(e)
+	tb.expireSuspended()
 	tb.expireUnclaimed()
 	tb.expireOverdue(e)
 }

@@ -27,6 +27,10 @@ func WaveOpened(wave uint32, slots, reason string) string {
 // SpareOpened describes a spare and the measurement that led to it.
 func SpareOpened(f *eventv1.SpareOpened) string {
 	late := f.GetLateness()
+	if late.GetAbsent() {
+		return fmt.Sprintf("slot %d was opened as a spare for slot %d, whose worker had been absent for %s", f.Slot, f.LateSlot,
+			Duration(time.Duration(late.GetElapsedMs())*time.Millisecond))
+	}
 	return fmt.Sprintf("slot %d was opened as a spare for slot %d, which had run for %s; similar tasks take %s", f.Slot, f.LateSlot,
 		Duration(time.Duration(late.GetElapsedMs())*time.Millisecond), Duration(time.Duration(late.GetUsualMs())*time.Millisecond))
 }

@@ -103,6 +103,13 @@ func slotFact(f events.Fact) Sentence {
 		return sentence("attempt %d was acknowledged", f.Attempt)
 	case *eventv1.DeadlineExtended:
 		return sentence("attempt %d was given more time, because it waits for a transfer", f.Attempt)
+	case *eventv1.ProgressSaved:
+		return sentence("the worker of attempt %d has saved its progress", f.Attempt)
+	case *eventv1.AttemptSuspended:
+		wait := (time.Duration(f.UntilUs-f.SinceUs) * time.Microsecond).Round(time.Second)
+		return sentence("the worker of attempt %d has left, and the slot waits for it for at most %s", f.Attempt, wait)
+	case *eventv1.AttemptResumed:
+		return sentence("the worker of attempt %d has returned", f.Attempt)
 	case *eventv1.AckTimedOut:
 		return sentence("attempt %d timed out: %s", f.Attempt, stripReasons[eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT])
 	case *eventv1.ExecutionTimedOut:

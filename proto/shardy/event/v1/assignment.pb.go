@@ -419,6 +419,174 @@ func (x *DeadlineExtended) GetDeadlineUs() int64 {
 	return 0
 }
 
+// ProgressSaved records that the worker has saved the task on its disk, and can continue it after an absence.
+type ProgressSaved struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressSaved) Reset() {
+	*x = ProgressSaved{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressSaved) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressSaved) ProtoMessage() {}
+
+func (x *ProgressSaved) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressSaved.ProtoReflect.Descriptor instead.
+func (*ProgressSaved) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ProgressSaved) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+// AttemptSuspended records that the worker of a saved task has left. The slot waits for it, and its execution deadline
+// does not apply meanwhile.
+type AttemptSuspended struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	SinceUs       int64                  `protobuf:"varint,2,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	UntilUs       int64                  `protobuf:"varint,3,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"` // The attempt is revoked if the worker has not returned by then.
+	Departure     *Departure             `protobuf:"bytes,4,opt,name=departure,proto3" json:"departure,omitempty"`             // Set if the gateway saw the worker leave.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttemptSuspended) Reset() {
+	*x = AttemptSuspended{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttemptSuspended) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttemptSuspended) ProtoMessage() {}
+
+func (x *AttemptSuspended) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttemptSuspended.ProtoReflect.Descriptor instead.
+func (*AttemptSuspended) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AttemptSuspended) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *AttemptSuspended) GetSinceUs() int64 {
+	if x != nil {
+		return x.SinceUs
+	}
+	return 0
+}
+
+func (x *AttemptSuspended) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
+}
+
+func (x *AttemptSuspended) GetDeparture() *Departure {
+	if x != nil {
+		return x.Departure
+	}
+	return nil
+}
+
+// AttemptResumed records that the worker of a suspended attempt has returned with its task.
+type AttemptResumed struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Attempt             uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	ExecutionDeadlineUs int64                  `protobuf:"varint,2,opt,name=execution_deadline_us,json=executionDeadlineUs,proto3" json:"execution_deadline_us,omitempty"` // It has moved by the length of the absence.
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *AttemptResumed) Reset() {
+	*x = AttemptResumed{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttemptResumed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttemptResumed) ProtoMessage() {}
+
+func (x *AttemptResumed) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttemptResumed.ProtoReflect.Descriptor instead.
+func (*AttemptResumed) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AttemptResumed) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *AttemptResumed) GetExecutionDeadlineUs() int64 {
+	if x != nil {
+		return x.ExecutionDeadlineUs
+	}
+	return 0
+}
+
 type AckTimedOut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -428,7 +596,7 @@ type AckTimedOut struct {
 
 func (x *AckTimedOut) Reset() {
 	*x = AckTimedOut{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +608,7 @@ func (x *AckTimedOut) String() string {
 func (*AckTimedOut) ProtoMessage() {}
 
 func (x *AckTimedOut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +621,7 @@ func (x *AckTimedOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTimedOut.ProtoReflect.Descriptor instead.
 func (*AckTimedOut) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{3}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AckTimedOut) GetAttempt() uint32 {
@@ -472,7 +640,7 @@ type ExecutionTimedOut struct {
 
 func (x *ExecutionTimedOut) Reset() {
 	*x = ExecutionTimedOut{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -484,7 +652,7 @@ func (x *ExecutionTimedOut) String() string {
 func (*ExecutionTimedOut) ProtoMessage() {}
 
 func (x *ExecutionTimedOut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -497,7 +665,7 @@ func (x *ExecutionTimedOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecutionTimedOut.ProtoReflect.Descriptor instead.
 func (*ExecutionTimedOut) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExecutionTimedOut) GetAttempt() uint32 {
@@ -519,7 +687,7 @@ type Departure struct {
 
 func (x *Departure) Reset() {
 	*x = Departure{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +699,7 @@ func (x *Departure) String() string {
 func (*Departure) ProtoMessage() {}
 
 func (x *Departure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +712,7 @@ func (x *Departure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departure.ProtoReflect.Descriptor instead.
 func (*Departure) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Departure) GetStarted() bool {
@@ -582,7 +750,7 @@ type AssignmentStripped struct {
 
 func (x *AssignmentStripped) Reset() {
 	*x = AssignmentStripped{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +762,7 @@ func (x *AssignmentStripped) String() string {
 func (*AssignmentStripped) ProtoMessage() {}
 
 func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +775,7 @@ func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentStripped.ProtoReflect.Descriptor instead.
 func (*AssignmentStripped) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AssignmentStripped) GetAttempt() uint32 {
@@ -668,7 +836,7 @@ type ResultReturned struct {
 
 func (x *ResultReturned) Reset() {
 	*x = ResultReturned{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +848,7 @@ func (x *ResultReturned) String() string {
 func (*ResultReturned) ProtoMessage() {}
 
 func (x *ResultReturned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +861,7 @@ func (x *ResultReturned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultReturned.ProtoReflect.Descriptor instead.
 func (*ResultReturned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ResultReturned) GetAttempt() uint32 {
@@ -781,7 +949,7 @@ type ResultRejected struct {
 
 func (x *ResultRejected) Reset() {
 	*x = ResultRejected{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +961,7 @@ func (x *ResultRejected) String() string {
 func (*ResultRejected) ProtoMessage() {}
 
 func (x *ResultRejected) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +974,7 @@ func (x *ResultRejected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRejected.ProtoReflect.Descriptor instead.
 func (*ResultRejected) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ResultRejected) GetAttempt() uint32 {
@@ -868,7 +1036,7 @@ type AssignmentDeadLettered struct {
 
 func (x *AssignmentDeadLettered) Reset() {
 	*x = AssignmentDeadLettered{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1048,7 @@ func (x *AssignmentDeadLettered) String() string {
 func (*AssignmentDeadLettered) ProtoMessage() {}
 
 func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1061,7 @@ func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentDeadLettered.ProtoReflect.Descriptor instead.
 func (*AssignmentDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AssignmentDeadLettered) GetReason() SlotFailure {
@@ -920,7 +1088,7 @@ type AssignmentCancelled struct {
 
 func (x *AssignmentCancelled) Reset() {
 	*x = AssignmentCancelled{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1100,7 @@ func (x *AssignmentCancelled) String() string {
 func (*AssignmentCancelled) ProtoMessage() {}
 
 func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1113,7 @@ func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentCancelled.ProtoReflect.Descriptor instead.
 func (*AssignmentCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AssignmentCancelled) GetReason() string {
@@ -980,7 +1148,7 @@ type DispatchSlot struct {
 
 func (x *DispatchSlot) Reset() {
 	*x = DispatchSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1160,7 @@ func (x *DispatchSlot) String() string {
 func (*DispatchSlot) ProtoMessage() {}
 
 func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1173,7 @@ func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DispatchSlot.ProtoReflect.Descriptor instead.
 func (*DispatchSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DispatchSlot) GetWorker() []byte {
@@ -1080,7 +1248,7 @@ type AckTask struct {
 
 func (x *AckTask) Reset() {
 	*x = AckTask{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1260,7 @@ func (x *AckTask) String() string {
 func (*AckTask) ProtoMessage() {}
 
 func (x *AckTask) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,10 +1273,55 @@ func (x *AckTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTask.ProtoReflect.Descriptor instead.
 func (*AckTask) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AckTask) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+// RecordSave reports that the worker is connected, and has saved the task on its disk. It resumes a suspended attempt.
+type RecordSave struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordSave) Reset() {
+	*x = RecordSave{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordSave) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordSave) ProtoMessage() {}
+
+func (x *RecordSave) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordSave.ProtoReflect.Descriptor instead.
+func (*RecordSave) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RecordSave) GetToken() uint64 {
 	if x != nil {
 		return x.Token
 	}
@@ -1126,7 +1339,7 @@ type ExtendDeadline struct {
 
 func (x *ExtendDeadline) Reset() {
 	*x = ExtendDeadline{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1351,7 @@ func (x *ExtendDeadline) String() string {
 func (*ExtendDeadline) ProtoMessage() {}
 
 func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1364,7 @@ func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadline.ProtoReflect.Descriptor instead.
 func (*ExtendDeadline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExtendDeadline) GetToken() uint64 {
@@ -1197,7 +1410,7 @@ type ReturnResult struct {
 
 func (x *ReturnResult) Reset() {
 	*x = ReturnResult{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1422,7 @@ func (x *ReturnResult) String() string {
 func (*ReturnResult) ProtoMessage() {}
 
 func (x *ReturnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1435,7 @@ func (x *ReturnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnResult.ProtoReflect.Descriptor instead.
 func (*ReturnResult) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReturnResult) GetToken() uint64 {
@@ -1333,7 +1546,7 @@ type ExpireAck struct {
 
 func (x *ExpireAck) Reset() {
 	*x = ExpireAck{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1558,7 @@ func (x *ExpireAck) String() string {
 func (*ExpireAck) ProtoMessage() {}
 
 func (x *ExpireAck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1571,7 @@ func (x *ExpireAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireAck.ProtoReflect.Descriptor instead.
 func (*ExpireAck) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExpireAck) GetAttempt() uint32 {
@@ -1378,7 +1591,7 @@ type ExpireExecution struct {
 
 func (x *ExpireExecution) Reset() {
 	*x = ExpireExecution{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1603,7 @@ func (x *ExpireExecution) String() string {
 func (*ExpireExecution) ProtoMessage() {}
 
 func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1616,7 @@ func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireExecution.ProtoReflect.Descriptor instead.
 func (*ExpireExecution) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExpireExecution) GetAttempt() uint32 {
@@ -1415,18 +1628,20 @@ func (x *ExpireExecution) GetAttempt() uint32 {
 
 // StripSlot revokes the attempt with this token from its worker.
 type StripSlot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
-	Reason        StripReason            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.StripReason" json:"reason,omitempty"`
-	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
-	Departure     *Departure             `protobuf:"bytes,4,opt,name=departure,proto3" json:"departure,omitempty"` // Set if the worker has left. The reason is then SOCKET_DROPPED or DRAINED.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Token     uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
+	Reason    StripReason            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.StripReason" json:"reason,omitempty"`
+	Detail    string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Departure *Departure             `protobuf:"bytes,4,opt,name=departure,proto3" json:"departure,omitempty"` // Set if the worker has left. The reason is then SOCKET_DROPPED or DRAINED.
+	// The worker is absent, and may return with a save of the task. The slot may suspend the attempt instead of revoking it.
+	MayReturn     bool `protobuf:"varint,5,opt,name=may_return,json=mayReturn,proto3" json:"may_return,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StripSlot) Reset() {
 	*x = StripSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1653,7 @@ func (x *StripSlot) String() string {
 func (*StripSlot) ProtoMessage() {}
 
 func (x *StripSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1666,7 @@ func (x *StripSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StripSlot.ProtoReflect.Descriptor instead.
 func (*StripSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StripSlot) GetToken() uint64 {
@@ -1482,7 +1697,14 @@ func (x *StripSlot) GetDeparture() *Departure {
 	return nil
 }
 
-// TakeBackSlot revokes the current attempt from a slow worker that has not started it.
+func (x *StripSlot) GetMayReturn() bool {
+	if x != nil {
+		return x.MayReturn
+	}
+	return false
+}
+
+// TakeBackSlot revokes the current attempt from a slow worker that has not started it, or from an absent one.
 type TakeBackSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lateness      *Lateness              `protobuf:"bytes,1,opt,name=lateness,proto3" json:"lateness,omitempty"`
@@ -1492,7 +1714,7 @@ type TakeBackSlot struct {
 
 func (x *TakeBackSlot) Reset() {
 	*x = TakeBackSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1726,7 @@ func (x *TakeBackSlot) String() string {
 func (*TakeBackSlot) ProtoMessage() {}
 
 func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1739,7 @@ func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeBackSlot.ProtoReflect.Descriptor instead.
 func (*TakeBackSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TakeBackSlot) GetLateness() *Lateness {
@@ -1539,7 +1761,7 @@ type CancelSlot struct {
 
 func (x *CancelSlot) Reset() {
 	*x = CancelSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1773,7 @@ func (x *CancelSlot) String() string {
 func (*CancelSlot) ProtoMessage() {}
 
 func (x *CancelSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1786,7 @@ func (x *CancelSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSlot.ProtoReflect.Descriptor instead.
 func (*CancelSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelSlot) GetReason() string {
@@ -1591,7 +1813,7 @@ type AbandonSlot struct {
 
 func (x *AbandonSlot) Reset() {
 	*x = AbandonSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1825,7 @@ func (x *AbandonSlot) String() string {
 func (*AbandonSlot) ProtoMessage() {}
 
 func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1838,7 @@ func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonSlot.ProtoReflect.Descriptor instead.
 func (*AbandonSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AbandonSlot) GetReason() SlotFailure {
@@ -1636,7 +1858,7 @@ type OpenSlot struct {
 
 func (x *OpenSlot) Reset() {
 	*x = OpenSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1870,7 @@ func (x *OpenSlot) String() string {
 func (*OpenSlot) ProtoMessage() {}
 
 func (x *OpenSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1883,7 @@ func (x *OpenSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSlot.ProtoReflect.Descriptor instead.
 func (*OpenSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{25}
 }
 
 var File_shardy_event_v1_assignment_proto protoreflect.FileDescriptor
@@ -1691,7 +1913,17 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x10DeadlineExtended\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1f\n" +
 	"\vdeadline_us\x18\x02 \x01(\x03R\n" +
-	"deadlineUs\"'\n" +
+	"deadlineUs\")\n" +
+	"\rProgressSaved\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\"\x9c\x01\n" +
+	"\x10AttemptSuspended\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x19\n" +
+	"\bsince_us\x18\x02 \x01(\x03R\asinceUs\x12\x19\n" +
+	"\buntil_us\x18\x03 \x01(\x03R\auntilUs\x128\n" +
+	"\tdeparture\x18\x04 \x01(\v2\x1a.shardy.event.v1.DepartureR\tdeparture\"^\n" +
+	"\x0eAttemptResumed\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x122\n" +
+	"\x15execution_deadline_us\x18\x02 \x01(\x03R\x13executionDeadlineUs\"'\n" +
 	"\vAckTimedOut\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"-\n" +
 	"\x11ExecutionTimedOut\x12\x18\n" +
@@ -1749,6 +1981,9 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x04head\x18\b \x01(\x04R\x04head\x12\x18\n" +
 	"\aopening\x18\t \x01(\rR\aopening\"\x1f\n" +
 	"\aAckTask\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\"\"\n" +
+	"\n" +
+	"RecordSave\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\"E\n" +
 	"\x0eExtendDeadline\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
@@ -1776,12 +2011,14 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\tExpireAck\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"+\n" +
 	"\x0fExpireExecution\x12\x18\n" +
-	"\aattempt\x18\x01 \x01(\rR\aattempt\"\xa9\x01\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\"\xc8\x01\n" +
 	"\tStripSlot\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.StripReasonR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x128\n" +
-	"\tdeparture\x18\x04 \x01(\v2\x1a.shardy.event.v1.DepartureR\tdeparture\"E\n" +
+	"\tdeparture\x18\x04 \x01(\v2\x1a.shardy.event.v1.DepartureR\tdeparture\x12\x1d\n" +
+	"\n" +
+	"may_return\x18\x05 \x01(\bR\tmayReturn\"E\n" +
 	"\fTakeBackSlot\x125\n" +
 	"\blateness\x18\x01 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"D\n" +
 	"\n" +
@@ -1835,64 +2072,69 @@ func file_shardy_event_v1_assignment_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_assignment_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(StripReason)(0),               // 0: shardy.event.v1.StripReason
 	(RejectReason)(0),              // 1: shardy.event.v1.RejectReason
 	(*AssignmentDispatched)(nil),   // 2: shardy.event.v1.AssignmentDispatched
 	(*TaskAcked)(nil),              // 3: shardy.event.v1.TaskAcked
 	(*DeadlineExtended)(nil),       // 4: shardy.event.v1.DeadlineExtended
-	(*AckTimedOut)(nil),            // 5: shardy.event.v1.AckTimedOut
-	(*ExecutionTimedOut)(nil),      // 6: shardy.event.v1.ExecutionTimedOut
-	(*Departure)(nil),              // 7: shardy.event.v1.Departure
-	(*AssignmentStripped)(nil),     // 8: shardy.event.v1.AssignmentStripped
-	(*ResultReturned)(nil),         // 9: shardy.event.v1.ResultReturned
-	(*ResultRejected)(nil),         // 10: shardy.event.v1.ResultRejected
-	(*AssignmentDeadLettered)(nil), // 11: shardy.event.v1.AssignmentDeadLettered
-	(*AssignmentCancelled)(nil),    // 12: shardy.event.v1.AssignmentCancelled
-	(*DispatchSlot)(nil),           // 13: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),                // 14: shardy.event.v1.AckTask
-	(*ExtendDeadline)(nil),         // 15: shardy.event.v1.ExtendDeadline
-	(*ReturnResult)(nil),           // 16: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),              // 17: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),        // 18: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),              // 19: shardy.event.v1.StripSlot
-	(*TakeBackSlot)(nil),           // 20: shardy.event.v1.TakeBackSlot
-	(*CancelSlot)(nil),             // 21: shardy.event.v1.CancelSlot
-	(*AbandonSlot)(nil),            // 22: shardy.event.v1.AbandonSlot
-	(*OpenSlot)(nil),               // 23: shardy.event.v1.OpenSlot
-	(ResultStatus)(0),              // 24: shardy.event.v1.ResultStatus
-	(*BlobRef)(nil),                // 25: shardy.event.v1.BlobRef
-	(OutputMisfit)(0),              // 26: shardy.event.v1.OutputMisfit
-	(*Diagnosis)(nil),              // 27: shardy.event.v1.Diagnosis
-	(SlotFailure)(0),               // 28: shardy.event.v1.SlotFailure
-	(*Lateness)(nil),               // 29: shardy.event.v1.Lateness
+	(*ProgressSaved)(nil),          // 5: shardy.event.v1.ProgressSaved
+	(*AttemptSuspended)(nil),       // 6: shardy.event.v1.AttemptSuspended
+	(*AttemptResumed)(nil),         // 7: shardy.event.v1.AttemptResumed
+	(*AckTimedOut)(nil),            // 8: shardy.event.v1.AckTimedOut
+	(*ExecutionTimedOut)(nil),      // 9: shardy.event.v1.ExecutionTimedOut
+	(*Departure)(nil),              // 10: shardy.event.v1.Departure
+	(*AssignmentStripped)(nil),     // 11: shardy.event.v1.AssignmentStripped
+	(*ResultReturned)(nil),         // 12: shardy.event.v1.ResultReturned
+	(*ResultRejected)(nil),         // 13: shardy.event.v1.ResultRejected
+	(*AssignmentDeadLettered)(nil), // 14: shardy.event.v1.AssignmentDeadLettered
+	(*AssignmentCancelled)(nil),    // 15: shardy.event.v1.AssignmentCancelled
+	(*DispatchSlot)(nil),           // 16: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),                // 17: shardy.event.v1.AckTask
+	(*RecordSave)(nil),             // 18: shardy.event.v1.RecordSave
+	(*ExtendDeadline)(nil),         // 19: shardy.event.v1.ExtendDeadline
+	(*ReturnResult)(nil),           // 20: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),              // 21: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),        // 22: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),              // 23: shardy.event.v1.StripSlot
+	(*TakeBackSlot)(nil),           // 24: shardy.event.v1.TakeBackSlot
+	(*CancelSlot)(nil),             // 25: shardy.event.v1.CancelSlot
+	(*AbandonSlot)(nil),            // 26: shardy.event.v1.AbandonSlot
+	(*OpenSlot)(nil),               // 27: shardy.event.v1.OpenSlot
+	(ResultStatus)(0),              // 28: shardy.event.v1.ResultStatus
+	(*BlobRef)(nil),                // 29: shardy.event.v1.BlobRef
+	(OutputMisfit)(0),              // 30: shardy.event.v1.OutputMisfit
+	(*Diagnosis)(nil),              // 31: shardy.event.v1.Diagnosis
+	(SlotFailure)(0),               // 32: shardy.event.v1.SlotFailure
+	(*Lateness)(nil),               // 33: shardy.event.v1.Lateness
 }
 var file_shardy_event_v1_assignment_proto_depIdxs = []int32{
-	0,  // 0: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
-	7,  // 1: shardy.event.v1.AssignmentStripped.departure:type_name -> shardy.event.v1.Departure
-	24, // 2: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
-	25, // 3: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
-	26, // 4: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	27, // 5: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	1,  // 6: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
-	24, // 7: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
-	25, // 8: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
-	28, // 9: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
-	24, // 10: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
-	25, // 11: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
-	1,  // 12: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
-	26, // 13: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
-	27, // 14: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	0,  // 15: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
-	7,  // 16: shardy.event.v1.StripSlot.departure:type_name -> shardy.event.v1.Departure
-	29, // 17: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
-	28, // 18: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	10, // 0: shardy.event.v1.AttemptSuspended.departure:type_name -> shardy.event.v1.Departure
+	0,  // 1: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
+	10, // 2: shardy.event.v1.AssignmentStripped.departure:type_name -> shardy.event.v1.Departure
+	28, // 3: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
+	29, // 4: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
+	30, // 5: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	31, // 6: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	1,  // 7: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
+	28, // 8: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
+	29, // 9: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
+	32, // 10: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
+	28, // 11: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
+	29, // 12: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
+	1,  // 13: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
+	30, // 14: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
+	31, // 15: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	0,  // 16: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
+	10, // 17: shardy.event.v1.StripSlot.departure:type_name -> shardy.event.v1.Departure
+	33, // 18: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
+	32, // 19: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_assignment_proto_init() }
@@ -1907,7 +2149,7 @@ func file_shardy_event_v1_assignment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_assignment_proto_rawDesc), len(file_shardy_event_v1_assignment_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

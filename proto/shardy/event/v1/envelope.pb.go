@@ -55,6 +55,7 @@ type Command struct {
 	//	*Command_AbandonSlot
 	//	*Command_TakeBackSlot
 	//	*Command_ExtendDeadline
+	//	*Command_RecordSave
 	//	*Command_ConnectWorker
 	//	*Command_ReportProfile
 	//	*Command_RecordChallenge
@@ -403,6 +404,15 @@ func (x *Command) GetExtendDeadline() *ExtendDeadline {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ExtendDeadline); ok {
 			return x.ExtendDeadline
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordSave() *RecordSave {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordSave); ok {
+			return x.RecordSave
 		}
 	}
 	return nil
@@ -1069,6 +1079,10 @@ type Command_ExtendDeadline struct {
 	ExtendDeadline *ExtendDeadline `protobuf:"bytes,40,opt,name=extend_deadline,json=extendDeadline,proto3,oneof"`
 }
 
+type Command_RecordSave struct {
+	RecordSave *RecordSave `protobuf:"bytes,41,opt,name=record_save,json=recordSave,proto3,oneof"`
+}
+
 type Command_ConnectWorker struct {
 	ConnectWorker *ConnectWorker `protobuf:"bytes,50,opt,name=connect_worker,json=connectWorker,proto3,oneof"`
 }
@@ -1367,6 +1381,8 @@ func (*Command_TakeBackSlot) isCommand_Kind() {}
 
 func (*Command_ExtendDeadline) isCommand_Kind() {}
 
+func (*Command_RecordSave) isCommand_Kind() {}
+
 func (*Command_ConnectWorker) isCommand_Kind() {}
 
 func (*Command_ReportProfile) isCommand_Kind() {}
@@ -1598,7 +1614,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xec0\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xac1\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1639,7 +1655,9 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\topen_slot\x18% \x01(\v2\x19.shardy.event.v1.OpenSlotH\x00R\bopenSlot\x12A\n" +
 	"\fabandon_slot\x18& \x01(\v2\x1c.shardy.event.v1.AbandonSlotH\x00R\vabandonSlot\x12E\n" +
 	"\x0etake_back_slot\x18' \x01(\v2\x1d.shardy.event.v1.TakeBackSlotH\x00R\ftakeBackSlot\x12J\n" +
-	"\x0fextend_deadline\x18( \x01(\v2\x1f.shardy.event.v1.ExtendDeadlineH\x00R\x0eextendDeadline\x12G\n" +
+	"\x0fextend_deadline\x18( \x01(\v2\x1f.shardy.event.v1.ExtendDeadlineH\x00R\x0eextendDeadline\x12>\n" +
+	"\vrecord_save\x18) \x01(\v2\x1b.shardy.event.v1.RecordSaveH\x00R\n" +
+	"recordSave\x12G\n" +
 	"\x0econnect_worker\x182 \x01(\v2\x1e.shardy.event.v1.ConnectWorkerH\x00R\rconnectWorker\x12G\n" +
 	"\x0ereport_profile\x183 \x01(\v2\x1e.shardy.event.v1.ReportProfileH\x00R\rreportProfile\x12M\n" +
 	"\x10record_challenge\x184 \x01(\v2 .shardy.event.v1.RecordChallengeH\x00R\x0frecordChallenge\x12A\n" +
@@ -1766,67 +1784,68 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*AbandonSlot)(nil),        // 26: shardy.event.v1.AbandonSlot
 	(*TakeBackSlot)(nil),       // 27: shardy.event.v1.TakeBackSlot
 	(*ExtendDeadline)(nil),     // 28: shardy.event.v1.ExtendDeadline
-	(*ConnectWorker)(nil),      // 29: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 30: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 31: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 32: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 33: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 34: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 35: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 36: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 37: shardy.event.v1.ReinstateWorker
-	(*CheckStanding)(nil),      // 38: shardy.event.v1.CheckStanding
-	(*ModerateName)(nil),       // 39: shardy.event.v1.ModerateName
-	(*SubmitPipeline)(nil),     // 40: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 41: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 42: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 43: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 44: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 45: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 46: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 47: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 48: shardy.event.v1.ChangeWindow
-	(*ResumePipeline)(nil),     // 49: shardy.event.v1.ResumePipeline
-	(*DrawSample)(nil),         // 50: shardy.event.v1.DrawSample
-	(*RecordChecks)(nil),       // 51: shardy.event.v1.RecordChecks
-	(*DistrustWorkers)(nil),    // 52: shardy.event.v1.DistrustWorkers
-	(*RecomputeChunks)(nil),    // 53: shardy.event.v1.RecomputeChunks
-	(*CloseSample)(nil),        // 54: shardy.event.v1.CloseSample
-	(*RequestDeletion)(nil),    // 55: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 56: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 57: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 58: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 59: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 60: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 61: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 62: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 63: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 64: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 65: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 66: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 67: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 68: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 69: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 70: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 71: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 72: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 73: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 74: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 75: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 76: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 77: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 78: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 79: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 80: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 81: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 82: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 83: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 84: shardy.event.v1.RestoreDeployment
-	(*MoveHorizon)(nil),        // 85: shardy.event.v1.MoveHorizon
-	(*CreateToken)(nil),        // 86: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 87: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 88: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 89: shardy.event.v1.AddRuntime
+	(*RecordSave)(nil),         // 29: shardy.event.v1.RecordSave
+	(*ConnectWorker)(nil),      // 30: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 31: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 32: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 33: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 34: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 35: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 36: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 37: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 38: shardy.event.v1.ReinstateWorker
+	(*CheckStanding)(nil),      // 39: shardy.event.v1.CheckStanding
+	(*ModerateName)(nil),       // 40: shardy.event.v1.ModerateName
+	(*SubmitPipeline)(nil),     // 41: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 42: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 43: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 44: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 45: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 46: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 47: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 48: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 49: shardy.event.v1.ChangeWindow
+	(*ResumePipeline)(nil),     // 50: shardy.event.v1.ResumePipeline
+	(*DrawSample)(nil),         // 51: shardy.event.v1.DrawSample
+	(*RecordChecks)(nil),       // 52: shardy.event.v1.RecordChecks
+	(*DistrustWorkers)(nil),    // 53: shardy.event.v1.DistrustWorkers
+	(*RecomputeChunks)(nil),    // 54: shardy.event.v1.RecomputeChunks
+	(*CloseSample)(nil),        // 55: shardy.event.v1.CloseSample
+	(*RequestDeletion)(nil),    // 56: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 57: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 58: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 59: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 60: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 61: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 62: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 63: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 64: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 65: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 66: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 67: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 68: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 69: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 70: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 71: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 72: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 73: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 74: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 75: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 76: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 77: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 78: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 79: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 80: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 81: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 82: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 83: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 84: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 85: shardy.event.v1.RestoreDeployment
+	(*MoveHorizon)(nil),        // 86: shardy.event.v1.MoveHorizon
+	(*CreateToken)(nil),        // 87: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 88: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 89: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 90: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1856,73 +1875,74 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	26, // 24: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
 	27, // 25: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
 	28, // 26: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
-	29, // 27: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	30, // 28: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	31, // 29: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	32, // 30: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	33, // 31: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	34, // 32: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	35, // 33: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	36, // 34: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	37, // 35: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	38, // 36: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
-	39, // 37: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
-	40, // 38: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	41, // 39: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	42, // 40: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	43, // 41: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	44, // 42: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	45, // 43: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	46, // 44: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	47, // 45: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	48, // 46: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	49, // 47: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	50, // 48: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
-	51, // 49: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
-	52, // 50: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
-	53, // 51: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
-	54, // 52: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
-	55, // 53: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	56, // 54: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	57, // 55: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	58, // 56: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	59, // 57: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	60, // 58: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	61, // 59: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	62, // 60: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	63, // 61: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	64, // 62: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	65, // 63: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	66, // 64: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	67, // 65: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	68, // 66: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	69, // 67: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	70, // 68: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	71, // 69: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	72, // 70: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	73, // 71: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	74, // 72: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	75, // 73: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	76, // 74: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	77, // 75: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	78, // 76: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	79, // 77: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	80, // 78: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	81, // 79: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	82, // 80: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	83, // 81: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	84, // 82: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	85, // 83: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
-	86, // 84: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	87, // 85: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	88, // 86: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	89, // 87: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 88: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	29, // 27: shardy.event.v1.Command.record_save:type_name -> shardy.event.v1.RecordSave
+	30, // 28: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	31, // 29: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	32, // 30: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	33, // 31: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	34, // 32: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	35, // 33: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	36, // 34: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	37, // 35: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	38, // 36: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	39, // 37: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
+	40, // 38: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
+	41, // 39: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	42, // 40: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	43, // 41: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	44, // 42: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	45, // 43: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	46, // 44: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	47, // 45: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	48, // 46: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	49, // 47: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	50, // 48: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
+	51, // 49: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
+	52, // 50: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
+	53, // 51: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
+	54, // 52: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
+	55, // 53: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
+	56, // 54: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	57, // 55: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	58, // 56: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	59, // 57: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	60, // 58: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	61, // 59: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	62, // 60: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	63, // 61: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	64, // 62: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	65, // 63: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	66, // 64: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	67, // 65: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	68, // 66: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	69, // 67: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	70, // 68: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	71, // 69: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	72, // 70: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	73, // 71: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	74, // 72: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	75, // 73: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	76, // 74: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	77, // 75: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	78, // 76: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	79, // 77: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	80, // 78: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	81, // 79: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	82, // 80: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	83, // 81: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	84, // 82: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	85, // 83: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	86, // 84: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
+	87, // 85: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	88, // 86: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	89, // 87: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	90, // 88: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 89: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1976,6 +1996,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_AbandonSlot)(nil),
 		(*Command_TakeBackSlot)(nil),
 		(*Command_ExtendDeadline)(nil),
+		(*Command_RecordSave)(nil),
 		(*Command_ConnectWorker)(nil),
 		(*Command_ReportProfile)(nil),
 		(*Command_RecordChallenge)(nil),

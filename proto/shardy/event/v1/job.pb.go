@@ -1327,13 +1327,14 @@ func (x *JobSpec) GetContinues() string {
 
 // SegmentOf places a job in the chain of another.
 type SegmentOf struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`                         // The job of the whole chunk.
-	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                    // The number of segments before this one.
-	Workers       []*Party               `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`                 // The workers that should continue the chunk. The other slots are drawn.
-	AtLimit       bool                   `protobuf:"varint,4,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"` // The fuel limit is all that the chunk has left, and not a multiple of the segment's length.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Job              string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`                                                      // The job of the whole chunk.
+	Index            uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                                 // The number of segments before this one.
+	Workers          []*Party               `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`                                              // The workers that should continue the chunk. The other slots are drawn.
+	AtLimit          bool                   `protobuf:"varint,4,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"`                              // The fuel limit is all that the chunk has left, and not a multiple of the segment's length.
+	SaveIntervalFuel uint64                 `protobuf:"varint,5,opt,name=save_interval_fuel,json=saveIntervalFuel,proto3" json:"save_interval_fuel,omitempty"` // The chunk's segment_fuel, if this segment runs to the chunk's end.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SegmentOf) Reset() {
@@ -1392,6 +1393,13 @@ func (x *SegmentOf) GetAtLimit() bool {
 		return x.AtLimit
 	}
 	return false
+}
+
+func (x *SegmentOf) GetSaveIntervalFuel() uint64 {
+	if x != nil {
+		return x.SaveIntervalFuel
+	}
+	return 0
 }
 
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
@@ -2173,6 +2181,7 @@ type Lateness struct {
 	ElapsedMs     uint32                 `protobuf:"varint,2,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"` // How long the task has been running or, if it has not started, queued.
 	UsualMs       uint32                 `protobuf:"varint,3,opt,name=usual_ms,json=usualMs,proto3" json:"usual_ms,omitempty"`       // The time within which two thirds of the identity groups finish similar tasks.
 	Groups        uint32                 `protobuf:"varint,4,opt,name=groups,proto3" json:"groups,omitempty"`                        // Number of identity groups that have finished a similar task.
+	Absent        bool                   `protobuf:"varint,5,opt,name=absent,proto3" json:"absent,omitempty"`                        // The worker has left with a save of the task. elapsed_ms is then the length of its absence.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2233,6 +2242,13 @@ func (x *Lateness) GetGroups() uint32 {
 		return x.Groups
 	}
 	return 0
+}
+
+func (x *Lateness) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
 }
 
 type RefereeRequested struct {
@@ -4034,12 +4050,13 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\fsegment_fuel\x18\x1a \x01(\x04R\vsegmentFuel\x12&\n" +
 	"\x0fmax_state_bytes\x18\x1b \x01(\rR\rmaxStateBytes\x124\n" +
 	"\asegment\x18\x1c \x01(\v2\x1a.shardy.event.v1.SegmentOfR\asegment\x12\x1c\n" +
-	"\tcontinues\x18\x1d \x01(\tR\tcontinues\"\x80\x01\n" +
+	"\tcontinues\x18\x1d \x01(\tR\tcontinues\"\xae\x01\n" +
 	"\tSegmentOf\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x120\n" +
 	"\aworkers\x18\x03 \x03(\v2\x16.shardy.event.v1.PartyR\aworkers\x12\x19\n" +
-	"\bat_limit\x18\x04 \x01(\bR\aatLimit\"\xa3\x05\n" +
+	"\bat_limit\x18\x04 \x01(\bR\aatLimit\x12,\n" +
+	"\x12save_interval_fuel\x18\x05 \x01(\x04R\x10saveIntervalFuel\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -4110,13 +4127,14 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\vSpareOpened\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x1b\n" +
 	"\tlate_slot\x18\x02 \x01(\rR\blateSlot\x125\n" +
-	"\blateness\x18\x03 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"t\n" +
+	"\blateness\x18\x03 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"\x8c\x01\n" +
 	"\bLateness\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x02 \x01(\rR\telapsedMs\x12\x19\n" +
 	"\busual_ms\x18\x03 \x01(\rR\ausualMs\x12\x16\n" +
-	"\x06groups\x18\x04 \x01(\rR\x06groups\"\xde\x02\n" +
+	"\x06groups\x18\x04 \x01(\rR\x06groups\x12\x16\n" +
+	"\x06absent\x18\x05 \x01(\bR\x06absent\"\xde\x02\n" +
 	"\x10RefereeRequested\x12\x10\n" +
 	"\x03why\x18\x01 \x01(\tR\x03why\x12\x14\n" +
 	"\x05drawn\x18\x02 \x01(\bR\x05drawn\x12\x14\n" +

@@ -627,6 +627,11 @@ func (m *SegmentOf) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SaveIntervalFuel != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SaveIntervalFuel))
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.AtLimit {
 		i--
 		if m.AtLimit {
@@ -1612,6 +1617,9 @@ func (m *SegmentOf) SizeVT() (n int) {
 	}
 	if m.AtLimit {
 		n += 2
+	}
+	if m.SaveIntervalFuel != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SaveIntervalFuel))
 	}
 	n += len(m.unknownFields)
 	return n

@@ -1562,8 +1562,11 @@ type TaskAssign struct {
 	Mirrors            []string `protobuf:"bytes,17,rep,name=mirrors,proto3" json:"mirrors,omitempty"`
 	ModuleMirrorTicket string   `protobuf:"bytes,18,opt,name=module_mirror_ticket,json=moduleMirrorTicket,proto3" json:"module_mirror_ticket,omitempty"` // The module's mirror_ticket.
 	Title              string   `protobuf:"bytes,19,opt,name=title,proto3" json:"title,omitempty"`                                                       // The public title that the client gave to the work, if any. At most 80 characters.
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// If set, the client wants the task to be saved after so much fuel. It stands for the length in the trailer of a
+	// segment that runs to the end of its chunk.
+	SaveIntervalFuel uint64 `protobuf:"varint,20,opt,name=save_interval_fuel,json=saveIntervalFuel,proto3" json:"save_interval_fuel,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TaskAssign) Reset() {
@@ -1729,6 +1732,13 @@ func (x *TaskAssign) GetTitle() string {
 	return ""
 }
 
+func (x *TaskAssign) GetSaveIntervalFuel() uint64 {
+	if x != nil {
+		return x.SaveIntervalFuel
+	}
+	return 0
+}
+
 // SharedData is content that many tasks have in common.
 type SharedData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1848,7 +1858,14 @@ type TaskProgress struct {
 	Permille uint32                 `protobuf:"varint,2,opt,name=permille,proto3" json:"permille,omitempty"` // Progress in thousandths, from 0 to 1000. It is only displayed.
 	// The worker is downloading the task's module or shared data, and permille is ignored. Sent every
 	// second, it extends the deadlines of the worker's tasks for a limited time.
-	Downloading   bool `protobuf:"varint,3,opt,name=downloading,proto3" json:"downloading,omitempty"`
+	Downloading bool `protobuf:"varint,3,opt,name=downloading,proto3" json:"downloading,omitempty"`
+	// The fuel that the task has used so far. This and the next two fields are only displayed, and are not verified.
+	Fuel   uint64 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Stdout string `protobuf:"bytes,5,opt,name=stdout,proto3" json:"stdout,omitempty"` // The end of the program's standard output, at most 1,024 bytes.
+	Stderr string `protobuf:"bytes,6,opt,name=stderr,proto3" json:"stderr,omitempty"` // The same for its standard error.
+	// The worker has saved the task on its disk, and will list it in Proof.held even after a restart. If the worker leaves
+	// without handing the task back, the orchestrator may wait for it. The worker repeats this in each later session.
+	Saved         bool `protobuf:"varint,7,opt,name=saved,proto3" json:"saved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1900,6 +1917,34 @@ func (x *TaskProgress) GetPermille() uint32 {
 func (x *TaskProgress) GetDownloading() bool {
 	if x != nil {
 		return x.Downloading
+	}
+	return false
+}
+
+func (x *TaskProgress) GetFuel() uint64 {
+	if x != nil {
+		return x.Fuel
+	}
+	return 0
+}
+
+func (x *TaskProgress) GetStdout() string {
+	if x != nil {
+		return x.Stdout
+	}
+	return ""
+}
+
+func (x *TaskProgress) GetStderr() string {
+	if x != nil {
+		return x.Stderr
+	}
+	return ""
+}
+
+func (x *TaskProgress) GetSaved() bool {
+	if x != nil {
+		return x.Saved
 	}
 	return false
 }
@@ -2832,7 +2877,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"@\n" +
 	"\aCredits\x12\x18\n" +
 	"\acredits\x18\x01 \x01(\rR\acredits\x12\x1b\n" +
-	"\tcpu_share\x18\x02 \x01(\rR\bcpuShare\"\xa4\x05\n" +
+	"\tcpu_share\x18\x02 \x01(\rR\bcpuShare\"\xd2\x05\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2856,7 +2901,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\rmodule_ticket\x18\x10 \x01(\tR\fmoduleTicket\x12\x18\n" +
 	"\amirrors\x18\x11 \x03(\tR\amirrors\x120\n" +
 	"\x14module_mirror_ticket\x18\x12 \x01(\tR\x12moduleMirrorTicket\x12\x14\n" +
-	"\x05title\x18\x13 \x01(\tR\x05title\"u\n" +
+	"\x05title\x18\x13 \x01(\tR\x05title\x12,\n" +
+	"\x12save_interval_fuel\x18\x14 \x01(\x04R\x10saveIntervalFuel\"u\n" +
 	"\n" +
 	"SharedData\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
@@ -2864,11 +2910,15 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x06ticket\x18\x03 \x01(\tR\x06ticket\x12#\n" +
 	"\rmirror_ticket\x18\x04 \x01(\tR\fmirrorTicket\"!\n" +
 	"\aTaskAck\x12\x16\n" +
-	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"b\n" +
+	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"\xbc\x01\n" +
 	"\fTaskProgress\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1a\n" +
 	"\bpermille\x18\x02 \x01(\rR\bpermille\x12 \n" +
-	"\vdownloading\x18\x03 \x01(\bR\vdownloading\"\xb1\x03\n" +
+	"\vdownloading\x18\x03 \x01(\bR\vdownloading\x12\x12\n" +
+	"\x04fuel\x18\x04 \x01(\x04R\x04fuel\x12\x16\n" +
+	"\x06stdout\x18\x05 \x01(\tR\x06stdout\x12\x16\n" +
+	"\x06stderr\x18\x06 \x01(\tR\x06stderr\x12\x14\n" +
+	"\x05saved\x18\a \x01(\bR\x05saved\"\xb1\x03\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
