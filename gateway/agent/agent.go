@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/version"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -59,6 +60,7 @@ type Agent struct {
 	public   ed25519.PublicKey
 	profile  *eventv1.Profile
 	blobs    *blobStore
+	saves    *saves.Dir // nil before Run, and if tasks are not saved
 	gateways *gatewayList
 	tasks    *taskTable
 	partial  partialInput // owned by the goroutine that serves the sessions
@@ -108,6 +110,7 @@ func New(cfg Config) (*Agent, error) {
 	a.gateways = a.blobs.gateways
 	a.tasks = newTaskTable(a)
 	a.blobs.onDownload = a.tasks.reportDownload
+	a.blobs.diskLimit = a.cacheLimit
 	a.blobs.onDiskError = a.handleDiskError
 	return a, nil
 }
@@ -123,7 +126,7 @@ func (a *Agent) Stats() Stats { return a.tasks.snapshotStats() }
 func (a *Agent) Quit() { a.quitOnce.Do(func() { close(a.quit) }) }
 
 // Run keeps a session open until ctx ends. It then returns the tasks that have not started, waits
-// at most DrainTimeout for the others, and returns nil.
+// at most DrainTimeout for the others, saves those that can be saved, and returns nil.
 //
 // Run returns a [*RejectedError] if the orchestrator refuses the worker permanently, and a
 // [*wire.Error] if the protocol version, the signature or the invitation is not accepted, or if the
@@ -133,6 +136,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	defer a.watchPayment(ctx)()
+	a.saves = a.openSaves()
+	a.tasks.loadSaved()
+	defer a.tasks.removals.Wait()
 	var runners sync.WaitGroup
 	a.tasks.startRunners(func() { runners.Go(func() { a.tasks.runLoop(runCtx) }) })
 	if a.cfg.FollowRecord {
@@ -148,7 +154,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.buildProfile(ctx); err != nil {
 		return ignoreIfStopped(ctx, err)
 	}
-	return a.runSessions(ctx)
+	err := a.runSessions(ctx)
+	a.tasks.leave(runCtx, a.mayReturn() && !IsBan(err))
+	return err
 }
 
 // runSessions connects and serves one session after another, until ctx ends or a session fails

@@ -36,6 +36,7 @@ type blobStore struct {
 	onDownload func(name [32]byte)
 	// onDiskError is called when a download cannot be stored. repeated means that the blob was downloaded before.
 	onDiskError func(err error, repeated bool)
+	diskLimit   func() int64 // the bytes that the cache directory may take now
 
 	traffic    atomic.Int64 // the bytes of all requests and sessions
 	unfinished unfinishedDownload
@@ -74,6 +75,7 @@ func newBlobStore(cfg Config) *blobStore {
 		gateways:    newGatewayList(cfg),
 		onDownload:  func([32]byte) {},
 		onDiskError: func(error, bool) {},
+		diskLimit:   func() int64 { return cfg.DiskBytes },
 		unsaved:     make(map[[32]byte]bool),
 		cached:      make(map[[32]byte][]byte),
 		loads:       make(map[[32]byte]*moduleLoad),
@@ -232,8 +234,8 @@ func (a *Agent) handleDiskError(err error, repeated bool) {
 }
 
 func (l *blobStore) writeToDisk(name [32]byte, data []byte) error {
-	if int64(len(data)) > l.cfg.DiskBytes {
-		return fmt.Errorf("a file of %d bytes exceeds the cache limit of %d", len(data), l.cfg.DiskBytes)
+	if limit := l.diskLimit(); int64(len(data)) > limit {
+		return fmt.Errorf("a file of %d bytes exceeds the cache limit of %d", len(data), limit)
 	}
 	if err := os.MkdirAll(l.cfg.CacheDir, 0o700); err != nil {
 		return err
@@ -250,6 +252,13 @@ func (l *blobStore) writeToDisk(name [32]byte, data []byte) error {
 		_ = os.Remove(f.Name())
 		return err
 	}
-	sandbox.TrimCache(l.cfg.CacheDir, l.cfg.DiskBytes)
+	l.trim()
 	return nil
+}
+
+// trim makes the cache directory fit into its limit.
+func (l *blobStore) trim() {
+	if l.cfg.CacheDir != "" {
+		sandbox.TrimCache(l.cfg.CacheDir, l.diskLimit())
+	}
 }

@@ -94,6 +94,14 @@ type Config struct {
 	// DiskBytes limits the size of CacheDir. The least recently used files are deleted first.
 	// Default 1 GiB.
 	DiskBytes int64
+	// SaveDir, if set, is a directory in which long tasks are saved, so that a later agent with the same key and
+	// orchestrator can continue them. No other agent may use it meanwhile. It needs a Runner that is a *SandboxPool.
+	SaveDir string
+	// SaveBytes is the space for those saves. If they need more, they take it from DiskBytes.
+	SaveBytes int64
+	// LeavesForGood, if set, is called when the agent stops. If it reports true, the agent hands its saved tasks back
+	// and removes their saves.
+	LeavesForGood func() bool
 
 	// MinBackoff and MaxBackoff control the pause before reconnecting. It is random, up to a limit
 	// that starts at MinBackoff and doubles with each failure until it reaches MaxBackoff. When an
@@ -205,6 +213,8 @@ func (c Config) withDefaults() (Config, error) {
 			ErrConfig, c.MinBackoff, c.MaxBackoff)
 	case c.HandshakeTimeout < 0 || c.DrainTimeout < 0:
 		return c, fmt.Errorf("%w: HandshakeTimeout and DrainTimeout must not be negative", ErrConfig)
+	case c.SaveBytes < 0:
+		return c, fmt.Errorf("%w: SaveBytes must not be negative", ErrConfig)
 	case c.MaxPayload > 1024*mebibyte || c.MaxBlob > 1024*mebibyte:
 		return c, fmt.Errorf("%w: MaxPayload and MaxBlob must be at most 1 GiB", ErrConfig)
 	}

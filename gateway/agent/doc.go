@@ -10,7 +10,9 @@
 //   - A module that fails is a result, which is signed like any other. A failure of this machine is not: the agent
 //     reports it, and another worker gets the task.
 //
-// Tasks are held in memory only. If the process exits, the orchestrator reassigns them.
+// A long task of a resumable module is saved in Config.SaveDir every few minutes, and when the agent pauses or stops. The
+// next agent with that directory continues it (saving.go and parking.go). Other tasks are held in memory only, and the
+// orchestrator reassigns them if the process exits.
 //
 // # Sessions and tasks
 //
@@ -33,6 +35,7 @@
 // An agent serves one operator. The worker program combines agents with these packages:
 //
 //   - sandbox runs modules in confined child processes, and gpu runs kernels.
+//   - saves keeps the progress of long tasks on disk.
 //   - operators runs an agent for each operator, and sharing divides the cores and sandboxes between them.
 //   - limits applies the settings and commands of the machine's owner.
 //   - pay reads an operator's terms, and forwards the earnings.

@@ -79,6 +79,9 @@ func (l *blobStore) fetchAndCompile(ctx context.Context, ref blobRef) error {
 	if err != nil {
 		return err
 	}
+	if l.diskLimit() < l.cfg.DiskBytes { // A sandbox that adds compiled code does not know the space that saves take.
+		defer l.trim()
+	}
 	return l.cfg.Runner.Load(ctx, ref.name, module)
 }
 

@@ -33,6 +33,7 @@ func (tt *taskTable) admit(s *session, limit uint32) int {
 	s.offer.limit = int(cmp.Or(limit, wire.MaxTokens))
 	n := tt.wantedCredits(s)
 	tt.sendCredits(s, n)
+	tt.unparkAll()
 	return n
 }
 

@@ -104,8 +104,12 @@ func (tt *taskTable) changePause(change func(*pauseState)) {
 	defer tt.mu.Unlock()
 	wanted := tt.pause.wantsTasks()
 	share := tt.pause.cpuShare
+	pace := tt.pause.pace
 	change(&tt.pause)
 	tt.wake.Broadcast()
+	if pace != tt.pause.pace {
+		tt.applyPaceToSaves()
+	}
 	s := tt.session
 	if s == nil {
 		return
@@ -114,6 +118,15 @@ func (tt *taskTable) changePause(change func(*pauseState)) {
 		tt.sendCredits(s, tt.wantedCredits(s))
 	}
 	s.requestPaceCheck()
+}
+
+// applyPaceToSaves saves the running tasks when a pause begins, and continues them when it ends. A process that is about
+// to be suspended has no time for that, and relies on the latest saves. The caller holds mu.
+func (tt *taskTable) applyPaceToSaves() {
+	if tt.pause.paused() && tt.pause.pace != sharing.Stopped {
+		tt.interruptAll(0)
+	}
+	tt.unparkAll()
 }
 
 // awaitResume waits until the agent is not paused. It reports false if ctx has ended.
@@ -153,7 +166,7 @@ func (tt *taskTable) checkPace(s *session) (leave bool, again <-chan time.Time) 
 		if starved && it.running() {
 			tt.holdFor(starvedHold, "other programs leave too little CPU time")
 		}
-		tt.handBack(s, it)
+		tt.handBack(s, it, "the worker has no time for the task")
 	}
 	if len(late) > 0 {
 		tt.agent.cfg.Log.Info("handing back tasks that would be late", "tasks", len(late))
@@ -184,7 +197,7 @@ func (tt *taskTable) lateTasks(now time.Time) (late []*heldTask, slowed bool) {
 		progress := sharing.Progress{
 			Limit:     time.Duration(it.assign.GetExecutionTimeoutMs()) * time.Millisecond,
 			Elapsed:   now.Sub(it.limitFrom),
-			Started:   it.running(),
+			Started:   it.running() || it.saved(),
 			Slowed:    tt.pause.pace != sharing.Full || it.arrived.Before(tt.pause.changed),
 			Displaced: it.arrived.Before(displaced),
 		}
@@ -198,16 +211,16 @@ func (tt *taskTable) lateTasks(now time.Time) (late []*heldTask, slowed bool) {
 
 // handBack returns one task without blame. An older orchestrator allows that only after Drain, so the worker then
 // finishes its other tasks and reconnects. The caller holds mu.
-func (tt *taskTable) handBack(s *session, it *heldTask) {
+func (tt *taskTable) handBack(s *session, it *heldTask, detail string) {
 	if !s.limits.GetHandBack() {
 		tt.drainLocked(s)
 	}
 	token := it.assign.GetToken()
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{
 		Token:      token,
-		Detail:     "the worker has no time for the task",
+		Detail:     detail,
 		HandedBack: true,
-		NotStarted: !it.running(),
+		NotStarted: !it.running() && !it.saved(),
 	}}})
 	tt.stats.HandedBack++
 	tt.remove(token)

@@ -25,7 +25,7 @@ func (tt *taskTable) continueAs(m *workerv1.TaskAssign) bool {
 	it.limitFrom = time.Now()
 	tt.byToken[m.GetToken()] = it
 	tt.heldBytes += taskBytes(m)
-	tt.session.queueAck(m.GetToken())
+	tt.report(tt.session, it)
 	tt.session.writeNow()
 	return true
 }

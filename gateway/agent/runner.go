@@ -25,7 +25,8 @@ type Task struct {
 
 	wait *coreWait // nil for a benchmark
 	// batch may be nil. Otherwise a SandboxPool returns the result of the batch's last task.
-	batch sandbox.Batch
+	batch  sandbox.Batch
+	keeper sandbox.Keeper // nil for a benchmark
 }
 
 func (t Task) forSandbox() sandbox.Task {
@@ -36,6 +37,7 @@ func (t Task) forSandbox() sandbox.Task {
 		FuelLimit: t.FuelLimit,
 		MaxOutput: t.MaxOutput,
 		Timeout:   t.Timeout,
+		Keeper:    t.keeper,
 	}
 }
 

@@ -381,28 +381,41 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 
 // drain returns the tasks that have not started, waits for the others, and closes the connection.
 // It also returns the tasks that do not finish in time, because a task that is lost with its worker
-// costs the job an attempt.
+// costs the job an attempt. Tasks that can be saved are kept instead, unless the worker leaves for good.
 func (s *session) drain(sessionCtx context.Context) {
 	const why = "the worker is stopping"
-	paused := s.agent.tasks.drain(s)
+	tt, cfg := s.agent.tasks, &s.agent.cfg
+	paused := tt.drain(s)
 	cannotFinish := paused || s.left.Load()
-	waiting, left := s.agent.tasks.removeUnfinished(cannotFinish)
+	keep := s.agent.mayReturn()
+	if cannotFinish && keep {
+		tt.saveAll(sessionCtx)
+	}
+	waiting, left := tt.removeUnfinished(cannotFinish, keep)
 	s.returnTasks(why, waiting...)
 	if left > 0 && !cannotFinish {
-		s.agent.cfg.Log.Info("stopping after the running tasks finish; interrupt again (Ctrl+C) to stop immediately",
-			"tasks", left, "at_most", s.agent.cfg.DrainTimeout)
+		cfg.Log.Info("stopping after the running tasks finish or are saved; interrupt again (Ctrl+C) to stop immediately",
+			"tasks", left, "at_most", cfg.DrainTimeout)
 	}
-	timeout := time.NewTimer(s.agent.cfg.DrainTimeout)
+	if keep { // A task that has already run for longer than the timeout is unlikely to end within it.
+		tt.mu.Lock()
+		tt.interruptAll(cfg.DrainTimeout)
+		tt.mu.Unlock()
+	}
+	timeout := time.NewTimer(cfg.DrainTimeout)
 	defer timeout.Stop()
 	select {
 	case <-sessionCtx.Done():
 		return
 	case <-timeout.C:
+		if keep {
+			tt.saveAll(sessionCtx)
+		}
 	case <-s.agent.quit:
-	case <-s.agent.tasks.whenEmpty():
+	case <-tt.when((*heldTask).parked):
 		s.awaitReceipts(sessionCtx)
 	}
-	running, _ := s.agent.tasks.removeUnfinished(true)
+	running, _ := tt.removeUnfinished(true, keep)
 	s.returnTasks(why, running...)
 	s.conn.End(wire.CloseCode(0), "drained", time.Second)
 	select {

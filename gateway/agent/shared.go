@@ -72,7 +72,7 @@ func (l *blobStore) shouldPrefetch(x *sandbox.Shared) bool {
 	defer l.mu.Unlock()
 	capacity := l.cfg.CacheBytes
 	if l.cfg.CacheDir != "" && !l.saveFailed {
-		capacity = uint64(l.cfg.DiskBytes)
+		capacity = uint64(l.diskLimit())
 	}
 	return x.Name != l.prefetched && x.Size <= min(capacity, l.cfg.MaxAllocation)
 }

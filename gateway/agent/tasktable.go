@@ -32,7 +32,7 @@ type taskTable struct {
 	session  *session             // nil while disconnected; guarded by mu
 	draining bool                 // new tasks are refused; guarded by mu
 	closed   bool                 // guarded by mu
-	idle     chan struct{}        // created by whenEmpty, closed when byToken is empty; guarded by mu
+	waiter   waiter               // guarded by mu
 	stats    Stats                // guarded by mu
 	pause    pauseState           // guarded by mu
 	outbox   outbox               // guarded by mu
@@ -45,6 +45,9 @@ type taskTable struct {
 
 	meter     workloadMeter // guarded by mu
 	lastStart time.Time     // when a runner last took a task; guarded by mu
+
+	offlineSince time.Time      // the end of the last session; guarded by mu
+	removals     sync.WaitGroup // the goroutines that remove saves
 }
 
 // Stats counts an agent's tasks by outcome.
@@ -58,6 +61,7 @@ type Stats struct {
 
 // heldTask is one task in the table. Its input is released after the run.
 type heldTask struct {
+	table *taskTable
 	// first is the assignment with which the task arrived, and never changes. assign differs from it after a call of
 	// continueAs, and is guarded by taskTable.mu.
 	first  *workerv1.TaskAssign
@@ -75,6 +79,7 @@ type heldTask struct {
 	sentAt    time.Time            // when the result was last passed to a connection; guarded by taskTable.mu
 	queued    bool                 // the task is in the session's results; guarded by taskTable.mu
 	failure   error                // a failure that waits for a session to report it; guarded by taskTable.mu
+	save      *saveState           // nil unless the task has paused; only its runner sets it, with taskTable.mu held
 }
 
 func newTaskTable(a *Agent) *taskTable {
@@ -104,7 +109,7 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 	if tt.continueAs(m) {
 		return true
 	}
-	it := &heldTask{first: m, assign: m, input: input, arrived: time.Now()}
+	it := &heldTask{table: tt, first: m, assign: m, input: input, arrived: time.Now()}
 	it.limitFrom = it.arrived
 	tt.byToken[m.GetToken()] = it
 	tt.heldBytes += taskBytes(m)
@@ -138,7 +143,7 @@ func (tt *taskTable) runLoop(ctx context.Context) {
 		}
 		b := tt.newBatch(it)
 		r, err := tt.run(run, b)
-		tt.finish(b, r, err)
+		tt.finish(b, r, b.members[0].held.explainFailure(err))
 	}
 }
 
@@ -189,6 +194,7 @@ func (it *heldTask) task(shared *sandbox.Shared) Task {
 		Shared: shared, FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
 		Timeout: time.Duration(m.GetExecutionTimeoutMs()) * time.Millisecond,
 		wait:    &it.wait,
+		keeper:  (*taskKeeper)(it),
 	}
 }
 
@@ -206,7 +212,8 @@ func (tt *taskTable) run(ctx context.Context, b *batch) (Result, error) {
 		if err := blobs.load(ctx, module); err != nil {
 			return Result{}, err
 		}
-		if tt.agent.pool != nil { // Any other Runner expects the result of the task that it was given.
+		// Any other Runner expects the result of the task that it was given. A save contains the shared data.
+		if tt.agent.pool != nil && !b.members[0].held.saved() {
 			if err := blobs.prefetch(ctx, t.Shared, m); err != nil {
 				return Result{}, fmt.Errorf("shared data: %w", err)
 			}
@@ -249,6 +256,9 @@ func (tt *taskTable) finish(b *batch, r Result, err error) {
 	o.task.stop()
 	o.task.stop = nil
 	tt.running--
+	if tt.keepForLater(o.task, err) {
+		return
+	}
 	tt.record(o, time.Since(b.began))
 	if tt.session != nil {
 		tt.session.writeNow()
@@ -312,6 +322,8 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 // report queues a task's result or failure, or else its acknowledgement. The caller holds mu.
 func (tt *taskTable) report(s *session, it *heldTask) {
 	switch token := it.assign.GetToken(); {
+	case errors.Is(it.failure, errNotRestored):
+		tt.handBack(s, it, failureText(it.failure))
 	case it.failure != nil:
 		s.returnTasks(failureText(it.failure), token)
 		tt.remove(token)
@@ -319,6 +331,9 @@ func (tt *taskTable) report(s *session, it *heldTask) {
 		s.queueResult(it)
 	default:
 		s.queueAck(token)
+	}
+	if it.saved() { // This also holds for a result, which may be lost with this session.
+		tt.sendProgress(it)
 	}
 }
 
@@ -423,6 +438,7 @@ func (tt *taskTable) remove(token uint64) {
 	delete(tt.resumed, it.assign.GetJob())
 	tt.heldBytes -= taskBytes(it.assign)
 	it.cancelled = true
+	tt.removeSave(it)
 	if tt.outputs > maxSpareBytes {
 		tt.wake.Broadcast()
 	}
@@ -482,6 +498,9 @@ func (tt *taskTable) attach(s *session) {
 		tt.resumed[it.assign.GetJob()] = it
 		it.queued = false
 		it.sentAt = time.Time{}
+		if it.saved() { // Its time limit does not run while the worker is absent.
+			it.limitFrom = it.limitFrom.Add(min(time.Since(tt.offlineSince), time.Since(it.limitFrom)))
+		}
 		tt.report(s, it)
 	}
 	s.writeNow()
@@ -492,6 +511,7 @@ func (tt *taskTable) detach(s *session) {
 	defer tt.mu.Unlock()
 	if tt.session == s {
 		tt.session = nil
+		tt.offlineSince = time.Now()
 	}
 	if s.offer.review != nil {
 		s.offer.review.Stop()
@@ -522,38 +542,54 @@ func (tt *taskTable) drainLocked(s *session) {
 }
 
 // removeUnfinished removes the tasks that are waiting to run and, if all is set, the running ones
-// too. It returns their tokens and the number of tasks that remain.
-func (tt *taskTable) removeUnfinished(all bool) (tokens []uint64, left int) {
+// too. If keepSaved is set, it parks the saved ones instead. It returns the tokens of the removed
+// tasks, and the number of those that remain and are not parked.
+func (tt *taskTable) removeUnfinished(all, keepSaved bool) (tokens []uint64, left int) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for token, it := range tt.byToken {
-		if it.result == nil && (all || !it.running()) {
+		switch {
+		case it.result != nil || !all && it.running():
+			left++
+		case keepSaved && it.saved() && it.failure == nil:
+			tt.park(it)
+		default:
 			tokens = append(tokens, token)
 			tt.remove(token)
 		}
 	}
 	tt.stats.HandedBack += uint64(len(tokens))
-	return tokens, len(tt.byToken)
+	return tokens, left
 }
 
-// whenEmpty returns a channel that is closed when no tasks remain. It is used while draining.
-func (tt *taskTable) whenEmpty() <-chan struct{} {
+// A waiter is a goroutine that waits for all tasks to meet a condition. The agent has at most one, while it leaves.
+type waiter struct {
+	done      chan struct{} // nil if there is none
+	condition func(*heldTask) bool
+}
+
+// when returns a channel that is closed when all tasks meet a condition, which is called with mu held.
+func (tt *taskTable) when(condition func(*heldTask) bool) <-chan struct{} {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	if tt.idle == nil {
-		tt.idle = make(chan struct{})
-	}
-	c := tt.idle
+	done := make(chan struct{})
+	tt.waiter = waiter{done: done, condition: condition}
 	tt.checkIdle()
-	return c
+	return done
 }
 
-// checkIdle closes the channel of whenEmpty if no tasks remain. The caller holds mu.
+// checkIdle closes the channel of the last call of when, if its condition holds. The caller holds mu.
 func (tt *taskTable) checkIdle() {
-	if tt.idle != nil && len(tt.byToken) == 0 {
-		close(tt.idle)
-		tt.idle = nil
+	if tt.waiter.done == nil {
+		return
 	}
+	for _, it := range tt.byToken {
+		if !tt.waiter.condition(it) {
+			return
+		}
+	}
+	close(tt.waiter.done)
+	tt.waiter = waiter{}
 }
 
 // close makes runLoop return. Runs in progress are stopped by their context, not by close.

@@ -14,7 +14,8 @@
 //
 // Checks begin on wazero, which compiles sooner. A chunk in segments continues on wasmtime after a minute of fuel, if
 // the binary has it. A segment for which a trusted worker exceeds the policy's maximum timeout is computed locally,
-// unless there is no budget for that.
+// unless there is no budget for that. A long segment is saved every few minutes, as on a worker, and continues from there
+// after an interruption or a restart.
 //
 // # Budgets
 //

@@ -1,6 +1,7 @@
 package referee
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -20,9 +21,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -39,6 +42,8 @@ type Config struct {
 	Faster map[*sandbox.Sandbox]*sandbox.Sandbox
 	// Cache is the directory in which the sandboxes keep compiled code, or empty.
 	Cache CodeCache
+	// Saves, if set, keeps the progress of long computations across interruptions and restarts.
+	Saves *saves.Dir
 	// Blobs holds modules, inputs and outputs.
 	Blobs host.Blobs
 	// CPUPerMinute returns how long each of the two sandboxes may run per minute, on average.
@@ -87,6 +92,7 @@ type Referee struct {
 
 	idle  *idleCores
 	cache CodeCache
+	saves *saves.Dir
 	kinds *lru.Cache[[32]byte, moduleKind]
 }
 
@@ -104,7 +110,7 @@ func New(cfg Config) *Referee {
 	return &Referee{
 		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
 		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), kinds: kinds,
-		cache: cfg.Cache, faster: cfg.Faster, loadFailed: loadFailed,
+		cache: cfg.Cache, saves: cfg.Saves, faster: cfg.Faster, loadFailed: loadFailed,
 		idle: &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
 	}
 }
@@ -261,7 +267,7 @@ func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *
 	if err := r.loadModule(ctx, box, spec); err != nil {
 		return sandbox.Result{}, err
 	}
-	res, err := r.compute(ctx, box, spec, nil, timeout)
+	res, err := r.compute(ctx, box, sample.Request{Spec: spec}, timeout)
 	if err != nil {
 		return sandbox.Result{}, err
 	}
@@ -283,20 +289,26 @@ func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *ev
 	return r.cache.load(name, func() error { return box.Load(ctx, name, module) })
 }
 
-// compute runs a chunk whose module is loaded. It reads the input if that is nil.
+// compute runs a chunk whose module is loaded. It reads the input if the request lacks it.
 func (r *Referee) compute(
-	ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, input []byte, timeout time.Duration,
+	ctx context.Context, box *sandbox.Sandbox, q sample.Request, timeout time.Duration,
 ) (_ sandbox.Result, err error) {
+	spec, input := q.Spec, q.Input
 	if input == nil {
 		input, err = r.blobs.Get(ctx, [32]byte(spec.Input.Sha256))
 	}
 	if err != nil {
 		return sandbox.Result{}, fmt.Errorf("input: %w", err)
 	}
-	return box.Run(ctx, sandbox.Task{
+	// A save contains the tenant's content, and must go with any of it.
+	content := [][32]byte{[32]byte(cmp.Or(q.Chunk, spec.Input).Sha256)}
+	for _, part := range spec.Shared {
+		content = append(content, [32]byte(part.Sha256))
+	}
+	return r.saves.Run(ctx, box, sandbox.Task{
 		Module: [32]byte(spec.Module), Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit,
 		MaxOutput: spec.GetOutput().GetMaxBytes(), Timeout: timeout,
-	})
+	}, content...)
 }
 
 func (r *Referee) store(ctx context.Context, res sandbox.Result) error {

@@ -116,7 +116,7 @@ func (r *Referee) runSample(
 	if err == nil {
 		running, stop := withGrace(ctx, wanted, grace(loadTime))
 		defer stop()
-		res, err = r.compute(running, box, q.Spec, q.Input, limit)
+		res, err = r.compute(running, box, q, limit)
 	} else if ctx.Err() == nil {
 		r.loadFailed.Add(string(q.Spec.GetModule()), struct{}{})
 	}

@@ -10,6 +10,7 @@ import (
 type Request struct {
 	Spec     *eventv1.JobSpec
 	Input    []byte           // for a segment, the content of Spec.Input, which need not be stored
+	Chunk    *eventv1.BlobRef // for a segment, the input of its chunk
 	Accepted *eventv1.BlobRef // the accepted output, which is already stored
 	// Early is set if the chunk has no outcome yet. The output is then not stored; see Answer.Store.
 	Early bool

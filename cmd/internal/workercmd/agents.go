@@ -27,7 +27,8 @@ type agentSet struct {
 	template  agent.Config // lacks all that depends on the operator or the settings
 	box       sandbox.Config
 	sandboxes *sharing.Set
-	drop      bool // see dropConnections
+	drop      bool            // see dropConnections
+	stopping  <-chan struct{} // closed when the whole worker stops; set by run
 
 	mu           sync.Mutex
 	agents       []*agent.Agent                     // guarded by mu
@@ -98,6 +99,7 @@ func (s *agentSet) configure(settings limits.Settings) error {
 	s.caches = caches
 	s.sandboxes.SetSpare(settings.SpareSandboxes(caches))
 	s.group.Update(named, settings.MaxOperators())
+	s.sweepSaves(named)
 	return nil
 }
 
@@ -121,6 +123,7 @@ func (s *agentSet) validate() error {
 
 // run serves the operators until ctx ends, or all have refused the worker.
 func (s *agentSet) run(ctx context.Context) error {
+	s.stopping = ctx.Done()
 	err := s.group.Run(ctx)
 	if onlyBans(err) { // A service manager should not restart the worker.
 		return &cmdline.ExitError{Code: cmdline.ExitRefused, Err: err}
@@ -265,6 +268,8 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	cfg.Payment = pay.NewWatcher(s.wallet, o.Discovered)
 	s.serving[o] = assignment{restart: restart, payment: cfg.Payment, cacheDir: cfg.CacheDir}
 	cfg.DiskBytes = settings.CacheBytes(s.caches)
+	cfg.SaveDir = s.saveDir(o)
+	cfg.SaveBytes = settings.SaveBytes()
 	s.mu.Unlock()
 	cfg.MaxAllocation = settings.Memory * mebibyte
 	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
@@ -330,10 +335,11 @@ func (s *agentSet) serve(ctx context.Context, o *operators.Operator, checkKey fu
 }
 
 // serveOnce is like serve, but also ends when the agent's settings change.
-func (s *agentSet) serveOnce(ctx context.Context, o *operators.Operator, checkKey func(ed25519.PublicKey) error) error {
-	ctx, restart := context.WithCancel(ctx)
+func (s *agentSet) serveOnce(served context.Context, o *operators.Operator, checkKey func(ed25519.PublicKey) error) error {
+	ctx, restart := context.WithCancel(served)
 	defer restart()
 	cfg, box := s.assign(o, restart)
+	cfg.LeavesForGood = func() bool { return served.Err() != nil && s.hasLeft(o) }
 	member, err := s.sandboxes.Join(o.Share, box)
 	if err != nil {
 		return err

@@ -80,13 +80,13 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.gpu,
 		"gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
 	flags.StringVar(&f.cacheDir,
-		"cache-dir", "", "directory for cached modules, shared data and compiled code; the value none disables the cache (default: the user's cache directory)")
+		"cache-dir", "", "directory for cached modules, shared data, compiled code and saved tasks; the value none disables both (default: the user's cache directory)")
 	flags.StringVar(&f.receiptsDir, "receipts-dir", "",
 		"directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
 	flags.Int64Var(&f.receiptsMiB, "receipts", 64,
 		"disk space for receipts per orchestrator, in MiB; the oldest are deleted first; 0 keeps none")
 	flags.DurationVar(&f.drain, "drain-timeout", 8*time.Second,
-		"time allowed for finishing tasks after SIGTERM; unfinished tasks are returned to the orchestrator")
+		"time allowed for finishing tasks after SIGTERM; unfinished tasks are then saved, or returned to the orchestrator")
 	flags.StringVar(&f.dishonest,
 		"dishonest", "", "misbehave, to demonstrate verification: lie (sign wrong results), collude (sign the same wrong results as other colluders) or drop (disconnect during a task)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")

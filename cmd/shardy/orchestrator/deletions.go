@@ -19,6 +19,7 @@ func (o *Orchestrator) openGate(ctx context.Context) (err error) {
 	o.views.holdings = holdings.NewSaved(dir, o.storage.sinceBeginning(o.storage.history()), o.storage.blobs, o.cfg.Logger)
 	o.views.holdings.LimitSpace(o.storage.disk.ForIndexes)
 	o.closers.add(o.views.holdings.Close)
+	o.openRefereeSaves(ctx)
 	o.gate, err = deleter.OpenGate(ctx, o.storage.log, o.storage.blobs, o.forgetErased)
 	return err
 }
@@ -29,6 +30,7 @@ func (o *Orchestrator) forgetErased(sums [][32]byte) {
 		o.gateway.ForgetInputs(sums)
 	}
 	o.refereeCache().Erase(sums)
+	o.refereeSaves.Erase(sums)
 	for _, box := range o.sandboxes {
 		for _, sum := range sums {
 			box.Forget(sum)

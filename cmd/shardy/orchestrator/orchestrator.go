@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/referee"
@@ -50,21 +51,22 @@ type Orchestrator struct {
 	pauses   diskPauses
 	cluster  *clusterNode // nil outside a cluster
 
-	member     *membership.Membership // nil unless the log is remote
-	logServer  *logserver.Server      // nil unless the log is served
-	gate       *deleter.Gate          // content is written through its store
-	deleter    *deleter.Deleter
-	sandboxes  []*sandbox.Sandbox
-	referee    *referee.Referee
-	metrics    *metrics.Metrics
-	host       *host.Host
-	pools      *pools.Directory
-	gateway    *gateway.Gateway
-	release    *download.WorkerRelease // nil if no workers are offered
-	api        *operator.API
-	dashboard  *dashboard.Dashboard
-	fleet      *leaderboard.Page // the public pages; nil if there is no dashboard
-	challenges *challenges
+	member       *membership.Membership // nil unless the log is remote
+	logServer    *logserver.Server      // nil unless the log is served
+	gate         *deleter.Gate          // content is written through its store
+	deleter      *deleter.Deleter
+	sandboxes    []*sandbox.Sandbox
+	refereeSaves *saves.Dir // nil without a data directory
+	referee      *referee.Referee
+	metrics      *metrics.Metrics
+	host         *host.Host
+	pools        *pools.Directory
+	gateway      *gateway.Gateway
+	release      *download.WorkerRelease // nil if no workers are offered
+	api          *operator.API
+	dashboard    *dashboard.Dashboard
+	fleet        *leaderboard.Page // the public pages; nil if there is no dashboard
+	challenges   *challenges
 
 	hosting  atomic.Bool // whether host has been set
 	draining atomic.Bool

@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"context"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/referee"
 )
 
@@ -16,6 +18,8 @@ const (
 	idleNice = 19
 	// maxIdleCores limits the referee's sandboxes for idle cores, each of which may take the memory of a job.
 	maxIdleCores = 4
+	// maxSaveBytes limits the referee's saves, which also leave half of the disk's spare space.
+	maxSaveBytes = 8 << 30
 )
 
 // refereeCache returns the referee's own directory for compiled code, unless all sandboxes have a configured one.
@@ -25,6 +29,23 @@ func (o *Orchestrator) refereeCache() referee.CodeCache {
 	}
 	dir, _ := filepath.Abs(o.cfg.inDataDir("compiled")) // It is empty after an error.
 	return referee.CodeCache(dir)
+}
+
+// openRefereeSaves opens the directory for the progress of long checks. It removes the saves whose content was erased
+// while this process did not run.
+func (o *Orchestrator) openRefereeSaves(ctx context.Context) {
+	if o.cfg.DataDir == "" {
+		return
+	}
+	o.refereeSaves = saves.Open(saves.Config{
+		Path:  o.cfg.inDataDir("saves"),
+		Limit: func(used int64) int64 { return min(used+max(o.storage.spareInDataDir(), 0)/2, maxSaveBytes) },
+		Log:   o.cfg.Logger,
+	})
+	o.refereeSaves.Erase(slices.DeleteFunc(o.refereeSaves.Content(), func(sum [32]byte) bool {
+		_, err := o.storage.blobs.Size(ctx, sum)
+		return err == nil
+	}))
 }
 
 func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.Referee, error) {
@@ -58,6 +79,7 @@ func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.R
 			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond
 		},
 		Cache:          o.refereeCache(),
+		Saves:          o.refereeSaves,
 		Blobs:          content,
 		CountWatchers:  func(job string, n int) { o.host.CountWatchers(job, n) }, // The host is built later.
 		Policy:         o.policy.Load,

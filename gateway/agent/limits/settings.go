@@ -57,6 +57,15 @@ func (s AgentSettings) CacheBytes(n int) int64 {
 	return int64(s.CacheSize) * mebibyte / int64(max(n, 1))
 }
 
+// SaveBytes returns the space for an operator's saved tasks beyond CacheBytes. By default that is enough for a save of
+// each sandbox, and for one more while it is being replaced.
+func (s Settings) SaveBytes() int64 {
+	if s.CacheSize > 0 {
+		return 0
+	}
+	return int64(s.Sandboxes+1) * int64(s.Memory) * mebibyte
+}
+
 // Register adds a flag for each setting, and sets s to the defaults.
 func (s *Settings) Register(flags *pflag.FlagSet) {
 	flags.IntVar(&s.Sandboxes, "sandboxes", runtime.GOMAXPROCS(0),
@@ -71,7 +80,8 @@ func (s *Settings) Register(flags *pflag.FlagSet) {
 		"data to send and receive per calendar month, in MiB; 0 means no limit")
 	flags.Uint64Var(&s.Memory, "memory", 512, "memory available to each task, in MiB")
 	flags.Uint64Var(&s.CacheSize, "cache-size", 0,
-		"disk space for all caches together, in MiB (default: for each operator, the larger of 1024 and twice --memory)")
+		"disk space for all caches and saved tasks together, in MiB (default: for each operator, the larger of 1024 and "+
+			"twice --memory, and space to save each sandbox)")
 	flags.StringVar(&s.DisplayName, "display-name", "",
 		"name for the operator's public leaderboard, at most 32 characters; start without it to withdraw the name")
 	flags.StringVar(&s.Payout, "payout", "",

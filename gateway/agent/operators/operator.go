@@ -88,9 +88,7 @@ func (o *Operator) CacheDir(root string) (string, error) {
 	if root == "" {
 		return "", nil
 	}
-	// Anybody can announce another's endpoint, so the name depends on the key too.
-	sum := sha256.Sum256([]byte(hex.EncodeToString(o.Key) + " " + slices.Min(o.Servers)))
-	dir := filepath.Join(root, "operator-"+hex.EncodeToString(sum[:16]))
+	dir := filepath.Join(root, o.DirName())
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
@@ -103,6 +101,13 @@ func (o *Operator) CacheDir(root string) (string, error) {
 		_ = os.RemoveAll(old) // Another worker may be using or removing it.
 	}
 	return dir, nil
+}
+
+// DirName returns the name for a directory with the operator's files.
+func (o *Operator) DirName() string {
+	// Anybody can announce another's endpoint, so the name depends on the key too.
+	sum := sha256.Sum256([]byte(hex.EncodeToString(o.Key) + " " + slices.Min(o.Servers)))
+	return "operator-" + hex.EncodeToString(sum[:16])
 }
 
 // Caches returns the operators' caches below root, the most recently used first. It ignores errors, because other

@@ -26,7 +26,7 @@ const (
 // goroutine of RunBatch, and MUST NOT use the sandbox.
 type Batch interface {
 	// Take is called at most once, when the child is ready. The tasks that it returns use the Module and Shared of
-	// the first task.
+	// the first task, and start from their inputs.
 	Take() []Task
 	// End is called once if Take has returned any task. With the first task at index 0, the tasks before
 	// len(results) have finished, the one at that index is in progress, and the later ones will not run.
@@ -98,6 +98,9 @@ func (s *Sandbox) decodeBatch(ctx context.Context, tasks []Task, reply []byte) (
 		if err != nil {
 			return nil, err
 		}
+		if results[i].Status == paused {
+			return nil, fmt.Errorf("%w: a finished task has paused", ErrProtocol)
+		}
 	}
 	return results, nil
 }
@@ -125,6 +128,10 @@ func (s *childServer) runBatch(payload []byte) error {
 	defer timer.Stop()
 	for i, r := range runs {
 		continues := false
+		r.onPause = func(m memory, v Result) error {
+			held.end()
+			return s.servePause(r, m, v)
+		}
 		err := s.engine.run(r, func(v Result) error {
 			verdict := s.verdict(r, v)
 			continues = i+1 < len(runs) && held.add(verdict)

@@ -229,6 +229,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 		if err := limitRun(r.seconds); err != nil {
 			return err
 		}
+		r.onPause = func(m memory, v Result) error { return s.servePause(r, m, v) }
 		return s.reportFailure(s.engine.run(r, func(v Result) error { return s.send(frameVerdict, s.verdict(r, v)...) }))
 	case frameBatch:
 		return s.runBatch(payload)
@@ -257,6 +258,9 @@ func (s *childServer) verdict(r runRequest, v Result) [][]byte {
 func (s *childServer) reportFailure(err error) error {
 	if errors.Is(err, errPipe) || err == nil {
 		return err
+	}
+	if errors.Is(err, errAbandoned) {
+		err = nil
 	}
 	return s.reply(err)
 }

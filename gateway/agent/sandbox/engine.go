@@ -225,9 +225,12 @@ func (e *engine) closeKept() {
 type job struct {
 	instance     instance
 	alloc, start func(args ...uint64) (uint64, error)
-	metered      bool    // the module exports fuelGlobal
-	fuel         counter // nil unless that export is a mutable i64
-	state        global  // for a module built from a WASI program, the address of its WASI state; otherwise nil
+	// begin and proceed replace start in a run with pauses. They are nil unless the module pauses.
+	begin, proceed func(args ...uint64) (uint64, error)
+
+	metered bool    // the module exports fuelGlobal
+	fuel    counter // nil unless that export is a mutable i64
+	state   global  // for a module built from a WASI program, the address of its WASI state; otherwise nil
 
 	steps  *native.Runner // nil unless the instance offers steps; see offer.go
 	offers int
@@ -263,6 +266,7 @@ func (j *job) bind(instance instance) error {
 	if fuel, ok := found.(counter); ok && fuel.Type() == i64[0] {
 		j.fuel = fuel
 	}
+	j.bindPauses()
 	return nil
 }
 
@@ -285,6 +289,13 @@ func (j *job) execute(r runRequest) (Result, error) {
 	if j.steps != nil {
 		defer j.steps.Release()
 	}
+	if r.restores && j.begin == nil {
+		return Result{}, fmt.Errorf("%w: the module does not pause", ErrABI)
+	}
+	if r.restores {
+		ret, err := j.runWithPauses(r, nil)
+		return j.conclude(ret, err, r)
+	}
 	size := uint64(len(r.shared) + len(r.input))
 	at, err := j.alloc(size)
 	if err != nil {
@@ -297,7 +308,17 @@ func (j *job) execute(r runRequest) (Result, error) {
 	}
 	j.copyShared(input, r.shared)
 	copy(input[len(r.shared):], r.input)
-	ret, err := j.start(at, size)
+	var ret uint64
+	if r.pauses && j.begin != nil {
+		ret, err = j.runWithPauses(r, func() (uint64, error) { return j.begin(at, size) })
+	} else {
+		ret, err = j.start(at, size)
+	}
+	return j.conclude(ret, err, r)
+}
+
+// conclude converts the outcome of shardy_run.
+func (j *job) conclude(ret uint64, err error, r runRequest) (Result, error) {
 	if err != nil {
 		return j.trapped(err, r)
 	}

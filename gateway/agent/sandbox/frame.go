@@ -22,6 +22,14 @@ const (
 	frameBatch  byte = 'B' // a frame R for each task; see batch.go
 	noFrame     byte = 0   // stands for the wait for a batch's second response, and is never sent
 
+	// These are the only requests after a frame V with the status paused; see image.go.
+	frameSave       byte = 's' // empty; the response is a pageMap
+	frameReadPages  byte = 'r' // empty; the response has the next pages of that map
+	frameRestore    byte = 'm' // a pageMap; the response has one byte if it suits the memory
+	frameWritePages byte = 'w' // the next pages of that map
+	frameContinue   byte = 'c' // empty; the response is that to R
+	frameAbandon    byte = 'a' // empty
+
 	// the response to all requests but R. For C it holds the Confinement, for L one byte if there is a
 	// new cache entry, and for F the next part of that entry, or nothing at its end. For B it holds a frame V for
 	// each finished task, and the response to the next task follows as if that had been sent with R.
@@ -45,6 +53,11 @@ const (
 	flagShared      = 4
 	flagKeepErrors  = 8
 	flagTrace       = 16
+	flagPauses      = 32 // the child reports the pauses of a module that has any
+	flagRestores    = 64 // the run has no input, and begins with a pause
+
+	// paused is the status in a frame V that reports a pause.
+	paused = BadOutput + 1
 )
 
 func payloadSize(parts [][]byte) (size int) {
@@ -132,6 +145,12 @@ func (t Task) header() []byte {
 	if t.Trace {
 		flags |= flagTrace
 	}
+	if t.Keeper != nil {
+		flags |= flagPauses
+	}
+	if t.restores {
+		flags |= flagRestores
+	}
 	b = append(b, flags)
 	b = binary.LittleEndian.AppendUint64(b, t.FuelLimit)
 	b = binary.LittleEndian.AppendUint64(b, t.MaxOutput)
@@ -146,11 +165,15 @@ type runRequest struct {
 	withShared  bool
 	keepErrors  bool
 	trace       bool
+	pauses      bool
+	restores    bool
 	fuel        uint64
 	maxOutput   uint64
 	seconds     uint32
 	shared      []byte // placed before the input; set by the child, not by the frame
 	input       []byte
+	// onPause returns when a paused task is to continue. It is set by the child, and may overwrite input.
+	onPause func(memory, Result) error
 }
 
 func decodeRun(b []byte) (runRequest, error) {
@@ -163,6 +186,8 @@ func decodeRun(b []byte) (runRequest, error) {
 		withShared:  b[32]&flagShared != 0,
 		keepErrors:  b[32]&flagKeepErrors != 0,
 		trace:       b[32]&flagTrace != 0,
+		pauses:      b[32]&flagPauses != 0,
+		restores:    b[32]&flagRestores != 0,
 		fuel:        binary.LittleEndian.Uint64(b[33:]),
 		maxOutput:   binary.LittleEndian.Uint64(b[41:]),
 		seconds:     binary.LittleEndian.Uint32(b[49:]),
@@ -201,7 +226,7 @@ func decodeVerdict(b []byte) (Result, error) {
 	trace := int(b[13])
 	rest := b[verdictHeaderSize:]
 	output := len(rest) - detail - stderr - trace*functionIndexSize
-	if r.Status < OK || r.Status > BadOutput || detail > maxDetail || stderr > link.StateBytes || output < 0 ||
+	if r.Status < OK || r.Status > paused || detail > maxDetail || stderr > link.StateBytes || output < 0 ||
 		trace > MaxTrace || r.Status != OK && output > 0 {
 		return Result{}, fmt.Errorf("%w: malformed verdict", ErrProtocol)
 	}

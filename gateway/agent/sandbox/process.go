@@ -141,7 +141,7 @@ func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	if err != nil {
 		return nil, c.exitError(err)
 	}
-	wantsVerdict := kind == frameRun || kind == noFrame
+	wantsVerdict := kind == frameRun || kind == frameContinue || kind == noFrame
 	switch {
 	case answer == frameError:
 		return nil, decodeError(payload)

@@ -86,6 +86,10 @@ type Task struct {
 	KeepErrors bool
 	// Trace requests Result.Trace.
 	Trace bool
+	// Keeper, if set, can save and restore the task if its module pauses.
+	Keeper Keeper
+
+	restores bool // the run begins with an image
 }
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
@@ -123,8 +127,9 @@ type Sandbox struct {
 
 	// token is a lock that guards child. It is a channel, so that waiting for it can be cancelled:
 	// receive to acquire it, and send to release it.
-	token chan struct{}
-	child *child
+	token  chan struct{}
+	child  *child
+	pauses uint64 // counts the pauses of all tasks; guarded by token
 
 	group   *processGroup
 	modules *moduleSet
@@ -221,10 +226,17 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 	if !ok {
 		return Result{}, fmt.Errorf("%w: %x", ErrNotLoaded, t.Module)
 	}
+	if t.Keeper != nil {
+		if image := t.Keeper.Restore(); image != nil {
+			defer image.Close()
+			return s.restore(ctx, t, module, image)
+		}
+	}
 	mayKeepWeights := t.Shared != nil && s.child != nil && s.child.shared == t.Shared.Name
 	if err := s.prepareChild(ctx, t, module); err != nil {
 		return Result{}, err
 	}
+	pausesBefore := s.pauses
 	var result Result
 	if tasks := s.takeBatch(t, b); len(tasks) == 0 {
 		result, err = s.awaitVerdict(ctx, t, frameRun, t.header(), t.Input)
@@ -238,7 +250,8 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 		mayKeepWeights = mayKeepWeights || t.Shared != nil && len(results) > 0
 		result, err = s.awaitVerdict(ctx, t, noFrame)
 	}
-	if mayKeepWeights && (errors.Is(err, ErrCrashed) || errors.Is(err, ErrKilled)) { // See weights.go.
+	// A module that pauses is no network, and its keeper may have a save.
+	if mayKeepWeights && s.pauses == pausesBefore && (errors.Is(err, ErrCrashed) || errors.Is(err, ErrKilled)) { // See weights.go.
 		return s.run(ctx, t, module)
 	}
 	return result, err
@@ -264,11 +277,7 @@ func (s *Sandbox) prepareChild(ctx context.Context, t Task, module []byte) error
 func (s *Sandbox) awaitVerdict(ctx context.Context, t Task, kind byte, parts ...[]byte) (Result, error) {
 	ctx, cancel := s.withLimit(ctx, t.Timeout)
 	defer cancel()
-	reply, err := s.exchange(ctx, kind, parts...)
-	if err != nil {
-		return Result{}, fmt.Errorf("run: %w", err)
-	}
-	return s.decodeReply(ctx, t, reply)
+	return s.runToEnd(ctx, t, kind, parts...)
 }
 
 // decodeReply decodes the payload of a frameVerdict.

@@ -14,6 +14,48 @@ import (
 // meanwhile. A suspended call can still be cancelled.
 func (s *Sandbox) Suspend(suspended bool) { s.group.suspend(suspended) }
 
+// wakeTime is how long a woken task may take to reach its next pause. That needs about two seconds on a fast machine.
+const wakeTime = 10 * time.Second
+
+// Wake lets a task that pauses reach its next pause although the sandbox is suspended, so that its Keeper can save it.
+// The effect ends with the run, or after ten seconds unless the Keeper is at work then.
+func (s *Sandbox) Wake() {
+	g := s.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.wake == nil {
+		g.wake = time.AfterFunc(wakeTime, g.expireWake)
+		g.apply()
+	}
+}
+
+func (g *processGroup) expireWake() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.wake != nil && g.paused {
+		g.wake.Reset(time.Second)
+		return
+	}
+	g.wake = nil
+	g.apply()
+}
+
+func (g *processGroup) endWake() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.wake != nil {
+		g.wake.Stop()
+		g.wake = nil
+		g.apply()
+	}
+}
+
+func (g *processGroup) setPaused(paused bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.paused = paused
+}
+
 // PIDs returns the IDs of the sandbox's processes.
 func (s *Sandbox) PIDs() (pids []int) {
 	s.group.mu.Lock()
@@ -28,7 +70,10 @@ func (s *Sandbox) PIDs() (pids []int) {
 type processGroup struct {
 	mu        sync.Mutex // guards all fields
 	processes []*os.Process
-	suspended bool
+	wanted    bool          // the argument of the last call of Suspend
+	wake      *time.Timer   // ends the effect of Wake; nil without one
+	paused    bool          // a Keeper is at work
+	suspended bool          // the processes are stopped
 	since     time.Time     // the start of the current suspension
 	total     time.Duration // the length of the earlier ones
 	priority  sessionPriority
@@ -54,6 +99,13 @@ func (g *processGroup) remove(p *os.Process) {
 func (g *processGroup) suspend(suspended bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.wanted = suspended
+	g.apply()
+}
+
+// apply stops or continues the processes. The caller holds mu.
+func (g *processGroup) apply() {
+	suspended := g.wanted && g.wake == nil
 	if g.suspended == suspended {
 		return
 	}

@@ -17,6 +17,8 @@ const (
 	Tick = 100 * time.Millisecond
 	// MaxTurn keeps an endless task from holding a core. It is the default policy's longest time limit.
 	MaxTurn = time.Hour
+	// SavedTurn is the turn of a task that can be saved. It is long enough for a save and its restoration to cost little.
+	SavedTurn = 3 * time.Minute
 	// Soon is a wait that endangers no deadline. The default policy allows at least ten seconds.
 	Soon = 2 * time.Second
 
@@ -220,6 +222,15 @@ func (o *Operator) active() bool { return !o.absent() && (len(o.calls) > 0 || o.
 func (o *Operator) wantsMore() bool { return !o.absent() && (len(o.calls) > o.cores || o.expected > 0) }
 
 func (o *Operator) short() bool { return o.run < shortTask }
+
+// ShouldYield reports whether a running task should be saved, and be added again as a new call.
+func (s *Scheduler) ShouldYield(o *Operator, c *Call) bool {
+	if slices.ContainsFunc(o.calls, func(other *Call) bool { return other.Preferred && !other.Started }) {
+		return true
+	}
+	isDue := func(p *Operator) bool { return p.wantsMore() && p.usedAfter(p.cores) < o.usedAfter(o.cores-1) }
+	return c.ran >= SavedTurn && s.hasRival(o, isDue)
+}
 
 // hasRival reports whether an active operator other than o meets a condition.
 func (s *Scheduler) hasRival(o *Operator, condition func(*Operator) bool) bool {

@@ -137,6 +137,16 @@ func (m *Member) Starved() bool {
 	return slices.ContainsFunc(m.calls, func(c *call) bool { return c.box != nil && c.box.Starved() })
 }
 
+// ShouldYield reports whether the task in a sandbox should be saved and end its call, so that another call can start.
+func (m *Member) ShouldYield(box *sandbox.Sandbox) (yield bool) {
+	m.set.change(func() {
+		if i := slices.IndexFunc(m.calls, func(c *call) bool { return c.box == box }); i >= 0 {
+			yield = m.set.scheduler.ShouldYield(m.operator, &m.calls[i].Call)
+		}
+	})
+	return yield
+}
+
 // change calls edit with mu held. It then makes a new plan and carries it out.
 func (s *Set) change(edit func()) {
 	s.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -63,10 +64,15 @@ func (p *Program) Joins() bool {
 type Machine struct {
 	Memory   uint64 // bytes for all chunks that are computed at once
 	CacheDir string // see sandbox.Config
+	// Saves, if set, lets a check that was interrupted continue its long chunks.
+	Saves *saves.Dir
 }
 
-// A pool holds the idle sandboxes. Its capacity is the number of chunks that can be computed at once.
-type pool chan *sandbox.Sandbox
+// A pool holds the sandboxes of a machine.
+type pool struct {
+	idle  chan *sandbox.Sandbox // its capacity is the number of chunks that can be computed at once
+	saves *saves.Dir
+}
 
 // open returns a pool with a sandbox for each core, as far as the memory allows.
 func (m Machine) open(stages ...*Program) (pool, error) {
@@ -88,37 +94,37 @@ func (m Machine) open(stages ...*Program) (pool, error) {
 	}
 	need := config.MaxModuleMemory + shared + 2*config.MaxPayload
 	if need > m.Memory {
-		return nil, Uncheckedf("a chunk needs %d MiB of memory: raise --memory", need>>20+1)
+		return pool{}, Uncheckedf("a chunk needs %d MiB of memory: raise --memory", need>>20+1)
 	}
-	boxes := make(pool, min(uint64(runtime.GOMAXPROCS(0)), m.Memory/need))
-	for range cap(boxes) {
+	boxes := pool{idle: make(chan *sandbox.Sandbox, min(uint64(runtime.GOMAXPROCS(0)), m.Memory/need)), saves: m.Saves}
+	for range cap(boxes.idle) {
 		box, err := sandbox.New(config)
 		if err != nil {
 			boxes.close()
-			return nil, err
+			return pool{}, err
 		}
-		boxes <- box
+		boxes.idle <- box
 	}
 	return boxes, nil
 }
 
 func (boxes pool) close() {
-	for len(boxes) > 0 {
-		_ = (<-boxes).Close() // All results have been received.
+	for len(boxes.idle) > 0 {
+		_ = (<-boxes.idle).Close() // All results have been received.
 	}
 }
 
 // run passes a chunk through some stages, until one fails. An error says nothing about the chunk.
 func (boxes pool) run(ctx context.Context, chunk []byte, stages ...*Program) (res sandbox.Result, err error) {
-	box := <-boxes
-	defer func() { boxes <- box }()
+	box := <-boxes.idle
+	defer func() { boxes.idle <- box }()
 	for _, p := range stages {
 		if !box.Loaded(p.Module) {
 			err = box.Load(ctx, p.Module, p.code)
 		}
 		if err == nil {
 			task := sandbox.Task{Module: p.Module, Input: chunk, Shared: p.Data, FuelLimit: p.Fuel, MaxOutput: p.MaxOutput}
-			res, err = box.Run(ctx, task)
+			res, err = boxes.saves.Run(ctx, box, task)
 		}
 		if err != nil {
 			return res, cmp.Or(context.Cause(ctx), Uncheckedf("this machine cannot compute a chunk: %v", err))
@@ -152,7 +158,7 @@ func (m Machine) Concatenate(ctx context.Context, p *Program, chunks [][]byte) (
 func (m Machine) runLevel(ctx context.Context, boxes pool, p *Program, chunks [][]byte) (*level, error) {
 	l := m.newLevel(len(chunks))
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(cap(boxes))
+	group.SetLimit(cap(boxes.idle))
 	for i, chunk := range chunks {
 		group.Go(func() error {
 			res, err := boxes.run(ctx, chunk, p)

@@ -259,7 +259,7 @@ func (v *verifier) computeSample(
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(cap(boxes) + 1) // One goroutine reads.
+	group.SetLimit(cap(boxes.idle) + 1) // One goroutine reads.
 	group.Go(func() error {
 		return v.eachChunk(ctx, func(i int, name string, data []byte) {
 			if !chosen[i] {

@@ -149,6 +149,7 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 	q.Early = true
 	c.input = c.own.Input(c.state)
 	q.Input = c.input
+	q.Chunk = c.own.Spec.Input
 	q.Spec = c.own.NextSpec(segment.RefOf(q.Input))
 	q.Spec.FuelLimit = c.own.RemainingFuel()
 	q.Overdraws = q.Awaited && (c.begun || q.Overdraws) && c.used < maxOverdraft
@@ -252,7 +253,9 @@ func (c *chainCheck) review(ctx context.Context, wrong *eventv1.Segment, a sampl
 		return nil
 	}
 	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit { // The workers had a lower limit.
-		a = c.referees.runSample(ctx, ctx, sample.Request{Spec: spec, Input: c.input, Early: true, Long: true, Overdraws: true})
+		a = c.referees.runSample(ctx, ctx, sample.Request{
+			Spec: spec, Input: c.input, Chunk: c.own.Spec.Input, Early: true, Long: true, Overdraws: true,
+		})
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			return events.ErrUnavailable
 		}

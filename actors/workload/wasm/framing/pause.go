@@ -6,6 +6,9 @@ const (
 	StartFunction = "shardy_start"
 	// ContinueFunction has the same result, and no parameters.
 	ContinueFunction = "shardy_continue"
+	// PauseGlobal is a second name of the fuel counter. An original module cannot refer to that counter, so this export
+	// shows that the two functions are the rewriter's.
+	PauseGlobal = "__shardy_pauses"
 )
 
 // Paused is the result of those functions at a pause. It is not a valid range of the memory.

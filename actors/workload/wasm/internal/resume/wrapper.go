@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
@@ -170,4 +171,5 @@ func (r *rewriter) addWrapper() {
 	for _, e := range w.Exports {
 		r.SetExport(e.Name, e.Kind, e.Index+shift)
 	}
+	r.SetExport(framing.PauseGlobal, wasmbin.GlobalKind, r.fuel)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
@@ -104,6 +105,16 @@ func (f *flags) verify(ctx context.Context, a *core.App, file string) error {
 	return result{Directory: s.Directory, Command: s.Command, Report: report}.print(a)
 }
 
+// openSaves returns the directory for the progress of long chunks, or nil if the user has no cache. A chunk's save is at
+// most as large as its memory, and the previous one stays while it is written.
+func (f *flags) openSaves() *saves.Dir {
+	dir := cmdline.CacheDir("", "verify")
+	if dir == "" {
+		return nil
+	}
+	return saves.Open(saves.Config{Path: dir, Limit: func(int64) int64 { return 2 * int64(f.memoryMiB) << 20 }})
+}
+
 // check changes to the recorded directory while it runs, because the spelling of a path can be part of a chunk.
 func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenance.Statement) (report provenance.Report, err error) {
 	replay := replays[s.Command[0]]
@@ -116,7 +127,7 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 		return report, provenance.Uncheckedf("%v", err)
 	}
 	options := provenance.Options{
-		Machine:  provenance.Machine{Memory: uint64(f.memoryMiB) << 20, CacheDir: cmdline.CacheDir("", "compiled")},
+		Machine:  provenance.Machine{Memory: uint64(f.memoryMiB) << 20, CacheDir: cmdline.CacheDir("", "compiled"), Saves: f.openSaves()},
 		File:     absolute(start, file),
 		Sample:   f.sample,
 		Chunks:   f.chunks,

@@ -1,0 +1,209 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
+	"github.com/shardy-network/orchestrator/gateway/wire"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+)
+
+// A saved task is parked while the worker pauses or stops, and when it has been read from the disk. It then has no
+// sandbox, and is not handed back, so that its slot waits for the worker. It joins the queue again when the worker has
+// been admitted and is not paused. Until then it would only be in the way of a benchmark.
+
+const (
+	// saveTimeout limits how long a worker that leaves waits for its tasks to be saved. Service managers allow 30 seconds
+	// or more, of which the default drain takes eight.
+	saveTimeout = 20 * time.Second
+	// maxCrashes is the number of times for which a task continues from one save after its sandbox has died.
+	maxCrashes = 2
+)
+
+// loadSaved parks the tasks that an earlier process has saved.
+func (tt *taskTable) loadSaved() {
+	dir := tt.agent.saves
+	for dir != nil {
+		file := dir.Take(func([]byte) bool { return true })
+		if file == nil {
+			return
+		}
+		m := decodeLabel(file.Label())
+		if !tt.addSaved(m, &saveState{file: file, restored: true, parked: true, savedToken: m.GetToken()}) {
+			file.Remove()
+		}
+	}
+}
+
+func (tt *taskTable) addSaved(m *workerv1.TaskAssign, s *saveState) bool {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	if m == nil || tt.byToken[m.GetToken()] != nil || len(tt.byToken) == wire.MaxTokens {
+		return false
+	}
+	tt.agent.cfg.Log.Info("found a saved task", "job", m.GetJob())
+	s.progress = new(workerv1.TaskProgress)
+	now := time.Now()
+	tt.byToken[m.GetToken()] = &heldTask{table: tt, first: m, assign: m, arrived: now, limitFrom: now, save: s}
+	tt.heldBytes += taskBytes(m)
+	tt.offlineSince = now
+	return true
+}
+
+// parked reports whether the task is parked. The caller holds taskTable.mu.
+func (it *heldTask) parked() bool { return it.save != nil && it.save.parked }
+
+// keepForLater reports whether a task whose run has ended with an error stays in the table, and arranges for that. The
+// caller holds mu.
+func (tt *taskTable) keepForLater(it *heldTask, err error) bool {
+	s := it.save
+	if s == nil {
+		return false
+	}
+	evicted := s.evicted
+	s.box = nil
+	s.interrupt = false
+	s.evicted = false
+	defer tt.checkIdle()
+	switch {
+	case err == nil || it.cancelled:
+		return false
+	case errors.Is(err, sandbox.ErrImage) && !s.restored: // It starts again from its input.
+	case !it.saved():
+		return false
+	case errors.Is(err, errInterrupted) || evicted:
+	case sandboxDied(err) && s.crashes < maxCrashes:
+		tt.agent.cfg.Log.Warn("a sandbox has ended; its task continues from its save", "job", it.assign.GetJob(), "error", err)
+		s.crashes++
+	default:
+		return false
+	}
+	s.parked = true
+	if !tt.draining && !tt.pause.paused() {
+		tt.unpark(it)
+	}
+	return true
+}
+
+func sandboxDied(err error) bool {
+	return errors.Is(err, sandbox.ErrKilled) || errors.Is(err, sandbox.ErrCrashed) || errors.Is(err, sandbox.ErrMemory)
+}
+
+// unpark puts a task at the front of the queue. The caller holds mu.
+func (tt *taskTable) unpark(it *heldTask) {
+	it.save.parked = false
+	tt.queue = slices.Insert(tt.queue, 0, it)
+	tt.noteQueue()
+	tt.wake.Signal()
+}
+
+// unparkAll queues the parked tasks if the worker may compute them now. The caller holds mu.
+func (tt *taskTable) unparkAll() {
+	if s := tt.session; s == nil || s.offer.limit == 0 || tt.draining || tt.pause.paused() {
+		return
+	}
+	for _, it := range tt.byToken {
+		if it.parked() {
+			tt.unpark(it)
+		}
+	}
+}
+
+// interruptAll asks the tasks that have run for at least some time to stop with a save, if they can. The caller holds mu.
+func (tt *taskTable) interruptAll(ran time.Duration) {
+	for _, it := range tt.byToken {
+		s := it.save
+		if s == nil || s.box == nil || s.file == nil || s.failing || !it.saved() && time.Since(it.started) < ran {
+			continue
+		}
+		s.interrupt = true
+		s.box.Wake()
+	}
+}
+
+// saveAll saves and parks the running tasks that can be saved. It gives up after saveTimeout, or when the agent quits.
+func (tt *taskTable) saveAll(ctx context.Context) {
+	tt.mu.Lock()
+	stopped := tt.pause.pace == sharing.Stopped
+	if !stopped {
+		tt.interruptAll(0)
+	}
+	tt.mu.Unlock()
+	if stopped {
+		return
+	}
+	timeout := time.NewTimer(saveTimeout)
+	defer timeout.Stop()
+	select {
+	case <-tt.when(func(it *heldTask) bool { return it.save == nil || !it.save.interrupt }):
+	case <-timeout.C:
+	case <-tt.agent.quit:
+	case <-ctx.Done():
+	}
+}
+
+// mayReturn reports whether the agent should keep its saved tasks when it leaves.
+func (a *Agent) mayReturn() bool { return a.cfg.LeavesForGood == nil || !a.cfg.LeavesForGood() }
+
+// leave deals with the tasks of an agent that stops, whether or not it had a session to drain.
+func (tt *taskTable) leave(ctx context.Context, keep bool) {
+	tt.mu.Lock()
+	tt.draining = true
+	tt.mu.Unlock()
+	if keep {
+		tt.saveAll(ctx)
+	}
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	for token, it := range tt.byToken {
+		switch {
+		case !it.saved():
+		case !keep:
+			tt.remove(token)
+		case it.result == nil:
+			tt.park(it)
+		}
+	}
+}
+
+// park takes a saved task out of the queue, or ends its run. The caller holds mu.
+func (tt *taskTable) park(it *heldTask) {
+	if it.stop != nil {
+		it.save.evicted = true
+		it.stop()
+		return
+	}
+	it.save.parked = true
+	tt.queue = slices.DeleteFunc(tt.queue, func(other *heldTask) bool { return other == it })
+	tt.noteQueue()
+}
+
+// removeSave erases the save of a task that has left the table. The caller holds mu.
+func (tt *taskTable) removeSave(it *heldTask) {
+	if it.save != nil && it.save.file != nil {
+		tt.removals.Go(it.save.file.Remove)
+	}
+}
+
+// errNotRestored marks the failure of a task from an earlier process before its first pause. The cause may be a damaged
+// save or an expired ticket, so the task is handed back without blame.
+var errNotRestored = errors.New("the saved task cannot be continued")
+
+// explainFailure discards the save of a task that could not be restored, and returns the error to report.
+func (it *heldTask) explainFailure(err error) error {
+	if err == nil || it.save == nil {
+		return err
+	}
+	if errors.Is(err, sandbox.ErrImage) {
+		it.save.file.Discard(err)
+	}
+	if it.save.restored && it.save.box == nil {
+		return fmt.Errorf("%w: %w", errNotRestored, err)
+	}
+	return err
+}

@@ -1,0 +1,103 @@
+package saves
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// This file serves callers that have a task's input whenever they run it. Their labels are lists of hashes: that of the
+// module, those of other content from which the task derives, and one that identifies the task.
+
+// Run is like box.Run, but continues from the save of an earlier call that has ended with an error. content names the
+// blobs whose erasure must remove the save, besides the module. d may be nil.
+func (d *Dir) Run(ctx context.Context, box *sandbox.Sandbox, t sandbox.Task, content ...[32]byte) (sandbox.Result, error) {
+	if d == nil {
+		return box.Run(ctx, t)
+	}
+	d.removeExpired()
+	names := slices.Clone(t.Module[:])
+	for _, sum := range content {
+		names = append(names, sum[:]...)
+	}
+	k := &keeper{identity: sync.OnceValue(func() []byte { return identify(t) }), names: names}
+	// Only a module that has been saved is worth the hash of its input.
+	k.File = d.Take(func(label []byte) bool {
+		return bytes.HasPrefix(label, t.Module[:]) && bytes.HasSuffix(label, k.identity())
+	})
+	if k.File == nil {
+		k.File = d.New(slices.Concat(names, make([]byte, sha256.Size))) // A task that is never saved needs no identity.
+	}
+	t.Keeper = k
+	r, err := box.Run(ctx, t)
+	if errors.Is(err, sandbox.ErrImage) {
+		k.Discard(err)
+		r, err = box.Run(ctx, t)
+	}
+	if err == nil {
+		k.Remove()
+	} else {
+		k.Release()
+	}
+	return r, err
+}
+
+// identify returns a hash of all that determines a task's result.
+func identify(t sandbox.Task) []byte {
+	var shared [32]byte
+	if t.Shared != nil {
+		shared = t.Shared.Name
+	}
+	input := sha256.Sum256(t.Input)
+	all := slices.Concat(t.Module[:], shared[:], input[:])
+	all = binary.LittleEndian.AppendUint64(all, t.FuelLimit)
+	sum := sha256.Sum256(binary.LittleEndian.AppendUint64(all, t.MaxOutput))
+	return sum[:]
+}
+
+type keeper struct {
+	*File
+	names    []byte
+	identity func() []byte
+}
+
+func (k *keeper) Paused(p *sandbox.Pause) error {
+	if k.Due(p, 0) {
+		_ = k.Write(p, slices.Concat(k.names, k.identity())) // It has logged the cause.
+	}
+	return nil
+}
+
+// Content returns the blobs from which the saves of [Dir.Run] derive.
+func (d *Dir) Content() (sums [][32]byte) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, f := range d.files {
+		sums = append(sums, f.content()...)
+	}
+	return sums
+}
+
+// content returns the blobs in a label. The caller holds dir.mu.
+func (f *File) content() (sums [][32]byte) {
+	for rest := f.label; len(rest) >= 2*sha256.Size; rest = rest[sha256.Size:] {
+		sums = append(sums, [32]byte(rest))
+	}
+	return sums
+}
+
+// Erase removes the saves of [Dir.Run] that derive from any of these blobs. Their tasks are not saved again. d may be nil.
+func (d *Dir) Erase(sums [][32]byte) {
+	if d == nil {
+		return
+	}
+	d.removeIf(func(f *File) bool {
+		return slices.ContainsFunc(f.content(), func(sum [32]byte) bool { return slices.Contains(sums, sum) })
+	})
+}
