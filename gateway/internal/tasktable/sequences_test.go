@@ -17,44 +17,38 @@ import (
 // world have the same continuations, so only one of them is continued.
 func TestAllShortSequences(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ tasks, length int }{
-		{tasks: 1, length: soaktest.Size(6, 7, 10)},
-		{tasks: 2, length: soaktest.Size(3, 4, 6)},
-	} {
-		t.Run(fmt.Sprint(c.tasks, " tasks"), func(t *testing.T) {
-			seen := explore(t, movesFor(c.tasks), c.length)
-			if c.tasks > 1 {
-				return
+	var seen [numStates][numStates]bool
+	explore(t, movesFor(1, testSpec), soaktest.Size(6, 7, 10), &seen)
+	explore(t, movesFor(1, segmentSpec), soaktest.Size(6, 7, 9), &seen)
+	for from, targets := range transitions {
+		for _, to := range targets {
+			if !seen[from][to] {
+				t.Errorf("no sequence leads from %s to %s", State(from), to)
 			}
-			for from, targets := range transitions {
-				for _, to := range targets {
-					if !seen[from][to] {
-						t.Errorf("no sequence leads from %s to %s", State(from), to)
-					}
-				}
-			}
-		})
+		}
 	}
+	explore(t, movesFor(2, testSpec), soaktest.Size(3, 4, 6), &seen)
 }
 
 // transitions lists the changes of state that the diagram of State and its notes allow.
 var transitions = [numStates][]State{
 	None:      {Queued, Awaited, Unclaimed, Cancelled},
-	Queued:    {Loading, Recording, Awaited, Lapsed, Cancelled, None},
-	Loading:   {Sent, Recording, Awaited, Lapsed, Cancelled, None},
-	Sent:      {Running, Recording, Awaited, Lapsed, Cancelled, None},
-	Running:   {Recording, Awaited, Lapsed, Cancelled, None},
-	Resumed:   {Recording, Awaited, Lapsed, Cancelled, None},
+	Queued:    {Loading, Recording, Awaited, Suspended, Lapsed, Cancelled, None},
+	Loading:   {Sent, Recording, Awaited, Suspended, Lapsed, Cancelled, None},
+	Sent:      {Running, Recording, Awaited, Suspended, Lapsed, Cancelled, None},
+	Running:   {Recording, Awaited, Suspended, Lapsed, Cancelled, None},
+	Resumed:   {Recording, Awaited, Suspended, Lapsed, Cancelled, None},
 	Recording: {Resumed, Awaited, Queued, Cancelled, None},
-	Awaited:   {Queued, Resumed, Recording, Lapsed, Cancelled, None},
+	Awaited:   {Queued, Resumed, Recording, Suspended, Lapsed, Cancelled, None},
 	Unclaimed: {Resumed, Recording, Cancelled, None},
+	Suspended: {Resumed, Recording, Lapsed, Cancelled, None},
 	Lapsed:    {Resumed, Recording, Cancelled, None},
 	Cancelled: {None},
 }
 
-// explore returns the transitions that have occurred.
-func explore(t *testing.T, moves []move, length int) (seen [numStates][numStates]bool) {
-	start := &world{table: Table{Config: testConfig}, now: epoch, seen: &seen}
+// explore adds the transitions that occur to seen.
+func explore(t *testing.T, moves []move, length int, seen *[numStates][numStates]bool) {
+	start := &world{table: Table{Config: testConfig}, now: epoch, seen: seen}
 	visited := map[fingerprint]bool{}
 	worlds := []*world{start}
 	steps := 0
@@ -84,7 +78,6 @@ func explore(t *testing.T, moves []move, length int) (seen [numStates][numStates
 		worlds = next
 	}
 	t.Logf("%d moves, %d worlds, sequences of up to %d out of %d moves", steps, len(visited), length, len(moves))
-	return seen
 }
 
 // path is the sequence of moves that has led to a world.
@@ -109,7 +102,7 @@ type move struct {
 	do       func(*world)
 }
 
-func movesFor(tasks int) (moves []move) {
+func movesFor(tasks int, spec *eventv1.JobSpec) (moves []move) {
 	add := func(possible func(*world) bool, name string, do func(*world)) {
 		moves = append(moves, move{name: name, possible: possible, do: do})
 	}
@@ -144,6 +137,7 @@ func movesFor(tasks int) (moves []move) {
 			return func(w *world) {
 				task := testTask(token, w.now)
 				task.Acked = acked
+				task.Spec = spec
 				w.step(Deliver{Task: task, Origin: origin, Grace: w.grace()})
 			}
 		}
@@ -158,6 +152,7 @@ func movesFor(tasks int) (moves []move) {
 		addEvent(reading, name("read"), Loaded{Token: token})
 		addEvent(reading, name("fail to read"), Undeliverable{Token: token, Reason: undelivered})
 		addEvent(connected, name("acknowledge"), Acked{Tokens: []uint64{token}})
+		addEvent(connected, name("save"), Saved{Token: token})
 		addEvent(connected, name("fail"), Failed{Token: token})
 		addEvent(connected, name("return"), Result{Token: token, MayRun: anyPool})
 		addEvent(connected, name("reply to"), Replied{Tokens: []uint64{token}})
@@ -335,7 +330,9 @@ func (w *world) observeAction(e Event, a Action, before []State) {
 	case GiveBack, Blame:
 		_, delivered := e.(Deliver)
 		w.require(task.owed || delivered && (from == Lapsed || from == Cancelled), "a task ends twice")
-		task.owed = false
+		task.owed = task.owed && a.Strip.GetMayReturn()
+	case RecordSave:
+		w.require(task.owed && from.InFlight(), "a save is reported for a task that the worker does not run")
 	case Transfer:
 		task.owed = task.owed && from == Recording
 	case Load:
@@ -368,7 +365,10 @@ func (w *world) checkTask(e Event, token uint64, from State) {
 			w.require(false, fmt.Sprintf("a task goes from %s to %s", from, to))
 		}
 	}
-	assigned := to.InFlight() || to == Awaited || to == Recording
+	if _, tick := e.(Tick); tick && from == Suspended && to == Lapsed { // The slot's wait has ended before.
+		task.owed = false
+	}
+	assigned := to.InFlight() || to == Awaited || to == Suspended || to == Recording
 	w.require(assigned || !task.owed, "a task has disappeared")
 	w.require(task.recording == (to == Recording), "the table is wrong about a result that is being recorded")
 	w.require(!task.parked || to == Unclaimed, "a parked result has leaked")
@@ -462,7 +462,7 @@ type taskFingerprint struct {
 	ack                                        ackState
 	absence                                    eventv1.StripReason
 	reported, first, oldest, started, slotAcks bool
-	failed, enforced                           bool
+	failed, enforced, saved                    bool
 	due, deadline, ackedAt, used               time.Duration
 }
 
@@ -487,7 +487,7 @@ func (w *world) fingerprint() fingerprint {
 			*x = taskFingerprint{
 				state: t.state, slot: t.slot, ack: t.ack, absence: t.absence, first: t.prev == nil,
 				oldest: other == nil || t.arrival < other.arrival, started: t.started, slotAcks: t.Acked,
-				failed: t.failure != nil, enforced: limit.enforced, due: until(t.due), deadline: until(t.deadline.at),
+				failed: t.failure != nil, saved: !t.savedAt.IsZero(), enforced: limit.enforced, due: until(t.due), deadline: until(t.deadline.at),
 				ackedAt: until(t.ackedAt.Add(ackDelay)), used: limit.used,
 			}
 		}
@@ -497,9 +497,10 @@ func (w *world) fingerprint() fingerprint {
 }
 
 var (
-	epoch      = time.Unix(1_700_000_000, 0)
-	testConfig = Config{MaxOutput: 1 << 20, Margin: time.Second}
-	testSpec   = &eventv1.JobSpec{Input: &eventv1.BlobRef{Size: 1}}
+	epoch       = time.Unix(1_700_000_000, 0)
+	testConfig  = Config{MaxOutput: 1 << 20, Margin: time.Second}
+	testSpec    = &eventv1.JobSpec{Input: &eventv1.BlobRef{Size: 1}}
+	segmentSpec = &eventv1.JobSpec{Input: testSpec.Input, Segment: new(eventv1.SegmentOf)}
 )
 
 func anyPool(string) bool { return true }

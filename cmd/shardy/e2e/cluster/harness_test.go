@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -56,8 +57,13 @@ func startCluster(t *testing.T, n int, plain bool) *testCluster {
 
 func newCluster(t *testing.T, plain bool) *testCluster {
 	t.Helper()
+	return newClusterWithPolicy(t, site.QuickPolicy(), plain)
+}
+
+func newClusterWithPolicy(t *testing.T, p *eventv1.Policy, plain bool) *testCluster {
+	t.Helper()
 	soaktest.SkipShort(t)
-	c := &testCluster{Site: site.New(t, site.QuickPolicy()), logDataDir: filepath.Join(t.TempDir(), "log"), logAddr: site.FreeAddress(t), plain: plain}
+	c := &testCluster{Site: site.New(t, p), logDataDir: filepath.Join(t.TempDir(), "log"), logAddr: site.FreeAddress(t), plain: plain}
 	c.startLogServer()
 	site.Command(t, nil, "cluster", "invite", filepath.Join(c.LogDir, "cluster.json"))
 	return c

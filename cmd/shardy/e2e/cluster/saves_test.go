@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+// Two workers lose power, and so does the member of one of them. Both bring their saves to a third member.
+func TestSavedTasksContinueAtAnotherMember(t *testing.T) {
+	soaktest.SkipRace(t)
+	t.Parallel()
+	c := newClusterWithPolicy(t, site.SmallStatesPolicy(), false)
+	first, second, third := c.addNode(), c.addNode(), c.addNode()
+	c.start()
+	anna := c.StartSavingWorker("anna", first.addr)
+	bert := c.StartSavingWorker("bert", second.addr)
+	pipeline := c.StartSavedRun()
+	anna.Kill()
+	bert.Kill()
+	at := c.AwaitFact(c.AwaitFact(0, "AttemptSuspended"), "AttemptSuspended")
+	second.Kill()
+	anna = c.StartSavingWorker("anna", third.addr)
+	bert = c.StartSavingWorker("bert", third.addr)
+	c.AwaitFact(c.AwaitFact(at, "AttemptResumed"), "AttemptResumed")
+	c.CheckSavedRun(pipeline, anna, bert)
+	c.startNode(second)
+	if h := c.stopAndCheck(); len(h.Stripped) > 0 || len(h.Contradicted()) > 0 {
+		t.Errorf("revoked attempts: %v; contradicted results: %v", h.Stripped, h.Contradicted())
+	}
+}
