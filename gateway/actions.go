@@ -42,6 +42,7 @@ func (w *workerEntry) stepWith(e tasktable.Event, with attachment) {
 	if n := w.table.Count(tasktable.Lapsed) - lapsed; n != 0 {
 		w.gw.workers.lapsed.Add(int64(n))
 	}
+	w.endReportsLocked(now)
 	w.setTimerLocked(now)
 }
 

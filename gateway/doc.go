@@ -48,7 +48,7 @@
 // not fit is read from the blob store while it is sent. A result that does not fit arrives in a temporary file (package
 // gateway/internal/spool), and is in memory only while it is checked and stored. A result without a task is read and
 // discarded. Beyond the budget, a connection holds at most about 1 MiB, and its tasks with their tiny
-// inputs.
+// inputs. The latest reports of running tasks have a limit of their own (reports.go).
 //
 // # Refusals
 //

@@ -57,6 +57,7 @@ type Gateway struct {
 	heldResults     heldResults
 	receiptLookups  *rate.Limiter
 	partials        partialResults
+	reports         reportStore
 	downloads       downloadTable
 	limiter         *connLimiter
 	budget          *budget

@@ -36,6 +36,7 @@ func (g *Gateway) sweep() {
 				g.limiter.sweep(now)
 				g.offlineReceipts.expire(now)
 				g.partials.expire(now)
+				g.reports.expire(now)
 			}
 		}
 	}

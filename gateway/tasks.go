@@ -85,17 +85,25 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 	if m.GetSaved() {
 		s.work.step(tasktable.Saved{Token: m.GetToken()})
 	}
-	if s.gw.deps.Progress == nil {
+	isReport := m.GetFuel() > 0 || m.GetStdout() != "" || m.GetStderr() != ""
+	if !isReport && s.gw.deps.Progress == nil {
 		return
 	}
 	var t actors.Task
 	var held bool
-	s.work.withTable(func(w *workerEntry) { t, held = w.table.Task(m.GetToken()) })
+	s.work.withTable(func(w *workerEntry) {
+		t, held = w.table.Task(m.GetToken())
+		if held && isReport {
+			w.keepReportLocked(t, m)
+		}
+	})
 	if !held {
 		s.gw.count.stale.Add(1)
 		return
 	}
-	s.gw.deps.Progress(s.key[:], t.Job, t.Slot, m.GetPermille())
+	if s.gw.deps.Progress != nil {
+		s.gw.deps.Progress(s.key[:], t.Job, t.Slot, m.GetPermille())
+	}
 }
 
 // handleTaskFailed gives a task back to its slot because the worker could not run it or is leaving.

@@ -23,6 +23,8 @@ type workerEntry struct {
 	timer   *time.Timer             // calls tick; nil until first needed
 	wake    time.Time               // when the timer fires; zero if it is not running
 	later   []func()                // see afterUnlock
+
+	reporting map[uint64]reportingTask // by token
 }
 
 // afterUnlock makes unlock call f once it has released mu. It is for calls that may block, such as logging.

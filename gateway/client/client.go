@@ -111,6 +111,7 @@ type Client struct {
 	op.RuntimeChoiceServiceClient
 	op.ModerationServiceClient
 	op.PipelineRunServiceClient
+	op.TaskReportServiceClient
 
 	addresses addressList
 	histories *histories
@@ -156,6 +157,7 @@ func New(cfg Config) (*Client, error) {
 	c.PipelineInputServiceClient = op.NewPipelineInputServiceClient(h, at, opts)
 	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
 	c.PipelineRunServiceClient = op.NewPipelineRunServiceClient(h, at, opts)
+	c.TaskReportServiceClient = op.NewTaskReportServiceClient(h, at, opts)
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)
 	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
 	c.BlobJoinServiceClient = op.NewBlobJoinServiceClient(h, at, opts)

@@ -129,6 +129,9 @@ type Deps struct {
 	// Live returns the in-memory state of a connected worker, or false if it is not connected.
 	// Optional.
 	Live func(key []byte) (Live, bool)
+	// TaskReports returns the reports that the gateways of all members hold for a job or a pipeline, in any order. The
+	// API may modify them. Optional.
+	TaskReports func(context.Context, *operatorv1.GetTaskReportsRequest) []*operatorv1.TaskReport
 	// Public reports whether a blob other than an admitted module may be fetched without a token,
 	// as the benchmark modules may. Optional.
 	Public func(sum [32]byte) bool

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -184,6 +185,9 @@ func (svc *jobService) GetJob(ctx context.Context, req *operatorv1.GetJobRequest
 		v.job.Slots = append(v.job.Slots, s.slot)
 	}
 	v.hideOutputs(c)
+	if p := v.job.Progress; p != nil && v.job.State == operatorv1.JobState_JOB_STATE_OPEN {
+		longchunk.AddReports(p, svc.describer.progress.jobReports(ctx, req.Id, p))
+	}
 	if err := svc.entities.addDiagnosis(ctx, c, v.job); err != nil {
 		return nil, err
 	}

@@ -32,6 +32,8 @@ type progressReader struct {
 	catalogue Catalogue
 	entities  *entityReader
 	recent    *lru.Cache[stageRun, stageProgress]
+	// taskReports is Deps.TaskReports, and may be nil.
+	taskReports func(context.Context, *operatorv1.GetTaskReportsRequest) []*operatorv1.TaskReport
 }
 
 // A stageRun identifies a stage between two resumptions.
@@ -48,7 +50,12 @@ type stageProgress struct {
 }
 
 func newProgressReader(c *components) *progressReader {
-	return &progressReader{catalogue: c.deps.Catalogue, entities: c.entities, recent: newLRU[stageRun, stageProgress](maxCachedProgress)}
+	return &progressReader{
+		catalogue:   c.deps.Catalogue,
+		entities:    c.entities,
+		recent:      newLRU[stageRun, stageProgress](maxCachedProgress),
+		taskReports: c.deps.TaskReports,
+	}
 }
 
 func (v *pipelineView) hasSegments() bool {
@@ -88,7 +95,7 @@ func (pr *progressReader) addTo(ctx context.Context, p *operatorv1.Pipeline, v *
 	run := stageRun{submitted: v.submitted, stage: p.Stage, resumptions: p.Resumptions}
 	found, _ := pr.recent.Get(run)
 	if time.Now().After(found.expires) {
-		found.chunks = pr.find(ctx, p.Id, readmodel.Advanced, longchunk.MaxShown)
+		found.chunks = pr.running(ctx, p.Id, p.Stage)
 		if found.warning == "" {
 			found.warning = pr.warning(ctx, p.Id)
 		}
@@ -117,19 +124,61 @@ func (pr *progressReader) warning(ctx context.Context, pipeline string) string {
 func (pr *progressReader) find(ctx context.Context, pipeline string, which readmodel.LongChunks, limit int) (all []*operatorv1.ChunkProgress) {
 	rows, _, _ := pr.catalogue.Jobs(ctx, readmodel.JobQuery{Pipeline: pipeline, Long: which, Page: readmodel.Page{Limit: limit}})
 	for _, row := range rows {
-		if p, err := pr.read(ctx, row.Id); err == nil && p != nil {
-			all = append(all, p)
+		if job, err := pr.read(ctx, internalAdmin, row.Id); err == nil && job.progress != nil {
+			all = append(all, job.progress)
 		}
+	}
+	return all
+}
+
+// running returns the first open chunks that have finished a segment or have a report. Like find, it omits what it
+// cannot read.
+func (pr *progressReader) running(ctx context.Context, pipeline string, stage uint32) []*operatorv1.ChunkProgress {
+	all := pr.find(ctx, pipeline, readmodel.Advanced, longchunk.MaxShown)
+	for _, reports := range longchunk.ByJob(pr.reports(ctx, &operatorv1.GetTaskReportsRequest{Pipeline: pipeline})) {
+		first := reports[0]
+		i := slices.IndexFunc(all, func(p *operatorv1.ChunkProgress) bool { return p.Job == first.Job })
+		if i < 0 {
+			if len(all) == longchunk.MaxShown || first.Stage != stage {
+				continue
+			}
+			job, err := pr.read(ctx, internalAdmin, first.Job)
+			if err != nil || !job.open || job.progress == nil {
+				continue
+			}
+			i = len(all)
+			all = append(all, job.progress)
+		}
+		longchunk.AddReports(all[i], longchunk.CurrentReports(all[i], reports))
 	}
 	slices.SortFunc(all, func(a, b *operatorv1.ChunkProgress) int { return cmp.Compare(a.Chunk, b.Chunk) })
 	return all
 }
 
+// reports returns the sorted reports of all members. The caller checks that their jobs are open.
+func (pr *progressReader) reports(ctx context.Context, q *operatorv1.GetTaskReportsRequest) []*operatorv1.TaskReport {
+	if pr.taskReports == nil {
+		return nil
+	}
+	return longchunk.FirstReports(pr.taskReports(ctx, q))
+}
+
+// jobReports returns the current reports of an open job, whose progress is nil if it runs whole.
+func (pr *progressReader) jobReports(ctx context.Context, id string, p *operatorv1.ChunkProgress) []*operatorv1.TaskReport {
+	return longchunk.CurrentReports(p, pr.reports(ctx, &operatorv1.GetTaskReportsRequest{Job: id}))
+}
+
+type jobProgress struct {
+	spec     *eventv1.JobSpec
+	progress *operatorv1.ChunkProgress // nil unless the job was meant to run in segments
+	open     bool
+}
+
 // read returns the progress of a job. It reads back only to the latest state, on which no earlier fact has an effect.
-func (pr *progressReader) read(ctx context.Context, id string) (*operatorv1.ChunkProgress, error) {
-	spec, err := pr.entities.jobSpec(ctx, internalAdmin, id)
+func (pr *progressReader) read(ctx context.Context, c *caller, id string) (jobProgress, error) {
+	spec, err := pr.entities.jobSpec(ctx, c, id)
 	if err != nil {
-		return nil, err
+		return jobProgress{}, err
 	}
 	var latest []events.Fact
 	err = pr.entities.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true}, func(f events.Fact, _ events.Record) bool {
@@ -138,8 +187,10 @@ func (pr *progressReader) read(ctx context.Context, id string) (*operatorv1.Chun
 		return !slices.ContainsFunc(recorded.GetSegments(), func(s *eventv1.Segment) bool { return s.End == segment.State })
 	})
 	p := longchunk.Start(id, spec)
-	for _, f := range slices.Backward(latest) {
+	slices.Reverse(latest)
+	for _, f := range latest {
 		longchunk.Apply(p, f)
 	}
-	return p, err
+	update := jobUpdate(id, latest)
+	return jobProgress{spec: spec, progress: p, open: update == nil || update.State == operatorv1.JobState_JOB_STATE_OPEN}, err
 }

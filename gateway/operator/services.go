@@ -10,6 +10,7 @@ var services = []*service{
 	&pipelineInputServiceDecl,
 	&pipelineOutcomeServiceDecl,
 	&pipelineRunServiceDecl,
+	&taskReportServiceDecl,
 	&deadLetterServiceDecl,
 	&deletionServiceDecl,
 	&eventServiceDecl,

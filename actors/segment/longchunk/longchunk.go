@@ -98,7 +98,11 @@ func Text(p *operatorv1.ChunkProgress) string {
 	if p == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s of at most %s, in %s", Time(p.Fuel), Time(p.FuelLimit), phrase.Count(int(p.Segments), "segment"))
+	text := fmt.Sprintf("%s of at most %s, in %s", Time(p.Fuel), Time(p.FuelLimit), phrase.Count(int(p.Segments), "segment"))
+	if p.ReportedFuel > 0 {
+		text += fmt.Sprintf("; its workers report %s (unverified)", Time(p.ReportedFuel))
+	}
+	return text
 }
 
 // PipelineWarning returns a chunk's warning as its pipeline shows it, or "" if it has none.

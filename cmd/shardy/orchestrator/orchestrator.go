@@ -341,6 +341,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Runtimes:     o.cfg.Runtimes,
 		Caught:       o.views.caughtWorkers,
 		Referees:     len(o.cfg.Door.Referees),
+		TaskReports:  o.taskReports,
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok

@@ -171,6 +171,8 @@ func (o *Orchestrator) answer(ctx context.Context, q *clusterv1.Query) (*cluster
 		return o.ownProgress()
 	case q.GetSigned() != nil:
 		return o.views.signed(ctx, q.GetSigned())
+	case q.GetReports() != nil:
+		return o.ownReports(q.GetReports()), nil
 	case o.cfg.lean():
 		return nil, errLean
 	}

@@ -8,6 +8,7 @@ package clusterv1
 
 import (
 	v1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	v11 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1705,8 +1706,9 @@ func (x *PaidFound) GetJobs() []string {
 	return nil
 }
 
-// Query asks a member for something that it has derived from the log. Every member with rules version 8
-// answers progress and signed. The other kinds are sent only to members whose Beat has answers_queries.
+// Query asks a member for something that it has derived from the log, or for its workers' reports. Every member
+// with rules version 8 answers progress, signed and reports. The other kinds are sent only to members whose Beat has
+// answers_queries.
 type Query struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Question uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in QueryAnswer.
@@ -1718,6 +1720,7 @@ type Query struct {
 	//	*Query_User
 	//	*Query_Progress
 	//	*Query_Signed
+	//	*Query_Reports
 	Kind          isQuery_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1821,6 +1824,15 @@ func (x *Query) GetSigned() *SignedQuery {
 	return nil
 }
 
+func (x *Query) GetReports() *v11.GetTaskReportsRequest {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Reports); ok {
+			return x.Reports
+		}
+	}
+	return nil
+}
+
 type isQuery_Kind interface {
 	isQuery_Kind()
 }
@@ -1849,6 +1861,10 @@ type Query_Signed struct {
 	Signed *SignedQuery `protobuf:"bytes,7,opt,name=signed,proto3,oneof"`
 }
 
+type Query_Reports struct {
+	Reports *v11.GetTaskReportsRequest `protobuf:"bytes,8,opt,name=reports,proto3,oneof"`
+}
+
 func (*Query_State) isQuery_Kind() {}
 
 func (*Query_Stored) isQuery_Kind() {}
@@ -1860,6 +1876,8 @@ func (*Query_User) isQuery_Kind() {}
 func (*Query_Progress) isQuery_Kind() {}
 
 func (*Query_Signed) isQuery_Kind() {}
+
+func (*Query_Reports) isQuery_Kind() {}
 
 // StateQuery asks for a part of a projection's state, in the form of its checkpoint.
 type StateQuery struct {
@@ -2176,8 +2194,9 @@ type QueryAnswer struct {
 	User        string                 `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`                                                                                                             // Empty if no such tenant exists.
 	Position    uint64                 `protobuf:"varint,7,opt,name=position,proto3" json:"position,omitempty"`                                                                                                    // The log position that the member's projections, indexes and backups have reached.
 	// The size of its latest checkpoint, for progress and signed. Unset for a member without a tree.
-	PublishedSize *uint64  `protobuf:"varint,8,opt,name=published_size,json=publishedSize,proto3,oneof" json:"published_size,omitempty"`
-	Signed        []uint64 `protobuf:"varint,9,rep,packed,name=signed,proto3" json:"signed,omitempty"` // In ascending order. A list of 131,072 sizes may lack later ones.
+	PublishedSize *uint64           `protobuf:"varint,8,opt,name=published_size,json=publishedSize,proto3,oneof" json:"published_size,omitempty"`
+	Signed        []uint64          `protobuf:"varint,9,rep,packed,name=signed,proto3" json:"signed,omitempty"` // In ascending order. A list of 131,072 sizes may lack later ones.
+	Reports       []*v11.TaskReport `protobuf:"bytes,10,rep,name=reports,proto3" json:"reports,omitempty"`      // Those of the member's own workers, without fuel.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2271,6 +2290,13 @@ func (x *QueryAnswer) GetPublishedSize() uint64 {
 func (x *QueryAnswer) GetSigned() []uint64 {
 	if x != nil {
 		return x.Signed
+	}
+	return nil
+}
+
+func (x *QueryAnswer) GetReports() []*v11.TaskReport {
+	if x != nil {
+		return x.Reports
 	}
 	return nil
 }
@@ -3459,7 +3485,7 @@ var File_shardy_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\v\n" +
+	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\x1a\x1fshardy/operator/v1/report.proto\"\xd0\v\n" +
 	"\x06Parcel\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x120\n" +
@@ -3577,7 +3603,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x04jobs\x18\x02 \x03(\tR\x04jobs\";\n" +
 	"\tPaidFound\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
-	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\x81\x03\n" +
+	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\xc8\x03\n" +
 	"\x05Query\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x125\n" +
 	"\x05state\x18\x02 \x01(\v2\x1d.shardy.cluster.v1.StateQueryH\x00R\x05state\x128\n" +
@@ -3585,7 +3611,8 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x05holds\x18\x04 \x01(\v2\x1d.shardy.cluster.v1.HoldsQueryH\x00R\x05holds\x122\n" +
 	"\x04user\x18\x05 \x01(\v2\x1c.shardy.cluster.v1.UserQueryH\x00R\x04user\x12>\n" +
 	"\bprogress\x18\x06 \x01(\v2 .shardy.cluster.v1.ProgressQueryH\x00R\bprogress\x128\n" +
-	"\x06signed\x18\a \x01(\v2\x1e.shardy.cluster.v1.SignedQueryH\x00R\x06signedB\x06\n" +
+	"\x06signed\x18\a \x01(\v2\x1e.shardy.cluster.v1.SignedQueryH\x00R\x06signed\x12E\n" +
+	"\areports\x18\b \x01(\v2).shardy.operator.v1.GetTaskReportsRequestH\x00R\areportsB\x06\n" +
 	"\x04kind\"\\\n" +
 	"\n" +
 	"StateQuery\x12\x1e\n" +
@@ -3606,7 +3633,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\rProgressQuery\"7\n" +
 	"\vSignedQuery\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\x04R\x04last\"\xa2\x03\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\"\xdc\x03\n" +
 	"\vQueryAnswer\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x122\n" +
@@ -3616,7 +3643,9 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12\x1a\n" +
 	"\bposition\x18\a \x01(\x04R\bposition\x12*\n" +
 	"\x0epublished_size\x18\b \x01(\x04H\x00R\rpublishedSize\x88\x01\x01\x12\x16\n" +
-	"\x06signed\x18\t \x03(\x04R\x06signed\x1a>\n" +
+	"\x06signed\x18\t \x03(\x04R\x06signed\x128\n" +
+	"\areports\x18\n" +
+	" \x03(\v2\x1e.shardy.operator.v1.TaskReportR\areports\x1a>\n" +
 	"\x10StoredBytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x11\n" +
@@ -3725,62 +3754,64 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 
 var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
-	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
-	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
-	(*Unwatch)(nil),              // 2: shardy.cluster.v1.Unwatch
-	(*Terminated)(nil),           // 3: shardy.cluster.v1.Terminated
-	(*Beat)(nil),                 // 4: shardy.cluster.v1.Beat
-	(*Order)(nil),                // 5: shardy.cluster.v1.Order
-	(*Answer)(nil),               // 6: shardy.cluster.v1.Answer
-	(*Refusal)(nil),              // 7: shardy.cluster.v1.Refusal
-	(*Submitted)(nil),            // 8: shardy.cluster.v1.Submitted
-	(*Connected)(nil),            // 9: shardy.cluster.v1.Connected
-	(*Admission)(nil),            // 10: shardy.cluster.v1.Admission
-	(*Standing)(nil),             // 11: shardy.cluster.v1.Standing
-	(*Returned)(nil),             // 12: shardy.cluster.v1.Returned
-	(*Explain)(nil),              // 13: shardy.cluster.v1.Explain
-	(*Explained)(nil),            // 14: shardy.cluster.v1.Explained
-	(*FindVerdicts)(nil),         // 15: shardy.cluster.v1.FindVerdicts
-	(*VerdictsFound)(nil),        // 16: shardy.cluster.v1.VerdictsFound
-	(*FindPaid)(nil),             // 17: shardy.cluster.v1.FindPaid
-	(*PaidFound)(nil),            // 18: shardy.cluster.v1.PaidFound
-	(*Query)(nil),                // 19: shardy.cluster.v1.Query
-	(*StateQuery)(nil),           // 20: shardy.cluster.v1.StateQuery
-	(*StoredQuery)(nil),          // 21: shardy.cluster.v1.StoredQuery
-	(*HoldsQuery)(nil),           // 22: shardy.cluster.v1.HoldsQuery
-	(*UserQuery)(nil),            // 23: shardy.cluster.v1.UserQuery
-	(*ProgressQuery)(nil),        // 24: shardy.cluster.v1.ProgressQuery
-	(*SignedQuery)(nil),          // 25: shardy.cluster.v1.SignedQuery
-	(*QueryAnswer)(nil),          // 26: shardy.cluster.v1.QueryAnswer
-	(*StatePart)(nil),            // 27: shardy.cluster.v1.StatePart
-	(*Retire)(nil),               // 28: shardy.cluster.v1.Retire
-	(*Released)(nil),             // 29: shardy.cluster.v1.Released
-	(*Borrow)(nil),               // 30: shardy.cluster.v1.Borrow
-	(*WorkerClass)(nil),          // 31: shardy.cluster.v1.WorkerClass
-	(*Want)(nil),                 // 32: shardy.cluster.v1.Want
-	(*Party)(nil),                // 33: shardy.cluster.v1.Party
-	(*Lend)(nil),                 // 34: shardy.cluster.v1.Lend
-	(*Loan)(nil),                 // 35: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),             // 36: shardy.cluster.v1.GiveBack
-	(*Task)(nil),                 // 37: shardy.cluster.v1.Task
-	(*Deliver)(nil),              // 38: shardy.cluster.v1.Deliver
-	(*Recall)(nil),               // 39: shardy.cluster.v1.Recall
-	(*Restore)(nil),              // 40: shardy.cluster.v1.Restore
-	(*Restored)(nil),             // 41: shardy.cluster.v1.Restored
-	(*Resume)(nil),               // 42: shardy.cluster.v1.Resume
-	(*Resumed)(nil),              // 43: shardy.cluster.v1.Resumed
-	nil,                          // 44: shardy.cluster.v1.QueryAnswer.StoredBytesEntry
-	(*v1.MemberId)(nil),          // 45: shardy.event.v1.MemberId
-	(*v1.Command)(nil),           // 46: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil),    // 47: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),     // 48: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),           // 49: shardy.event.v1.Profile
-	(*v1.Proven)(nil),            // 50: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),      // 51: shardy.event.v1.RejectionReason
-	(*v1.WorkerQuarantined)(nil), // 52: shardy.event.v1.WorkerQuarantined
-	(v1.RejectReason)(0),         // 53: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),           // 54: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),         // 55: shardy.event.v1.JobPolicy
+	(*Parcel)(nil),                    // 0: shardy.cluster.v1.Parcel
+	(*Watch)(nil),                     // 1: shardy.cluster.v1.Watch
+	(*Unwatch)(nil),                   // 2: shardy.cluster.v1.Unwatch
+	(*Terminated)(nil),                // 3: shardy.cluster.v1.Terminated
+	(*Beat)(nil),                      // 4: shardy.cluster.v1.Beat
+	(*Order)(nil),                     // 5: shardy.cluster.v1.Order
+	(*Answer)(nil),                    // 6: shardy.cluster.v1.Answer
+	(*Refusal)(nil),                   // 7: shardy.cluster.v1.Refusal
+	(*Submitted)(nil),                 // 8: shardy.cluster.v1.Submitted
+	(*Connected)(nil),                 // 9: shardy.cluster.v1.Connected
+	(*Admission)(nil),                 // 10: shardy.cluster.v1.Admission
+	(*Standing)(nil),                  // 11: shardy.cluster.v1.Standing
+	(*Returned)(nil),                  // 12: shardy.cluster.v1.Returned
+	(*Explain)(nil),                   // 13: shardy.cluster.v1.Explain
+	(*Explained)(nil),                 // 14: shardy.cluster.v1.Explained
+	(*FindVerdicts)(nil),              // 15: shardy.cluster.v1.FindVerdicts
+	(*VerdictsFound)(nil),             // 16: shardy.cluster.v1.VerdictsFound
+	(*FindPaid)(nil),                  // 17: shardy.cluster.v1.FindPaid
+	(*PaidFound)(nil),                 // 18: shardy.cluster.v1.PaidFound
+	(*Query)(nil),                     // 19: shardy.cluster.v1.Query
+	(*StateQuery)(nil),                // 20: shardy.cluster.v1.StateQuery
+	(*StoredQuery)(nil),               // 21: shardy.cluster.v1.StoredQuery
+	(*HoldsQuery)(nil),                // 22: shardy.cluster.v1.HoldsQuery
+	(*UserQuery)(nil),                 // 23: shardy.cluster.v1.UserQuery
+	(*ProgressQuery)(nil),             // 24: shardy.cluster.v1.ProgressQuery
+	(*SignedQuery)(nil),               // 25: shardy.cluster.v1.SignedQuery
+	(*QueryAnswer)(nil),               // 26: shardy.cluster.v1.QueryAnswer
+	(*StatePart)(nil),                 // 27: shardy.cluster.v1.StatePart
+	(*Retire)(nil),                    // 28: shardy.cluster.v1.Retire
+	(*Released)(nil),                  // 29: shardy.cluster.v1.Released
+	(*Borrow)(nil),                    // 30: shardy.cluster.v1.Borrow
+	(*WorkerClass)(nil),               // 31: shardy.cluster.v1.WorkerClass
+	(*Want)(nil),                      // 32: shardy.cluster.v1.Want
+	(*Party)(nil),                     // 33: shardy.cluster.v1.Party
+	(*Lend)(nil),                      // 34: shardy.cluster.v1.Lend
+	(*Loan)(nil),                      // 35: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),                  // 36: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                      // 37: shardy.cluster.v1.Task
+	(*Deliver)(nil),                   // 38: shardy.cluster.v1.Deliver
+	(*Recall)(nil),                    // 39: shardy.cluster.v1.Recall
+	(*Restore)(nil),                   // 40: shardy.cluster.v1.Restore
+	(*Restored)(nil),                  // 41: shardy.cluster.v1.Restored
+	(*Resume)(nil),                    // 42: shardy.cluster.v1.Resume
+	(*Resumed)(nil),                   // 43: shardy.cluster.v1.Resumed
+	nil,                               // 44: shardy.cluster.v1.QueryAnswer.StoredBytesEntry
+	(*v1.MemberId)(nil),               // 45: shardy.event.v1.MemberId
+	(*v1.Command)(nil),                // 46: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),         // 47: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),          // 48: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),                // 49: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                 // 50: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),           // 51: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil),      // 52: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),              // 53: shardy.event.v1.RejectReason
+	(*v11.GetTaskReportsRequest)(nil), // 54: shardy.operator.v1.GetTaskReportsRequest
+	(*v11.TaskReport)(nil),            // 55: shardy.operator.v1.TaskReport
+	(*v1.JobSpec)(nil),                // 56: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),              // 57: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -3831,26 +3862,28 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	23, // 45: shardy.cluster.v1.Query.user:type_name -> shardy.cluster.v1.UserQuery
 	24, // 46: shardy.cluster.v1.Query.progress:type_name -> shardy.cluster.v1.ProgressQuery
 	25, // 47: shardy.cluster.v1.Query.signed:type_name -> shardy.cluster.v1.SignedQuery
-	27, // 48: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
-	44, // 49: shardy.cluster.v1.QueryAnswer.stored_bytes:type_name -> shardy.cluster.v1.QueryAnswer.StoredBytesEntry
-	32, // 50: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	31, // 51: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	32, // 52: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
-	35, // 53: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
-	54, // 54: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	33, // 55: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	35, // 56: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	32, // 57: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
-	54, // 58: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	55, // 59: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	37, // 60: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	37, // 61: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	37, // 62: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	54, // 48: shardy.cluster.v1.Query.reports:type_name -> shardy.operator.v1.GetTaskReportsRequest
+	27, // 49: shardy.cluster.v1.QueryAnswer.state:type_name -> shardy.cluster.v1.StatePart
+	44, // 50: shardy.cluster.v1.QueryAnswer.stored_bytes:type_name -> shardy.cluster.v1.QueryAnswer.StoredBytesEntry
+	55, // 51: shardy.cluster.v1.QueryAnswer.reports:type_name -> shardy.operator.v1.TaskReport
+	32, // 52: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	31, // 53: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	32, // 54: shardy.cluster.v1.Borrow.continuations:type_name -> shardy.cluster.v1.Want
+	35, // 55: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	56, // 56: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	33, // 57: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	35, // 58: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	32, // 59: shardy.cluster.v1.Lend.continued:type_name -> shardy.cluster.v1.Want
+	56, // 60: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	57, // 61: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	37, // 62: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	37, // 63: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	37, // 64: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -3902,6 +3935,7 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Query_User)(nil),
 		(*Query_Progress)(nil),
 		(*Query_Signed)(nil),
+		(*Query_Reports)(nil),
 	}
 	file_shardy_cluster_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}

@@ -652,14 +652,17 @@ func (x *Job) GetProgress() *ChunkProgress {
 
 // ChunkProgress says how much a job that runs in segments has computed.
 type ChunkProgress struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Chunk         uint32                 `protobuf:"varint,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	Segments      uint32                 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"` // The number of segments that have a verdict.
-	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`         // The fuel that the program has used in them.
-	FuelLimit     uint64                 `protobuf:"varint,5,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
-	StateBytes    uint64                 `protobuf:"varint,6,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"` // The size of the latest state.
-	Warning       string                 `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`                          // Set if that state was too large or the program could not stop, with the remedy.
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Job        string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Chunk      uint32                 `protobuf:"varint,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Segments   uint32                 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"` // The number of segments that have a verdict.
+	Fuel       uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`         // The fuel that the program has used in them.
+	FuelLimit  uint64                 `protobuf:"varint,5,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
+	StateBytes uint64                 `protobuf:"varint,6,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"` // The size of the latest state.
+	Warning    string                 `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`                          // Set if that state was too large or the program could not stop, with the remedy.
+	// The fuel including the current segment, as the slowest of its reporting workers claims. It is not verified, and is
+	// 0 without such a report.
+	ReportedFuel  uint64 `protobuf:"varint,8,opt,name=reported_fuel,json=reportedFuel,proto3" json:"reported_fuel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +744,13 @@ func (x *ChunkProgress) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *ChunkProgress) GetReportedFuel() uint64 {
+	if x != nil {
+		return x.ReportedFuel
+	}
+	return 0
 }
 
 type Slot struct {
@@ -7126,7 +7136,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\bended_by\x18\x0e \x01(\tR\aendedBy\x12!\n" +
 	"\fended_reason\x18\x0f \x01(\tR\vendedReason\x128\n" +
 	"\tdiagnosis\x18\x10 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12=\n" +
-	"\bprogress\x18\x11 \x01(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\"\xc1\x01\n" +
+	"\bprogress\x18\x11 \x01(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\"\xe6\x01\n" +
 	"\rChunkProgress\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\rR\x05chunk\x12\x1a\n" +
@@ -7136,7 +7146,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"fuel_limit\x18\x05 \x01(\x04R\tfuelLimit\x12\x1f\n" +
 	"\vstate_bytes\x18\x06 \x01(\x04R\n" +
 	"stateBytes\x12\x18\n" +
-	"\awarning\x18\a \x01(\tR\awarning\"z\n" +
+	"\awarning\x18\a \x01(\tR\awarning\x12#\n" +
+	"\rreported_fuel\x18\b \x01(\x04R\freportedFuel\"z\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
