@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tasktable"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // Deps holds the dependencies and configuration of a dashboard. Model, Runner and Log are required.
@@ -52,8 +53,11 @@ type Deps struct {
 	Explain func(ctx context.Context, job string) ([]string, error)
 	// FailedChunks lists the failed chunks of a pipeline. If it is nil, they are only counted.
 	FailedChunks FailedChunks
-	// DescribePipeline supplies the statement of a completed pipeline. If it is nil, later catches and bans are not shown.
+	// DescribePipeline supplies the statement of a completed pipeline, and the progress of a running one. If it is nil,
+	// later catches and bans are not shown, and neither is the progress within a segment.
 	DescribePipeline DescribePipeline
+	// TaskReports is like the API's GetTaskReports, for no particular caller. If it is nil, running tasks show no output.
+	TaskReports func(context.Context, *operatorv1.GetTaskReportsRequest) (*operatorv1.GetTaskReportsResponse, error)
 	// Table passes the table of a sweep to use, for no particular caller. If it is nil, no tables are shown.
 	Table func(ctx context.Context, pipeline string, use func(tasktable.Snapshot) error) error
 	// Pools reads and changes the pools. If it is nil, there are no pool pages.
@@ -191,9 +195,12 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&pipelinePages{
 			model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions,
 			log: log, listFailed: deps.FailedChunks, describe: deps.DescribePipeline, tenants: deps.Tenants, logger: deps.Logger,
-			withTable: deps.Table, explainJob: deps.Explain,
+			withTable: deps.Table, explainJob: deps.Explain, reports: deps.TaskReports,
 		},
-		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
+		&jobPages{
+			model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain,
+			reports: deps.TaskReports, actions: actions,
+		},
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},
 		&modulePages{modules: modules},
 		&deletionPages{source: deps.Deletions, readOnly: actions == nil},

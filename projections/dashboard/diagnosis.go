@@ -26,11 +26,16 @@ type diagnosis struct {
 
 func newDiagnosis(v Viewer, cause, stderr string) diagnosis {
 	cause, stderr = v.principal().RedactFailure(cause, stderr)
-	lines := strings.Split(strings.TrimRight(strings.ReplaceAll(stderr, "\t", "    "), "\n"), "\n")
+	return diagnosis{Cause: sanitize(cause), Stderr: sanitizeLines(stderr)}
+}
+
+// sanitizeLines is like sanitize, for a program's output of several lines.
+func sanitizeLines(text string) string {
+	lines := strings.Split(strings.TrimRight(strings.ReplaceAll(text, "\t", "    "), "\n"), "\n")
 	for i := range lines {
 		lines[i] = sanitize(lines[i])
 	}
-	return diagnosis{Cause: sanitize(cause), Stderr: strings.Join(lines, "\n")}
+	return strings.Join(lines, "\n")
 }
 
 // diagnosis returns the diagnosis of a dead letter, or nil if it has none.

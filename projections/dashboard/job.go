@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -35,6 +36,7 @@ type jobView struct {
 	Labels            []property
 	Segments          *table // replaces the votes and the timeline
 	SegmentWarning    string
+	Reports           []reportView
 }
 
 // PageTitle returns a title with the job's ID.
@@ -62,10 +64,16 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	var reports []*operatorv1.TaskReport
+	if j.State == operatorv1.JobState_JOB_STATE_OPEN {
+		reports = pg.reports.find(ctx, &operatorv1.GetTaskReportsRequest{Job: j.ID})
+		longchunk.AddReports(j.Progress, reports)
+	}
 	staff, hidden := q.Viewer.Staff(), !secrecy.Ends(j.State) || !q.Viewer.seesContent()
 	v := &jobView{
 		ID: j.ID, State: jobBadge(j.State), Properties: jobProperties(ctx, pg.modules, j, q), Labels: labelProperties(j.Spec),
 		Ballot: newBallot(j, staff, hidden), Timeline: newTimeline(j, q.Now), Attempts: attemptsTable(j, staff),
+		Reports: newReportViews(q.Viewer, reports),
 	}
 	for i := range v.Ballot.Groups {
 		g := &v.Ballot.Groups[i]

@@ -23,6 +23,7 @@ type jobPages struct {
 	content    blobReader
 	ledger     *ledgerReader
 	explainJob explainer
+	reports    reportSource
 	actions    Actions // nil if the dashboard is read-only
 }
 

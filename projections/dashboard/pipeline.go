@@ -133,7 +133,7 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 		return nil, err
 	}
 	v.Failed = pg.failedChunks(ctx, q, p)
-	return v, pg.addLongChunks(ctx, v)
+	return v, pg.addLongChunks(ctx, q, p, v)
 }
 
 // addNextSteps offers the cancellation of a running pipeline, and says what can still be done with one

@@ -26,6 +26,7 @@ type pipelinePages struct {
 	tenants    Tenants          // may be nil
 	logger     *slog.Logger
 	explainJob explainer
+	reports    reportSource
 	withTable  func(context.Context, string, func(tasktable.Snapshot) error) error // may be nil
 }
 

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 
+	"github.com/shardy-network/orchestrator/events/phrase"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -62,4 +64,21 @@ func CurrentReports(p *operatorv1.ChunkProgress, reports []*operatorv1.TaskRepor
 		return previous
 	}
 	return current
+}
+
+// LastLines returns, by job, the start of the last line of the slowest replica's standard output, or else of its standard
+// error. The reports are sorted. The caller must escape the lines.
+func LastLines(reports []*operatorv1.TaskReport) map[string]string {
+	lines := map[string]string{}
+	for _, replicas := range ByJob(reports) {
+		lines[replicas[0].Job] = lastLine(replicas[0])
+	}
+	return lines
+}
+
+func lastLine(r *operatorv1.TaskReport) string {
+	const shownCharacters = 80
+	text := cmp.Or(strings.TrimSpace(r.Stdout), strings.TrimSpace(r.Stderr))
+	line := text[strings.LastIndexAny(text, "\r\n")+1:]
+	return phrase.Clip(strings.ReplaceAll(line, "\t", " "), shownCharacters)
 }

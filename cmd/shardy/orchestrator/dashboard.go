@@ -49,6 +49,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		Logger:        o.cfg.Logger,
 	}
 	deps.DescribePipeline = o.api.PipelineForDashboard
+	deps.TaskReports = o.api.TaskReportsForDashboard
 	deps.Table = o.api.TableForDashboard
 	deps.Deletions = dashboardDeletions{actions{o.api}}
 	deps.ModerateName = actions{o.api}.moderateName

@@ -80,6 +80,8 @@ func addHint(address string, only bool, procedure string, err error) error {
 	case e.Code() == connect.CodeUnimplemented && service == op.ModerationServiceName:
 		return Exitf(ExitRefused,
 			"the orchestrator at %s cannot hide names or require a worker version; upgrade it: %w", address, err)
+	case e.Code() == connect.CodeUnimplemented && service == op.TaskReportServiceName:
+		return Exitf(ExitRefused, "the orchestrator at %s cannot show the output of running tasks; upgrade it: %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.ClusterServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s is not part of a cluster (see serve --cluster): %w", address, err)
 	}

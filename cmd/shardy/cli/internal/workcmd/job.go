@@ -24,7 +24,7 @@ import (
 func JobCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "job", Short: "Submit and manage individual jobs"}
 	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobDelete(a), jobExplain(a),
-		jobResult(a), jobMirror(a))
+		jobTail(a), jobResult(a), jobMirror(a))
 	return c
 }
 

@@ -20,7 +20,7 @@ func PipelineCommand(a *core.App) *cobra.Command {
 			"stages read the outputs of the previous one. The commands run and infer also submit pipelines.",
 	}
 	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a),
-		pipelineTable(a), pipelineFailures(a), pipelineResume(a), pipelineRecheck(a), pipelineDelete(a))
+		pipelineTail(a), pipelineTable(a), pipelineFailures(a), pipelineResume(a), pipelineRecheck(a), pipelineDelete(a))
 	return c
 }
 
@@ -79,7 +79,7 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printLongChunks(a, p)
+			return printLongChunks(ctx, a, api, p)
 		}),
 	}
 }
@@ -98,7 +98,8 @@ func pipelineWatch(a *core.App) *cobra.Command {
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			advanced, stop := explainPipelineWaits(ctx, a, api, id)
 			defer stop()
-			previous := ""
+			var previous, previousVerified string
+			var seen *operatorv1.Pipeline
 			warned := false
 			last, err := api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
 				if a.JSON {
@@ -108,14 +109,20 @@ func pipelineWatch(a *core.App) *cobra.Command {
 					warned = true
 					a.Workspace().Warn(p.SegmentWarning)
 				}
-				line := fmt.Sprintf("%s  stage %d/%d  chunk %d/%s  %d failed%s",
-					core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed, segmentProgress(p)+refereeProgress(p))
+				counts := fmt.Sprintf("%s  stage %d/%d  chunk %d/%s  %d failed",
+					core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed)
+				// A report does not count as an advance, because another replica may be waiting for a worker.
+				if verified := counts + refereeProgress(p); verified != previousVerified || segmentsAdvanced(seen, p) {
+					previousVerified = verified
+					advanced()
+				}
+				seen = p
+				line := counts + segmentProgress(p) + refereeProgress(p)
 				if line == previous {
 					return nil
 				}
 				previous = line
-				advanced()
-				return a.PrintLine("%s", line)
+				return a.PrintLine("%s%s", line, latestOutput(ctx, api, p))
 			})
 			submit.LogStatement(a.Workspace(), last)
 			return err

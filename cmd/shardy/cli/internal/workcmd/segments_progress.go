@@ -16,7 +16,7 @@ import (
 func segmentProgress(p *operatorv1.Pipeline) string {
 	var used []uint64
 	for _, c := range p.GetProgress() {
-		used = append(used, c.Fuel)
+		used = append(used, max(c.Fuel, c.ReportedFuel))
 	}
 	if len(used) == 0 {
 		return ""
@@ -25,22 +25,61 @@ func segmentProgress(p *operatorv1.Pipeline) string {
 	if most := longchunk.Time(slices.Max(used)); most != longchunk.Time(slices.Min(used)) {
 		text += " to " + most.String()
 	}
+	if slices.ContainsFunc(p.Progress, hasReport) {
+		text += " (unverified)"
+	}
 	return text
 }
 
-// segmentsAdvanced reports whether any long chunk differs between two states of a pipeline.
+func hasReport(c *operatorv1.ChunkProgress) bool { return c.ReportedFuel > 0 }
+
+// latestOutput returns a suffix with the last line of a pipeline's first chunk that has a report, or "".
+func latestOutput(ctx context.Context, api *core.Client, p *operatorv1.Pipeline) string {
+	i := slices.IndexFunc(p.Progress, hasReport)
+	if i < 0 {
+		return ""
+	}
+	c := p.Progress[i]
+	line := lastLines(ctx, api, &operatorv1.GetTaskReportsRequest{Job: c.Job})[c.Job]
+	if line == "" {
+		return ""
+	}
+	return fmt.Sprintf("  unverified output of chunk %d: %s", c.Chunk, line)
+}
+
+// lastLines returns the last line that the slowest replica of each job has reported. It ignores errors, because the
+// caller's role may not allow reading content.
+func lastLines(ctx context.Context, api *core.Client, req *operatorv1.GetTaskReportsRequest) map[string]string {
+	res, _ := api.GetTaskReports(ctx, req)
+	return longchunk.LastLines(res.GetReports())
+}
+
+// segmentsAdvanced reports whether the verified fuel of any long chunk differs between two states of a pipeline.
 func segmentsAdvanced(before, after *operatorv1.Pipeline) bool {
 	return !slices.EqualFunc(before.GetProgress(), after.GetProgress(), func(a, b *operatorv1.ChunkProgress) bool { return a.Fuel == b.Fuel })
 }
 
-func printLongChunks(a *core.App, p *operatorv1.Pipeline) error {
+func printLongChunks(ctx context.Context, a *core.App, api *core.Client, p *operatorv1.Pipeline) error {
 	if len(p.Progress) == 0 {
 		return nil
 	}
+	heading := "CHUNK JOB COMPUTED LIMIT SEGMENTS STATE-SIZE"
+	reported := slices.ContainsFunc(p.Progress, hasReport)
+	var output map[string]string
+	if reported {
+		heading += " UNVERIFIED-PROGRESS UNVERIFIED-OUTPUT"
+		output = lastLines(ctx, api, &operatorv1.GetTaskReportsRequest{Pipeline: p.Id})
+	}
 	a.PrintBlankLine()
-	return a.PrintTable("CHUNK JOB COMPUTED LIMIT SEGMENTS STATE-SIZE", func(row func(...any)) {
+	return a.PrintTable(heading, func(row func(...any)) {
 		for _, c := range p.Progress {
-			row(c.Chunk, c.Job, longchunk.Time(c.Fuel).String(), longchunk.Time(c.FuelLimit).String(), c.Segments, core.FormatBytes(c.StateBytes))
+			cells := []any{c.Chunk, c.Job, longchunk.Time(c.Fuel), longchunk.Time(c.FuelLimit), c.Segments, core.FormatBytes(c.StateBytes)}
+			if hasReport(c) {
+				cells = append(cells, longchunk.Time(c.ReportedFuel), output[c.Job])
+			} else if reported {
+				cells = append(cells, "", output[c.Job])
+			}
+			row(cells...)
 		}
 	})
 }
