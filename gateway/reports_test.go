@@ -36,7 +36,7 @@ func TestLatestReportLastsAsLongAsItsTask(t *testing.T) {
 	for name, end := range map[string]func(*scriptedWorker, *workerv1.TaskAssign){
 		"result":        func(w *scriptedWorker, m *workerv1.TaskAssign) { w.sendResult(w.result(m, []byte("b")), []byte("b")) },
 		"recall":        func(w *scriptedWorker, m *workerv1.TaskAssign) { w.rig.gw.Recall(w.public(), m.Token, "cancelled") },
-		"disconnection": func(w *scriptedWorker, _ *workerv1.TaskAssign) { _ = w.conn.CloseNow() },
+		"disconnection": func(w *scriptedWorker, _ *workerv1.TaskAssign) { _ = w.conn.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
