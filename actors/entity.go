@@ -41,6 +41,7 @@ import (
 // record the deletion's totals.
 // A pipeline stores the description of a sweep's table, and can retry omitted chunks after its completion. A stage in
 // segments reuses the verdicts of its ordinary module. A slot waits for a worker that has saved its task.
+// A pipeline can defer a first check that takes hours.
 const Rules = 8
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

@@ -77,6 +77,7 @@ var facts = []Fact{
 	&eventv1.RecomputationStarted{},
 	&eventv1.RecomputationEnded{},
 	&eventv1.PipelineRestricted{},
+	&eventv1.CheckDeferred{},
 	&eventv1.ModuleAdmitted{},
 	&eventv1.ModuleRefused{},
 	&eventv1.PolicyChanged{},

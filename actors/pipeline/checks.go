@@ -90,6 +90,8 @@ func (ch *checks) apply(fact events.Fact) {
 		ch.Draw(f)
 	case *eventv1.WorkersDistrusted:
 		ch.Distrust(f.Workers)
+	case *eventv1.CheckDeferred:
+		ch.Defer(f.Stage)
 	case *eventv1.SampleClosed:
 		ch.Close(f.Stage, cmp.Or(f.Report.Stages[f.Stage], new(eventv1.StageSample)))
 	}

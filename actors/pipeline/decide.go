@@ -37,7 +37,7 @@ func (s State) decide(cmd *eventv1.Command, rules uint32) (actors.Decision, erro
 	case *eventv1.Command_SettleJobs:
 		return s.settle(k.SettleJobs, rules)
 	case *eventv1.Command_DrawSample, *eventv1.Command_RecordChecks, *eventv1.Command_DistrustWorkers,
-		*eventv1.Command_RecomputeChunks, *eventv1.Command_CloseSample:
+		*eventv1.Command_RecomputeChunks, *eventv1.Command_CloseSample, *eventv1.Command_DeferCheck:
 		return s.decideSample(cmd)
 	case *eventv1.Command_AddChunks:
 		return s.addChunks(k.AddChunks, cmd.AtUs)

@@ -50,6 +50,7 @@ var declaration = &declare.Entity{
 		declare.Fact[*eventv1.RecomputationStarted]{Rules: 6},
 		declare.Fact[*eventv1.RecomputationEnded]{Rules: 6},
 		declare.Fact[*eventv1.PipelineRestricted]{Rules: 4},
+		declare.Fact[*eventv1.CheckDeferred]{Rules: 8},
 	},
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.SubmitPipeline]{
@@ -86,6 +87,7 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.DistrustWorkers]{Rules: 6, Earlier: declare.Send},
 		declare.Command[*eventv1.RecomputeChunks]{Rules: 6, Earlier: declare.Send},
 		declare.Command[*eventv1.CloseSample]{Rules: 6, Earlier: declare.Send},
+		declare.Command[*eventv1.DeferCheck]{Rules: 8},
 	},
 	Refusals: map[string]error{
 		"pipeline.ErrNotFound":        ErrNotFound,

@@ -66,7 +66,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.ContentDeleted:
 		s.Deleted = f
 	case *eventv1.SampleDrawn, *eventv1.ChunksChecked, *eventv1.WorkersDistrusted, *eventv1.RecomputationStarted,
-		*eventv1.RecomputationEnded, *eventv1.SampleClosed, *eventv1.PipelineRewound:
+		*eventv1.RecomputationEnded, *eventv1.SampleClosed, *eventv1.PipelineRewound, *eventv1.CheckDeferred:
 		return s.applySample(f)
 	default:
 		return s, fmt.Errorf("pipeline %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))

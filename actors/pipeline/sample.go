@@ -79,6 +79,8 @@ func (s State) decideSample(cmd *eventv1.Command) (actors.Decision, error) {
 		return s.checks.decideDistrust(k.DistrustWorkers)
 	case *eventv1.Command_RecomputeChunks:
 		return s.checks.decideRecompute(k.RecomputeChunks), nil
+	case *eventv1.Command_DeferCheck:
+		return s.deferCheck(k.DeferCheck), nil
 	}
 	return s.closeSample(cmd.GetCloseSample()), nil
 }
@@ -103,6 +105,15 @@ func (s *State) recordChecks(c *eventv1.RecordChecks) (actors.Decision, error) {
 	}
 	facts, _, err := r.decide()
 	return actors.Decision{Facts: facts}, err
+}
+
+// deferCheck offers the outputs unchecked, if only a sample without a bound keeps the pipeline from completing.
+func (s *State) deferCheck(c *eventv1.DeferCheck) actors.Decision {
+	final := c.GetStage() == s.Stage && s.position.next() == nil && s.complete()
+	if !final || s.Spec.Sample.MaxWrongPerMillion > 0 || !s.checks.IsValidDraw(c.GetDraw()) || !s.checks.Trusted() {
+		return actors.Decision{}
+	}
+	return decideFact(&eventv1.CheckDeferred{Stage: s.Stage, RemainingSeconds: c.RemainingSeconds})
 }
 
 // closeSample completes the stage if all outcomes are trusted and any requested bound is established.

@@ -416,6 +416,8 @@ func commandOrigin(c *eventv1.Command) string {
 		return "the referee computed chunks of the pipeline"
 	case *eventv1.Command_DistrustWorkers, *eventv1.Command_RecomputeChunks:
 		return "workers of the pipeline were caught or banned"
+	case *eventv1.Command_DeferCheck:
+		return "the referee's first check had hours left"
 	case *eventv1.Command_CloseSample:
 		return "the sample was large enough, or its time was over"
 	case *eventv1.Command_StartStage:

@@ -132,6 +132,7 @@ func (p *Planner) Fail(c Check, why string) {
 
 func (p *Planner) release(at ref) {
 	delete(p.busy, at)
+	delete(p.paces, at)
 	p.enqueue(at)
 }
 

@@ -51,5 +51,12 @@
 // the one that it replaces. No wait affects the proof above, or the replay of a log: the pipeline
 // records the checks and the closing of the sample, and never consults the planner.
 //
+// # Deferred checks
+//
+// If the last stage waits for a first check that needs two hours more, judging by its progress, the pipeline records
+// that, and clients may take the outputs unchecked. It keeps running, so its checks, corrections and statement are those
+// of any other pipeline. The one difference is that it then waits for a first check even if that is queued for long.
+// The estimate hints at the chunk that was drawn, but only once all outcomes are fixed.
+//
 // This package is not offered to other programs, and may change in any release.
 package sample

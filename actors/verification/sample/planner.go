@@ -57,6 +57,10 @@ type Planner struct {
 
 	cpuUsed, cpuWait time.Duration // the sums of Answer.Used and Answer.Delayed
 
+	paces map[ref]pace // of the running checks that report their progress
+	// deferAt is the time before which the pipeline needs no new estimate. It is 0 until the current wait has had one.
+	deferAt time.Duration
+
 	wait       waitClock
 	progressed time.Duration // when a worker's result last arrived, or a recomputation began
 }
@@ -70,6 +74,7 @@ type finishedCheck struct {
 // NewPlanner returns a planner for a pipeline with the given state.
 func NewPlanner(cfg Config, v View) *Planner {
 	p := &Planner{cfg: cfg, view: v, caught: map[voter][]byte{}, busy: map[ref]bool{}, early: newEarlyResults()}
+	p.paces = map[ref]pace{}
 	p.wait.left = checkDeadline
 	p.Reset(0)
 	return p
@@ -104,7 +109,7 @@ func (p *Planner) Observe(v View, now time.Duration) {
 	}
 	p.suspects.noteDistrust(r)
 	if p.order == nil {
-		p.wait.end(now)
+		p.endWait(now)
 		p.followDraw()
 	}
 	if p.order != nil {
@@ -113,8 +118,13 @@ func (p *Planner) Observe(v View, now time.Duration) {
 	if v.Complete && !r.Closed() && len(p.suspects.distrusted) == 0 {
 		p.wait.begin(now)
 	} else {
-		p.wait.end(now)
+		p.endWait(now)
 	}
+}
+
+func (p *Planner) endWait(now time.Duration) {
+	p.wait.end(now)
+	p.deferAt = 0
 }
 
 // followDraw sets the order, unless there is no draw, or another process has made it with its own secret.

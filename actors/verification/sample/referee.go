@@ -23,6 +23,8 @@ type Request struct {
 	Begins func()
 	// Stalls, if not nil, is called when the request has been queued for MaxQueueTime. It keeps its position.
 	Stalls func()
+	// Advances, if not nil, receives the progress of a run that can report it. Its calls do not overlap.
+	Advances func(Progress)
 	// Long is set if the pipeline's last chunk was too long for the sandbox of short runs.
 	Long bool
 	// Used is the CPU time that the pipeline and its tenant have used recently. The more that is, the more

@@ -34,6 +34,7 @@ type stage struct {
 	void            bool                 // that draw cannot support a statement
 	report          *eventv1.StageSample // set when the sample is closed
 	wanted          uint32               // see KeepSize
+	deferred        bool                 // see Defer
 }
 
 // covers reports whether the stage's statement is about a chunk.
@@ -109,6 +110,7 @@ func (r *Run) Reopen(stage uint32) {
 	r.stages = r.stages[:stage+1]
 	s := r.own(stage)
 	s.void = s.void || s.report != nil
+	s.deferred = s.deferred && s.report == nil
 	s.report = nil
 }
 
@@ -162,6 +164,16 @@ func (r *Run) Draw(f *eventv1.SampleDrawn) {
 	s.void = false
 	r.draws = f.Draw
 }
+
+// IsValidDraw reports whether the current stage has a draw with this number, which is not void.
+func (r *Run) IsValidDraw(draw uint32) bool {
+	s := r.current()
+	return s.draw != nil && s.draw.Draw == draw && !s.void
+}
+
+// Defer records that clients may have taken a stage's outputs unchecked. They were promised a check, so the stage
+// waits for one however busy the referee is.
+func (r *Run) Defer(stage uint32) { r.own(stage).deferred = true }
 
 // IsKey reports whether key is that of the current stage's latest draw.
 func (r *Run) IsKey(key []byte) bool {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -45,6 +46,31 @@ func Unfinished(r *eventv1.SampleReport) string {
 			count(r.CaughtWorkers, "worker"), count(r.Wrong, "result"))
 	}
 	return text
+}
+
+// Changed says that a pipeline's outputs have changed since they were offered unchecked.
+const Changed = "the output has changed since it was offered unchecked, so any copy from that time is wrong"
+
+// Pending is like [Statement] for a pipeline that offers its outputs unchecked. remaining is the estimated time until
+// its first check ends, which is not positive if that is overdue or unknown.
+func Pending(remaining time.Duration) string {
+	const text = "not checked yet: the output rests on votes alone until the referee has finished its first check"
+	if remaining <= 0 {
+		return text
+	}
+	return fmt.Sprintf("%s, in %s", text, Roughly(remaining))
+}
+
+// Roughly puts the estimated time of a check into words.
+func Roughly(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d < time.Hour:
+		return "less than an hour"
+	case d < 3*day:
+		return "about " + count(uint32(d.Round(time.Hour)/time.Hour), "hour")
+	}
+	return "about " + count(uint32(d.Round(day)/day), "day")
 }
 
 func describeChecks(r *eventv1.SampleReport) string {

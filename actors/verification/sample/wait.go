@@ -113,7 +113,7 @@ func (p *Planner) awaitsMinimum(now time.Duration) bool {
 	switch {
 	case p.order.done < p.view.Run.current().wanted: // See Run.KeepSize.
 		return true
-	case p.lacksCheck(p.order.lowest.chunk) && (p.wait.running > 0 || p.wait.leftBy(now) > 0):
+	case p.lacksCheck(p.order.lowest.chunk) && (p.wait.running > 0 || p.wait.leftBy(now) > 0 || p.view.Run.current().deferred):
 		return true
 	}
 	// The first check can use up the time limit even if the chunk is tiny, because the referee loads the module or waits

@@ -1,6 +1,8 @@
 package narrate
 
 import (
+	"time"
+
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -22,6 +24,9 @@ func sampleFact(f events.Fact) Sentence {
 		return sentence("stage %d: other workers compute %s again", f.Stage+1, phrase.Count(len(f.Chunks), "chunk"))
 	case *eventv1.RecomputationEnded:
 		return sentence("stage %d: %s gave the same outcome, %d gave none", f.Stage+1, phrase.Count(len(f.Jobs), "recomputation"), len(f.Undecided))
+	case *eventv1.CheckDeferred:
+		return sentence("stage %d: the outputs are offered unchecked, because the first check needs %s more",
+			f.Stage+1, sample.Roughly(time.Duration(f.RemainingSeconds)*time.Second))
 	case *eventv1.SampleClosed:
 		return sentence("the sample of stage %d is closed: %s", f.Stage+1, sample.Statement(f.Report))
 	case *eventv1.PipelineRewound:

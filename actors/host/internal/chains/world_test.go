@@ -64,6 +64,8 @@ type world struct {
 	// rotate replaces all workers after each segment.
 	rotate      bool
 	refereeTime time.Duration
+	// The referee begins no run before this time. It is guarded by mu.
+	refereeBusyUntil time.Time
 
 	mu          sync.Mutex
 	blobs       map[[32]byte][]byte
@@ -73,6 +75,7 @@ type world struct {
 	caught      [][]byte
 	tasks       []actors.Task
 	refereeRuns int
+	estimates   []time.Time // the ends of the first check that pipelines have announced
 }
 
 func run(t *testing.T, test func(*testing.T, *world)) {
@@ -154,6 +157,8 @@ func (w *world) observe(to actors.Address, facts []events.Fact) {
 		case *eventv1.RefereeDecided:
 			w.caught = append(w.caught, f.Caught...)
 			replace = len(f.Caught) > 0
+		case *eventv1.CheckDeferred:
+			w.estimates = append(w.estimates, time.Now().Add(time.Duration(f.RemainingSeconds)*time.Second))
 		case *eventv1.SegmentsRecorded:
 			w.hold(to.ID, f.Held, f.Released)
 		case *eventv1.SegmentsConfirmed:
@@ -247,6 +252,12 @@ func (*world) Recall([]byte, uint64, string) {}
 func (*world) Machines() int { return 1 }
 
 func (w *world) RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer {
+	w.mu.Lock()
+	wait := time.Until(w.refereeBusyUntil)
+	w.mu.Unlock()
+	if wait > 0 {
+		return q.Later(wait)
+	}
 	if q.Begins != nil {
 		q.Begins()
 	}

@@ -84,6 +84,7 @@ func (c *chainCheck) run(ctx, wanted context.Context) (a sample.Answer, err erro
 		if err := c.compare(ctx, a); err != nil && !c.request.Early {
 			return a, err
 		}
+		c.advance(c.own.Last().GetUsed())
 		if c.diverged && c.request.Early {
 			a.Ruling = &eventv1.RecordReferee{Outcome: a.Ruling.Outcome} // It equals no outcome.
 			return a, nil
@@ -94,6 +95,13 @@ func (c *chainCheck) run(ctx, wanted context.Context) (a sample.Answer, err erro
 		_, err = c.referees.cfg.Blobs.Put(ctx, result[:output.GetSize()])
 	}
 	return a, err
+}
+
+// advance reports the fuel that the referee has used since the chunk's input.
+func (c *chainCheck) advance(fuel uint64) {
+	if c.request.Advances != nil {
+		c.request.Advances(sample.Progress{Fuel: fuel, Differs: c.diverged})
+	}
 }
 
 func unavailableOrFailed(q sample.Request, err error) sample.Answer {
@@ -152,6 +160,8 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 	q.Chunk = c.own.Spec.Input
 	q.Spec = c.own.NextSpec(segment.RefOf(q.Input))
 	q.Spec.FuelLimit = c.own.RemainingFuel()
+	before := c.own.Last().GetUsed()
+	q.Advances = func(p sample.Progress) { c.advance(before + p.Fuel) }
 	q.Overdraws = q.Awaited && (c.begun || q.Overdraws) && c.used < maxOverdraft
 	for failures := 0; ; {
 		a = c.referees.runSample(ctx, wanted, q)

@@ -49,6 +49,7 @@ func (s *sampler) runCheck(ctx context.Context, c runningCheck) {
 		}
 	}
 	c.reportProgress(ctx, s.running)
+	c.reportAdvances(ctx, s.advanced)
 	if c.Submission != nil {
 		s.computeEarly(ctx, &c)
 		report(s.computed)

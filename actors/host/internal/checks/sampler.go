@@ -23,6 +23,8 @@ const (
 	maxSamplerPause = 2 * time.Second
 	// maxRecording is the number of a pipeline's checks that may wait for their jobs' appends.
 	maxRecording = 32
+	// deferralInterval is the least time between two estimates of a first check, each of which reads the chunk's job.
+	deferralInterval = time.Minute
 )
 
 // A sampler is the shell around the sample.Planner of one pipeline. One goroutine owns its fields.
@@ -36,6 +38,7 @@ type sampler struct {
 	// Each check has a goroutine. It sends to running whenever the referee's run begins or stalls, then to computed,
 	// and to recorded once the jobs have its result. A check with an early result counts as recording from the start.
 	running              chan bool
+	advanced             chan advance // unbuffered, so that no progress arrives after its check
 	computed, recorded   chan runningCheck
 	computing, recording int
 	avoided              []*eventv1.Party // the workers that the dispatcher avoids
@@ -50,6 +53,7 @@ type sampler struct {
 	checksAt    time.Duration   // no check starts before this time
 	commandsAt  time.Duration   // the same for commands
 	earlyAt     time.Duration   // the same for checks with early results
+	deferralAt  time.Duration   // the same for estimates of the first check
 	long        bool            // the latest chunk was long
 	// postponed holds the flags for the next request of each chunk that must be repeated.
 	postponed map[chunkstate.Ref]sample.Request
@@ -74,6 +78,7 @@ func newSampler(s *Samples, id string, view sample.View, views <-chan sample.Vie
 		draws:     view.Run.Draws(),
 		running:   make(chan bool, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
 		postponed: map[chunkstate.Ref]sample.Request{},
+		advanced:  make(chan advance),
 		computed:  make(chan runningCheck),
 		recorded:  make(chan runningCheck),
 	}
@@ -88,6 +93,7 @@ func (s *sampler) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.sendCommands(ctx)
 		s.startChecks(ctx)
+		s.deferLongCheck(ctx)
 		select {
 		case view := <-s.views:
 			s.observe(view)
@@ -97,6 +103,8 @@ func (s *sampler) run(ctx context.Context) {
 			} else {
 				s.planner.RunEnds(s.now())
 			}
+		case a := <-s.advanced:
+			s.planner.Advance(a.check, a.progress, s.now())
 		case c := <-s.computed:
 			s.afterRun(c)
 		case c := <-s.recorded:

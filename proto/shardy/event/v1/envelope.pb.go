@@ -82,6 +82,7 @@ type Command struct {
 	//	*Command_DistrustWorkers
 	//	*Command_RecomputeChunks
 	//	*Command_CloseSample
+	//	*Command_DeferCheck
 	//	*Command_RequestDeletion
 	//	*Command_StartDeletion
 	//	*Command_AnnounceErasure
@@ -652,6 +653,15 @@ func (x *Command) GetCloseSample() *CloseSample {
 	return nil
 }
 
+func (x *Command) GetDeferCheck() *DeferCheck {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeferCheck); ok {
+			return x.DeferCheck
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRequestDeletion() *RequestDeletion {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RequestDeletion); ok {
@@ -1187,6 +1197,10 @@ type Command_CloseSample struct {
 	CloseSample *CloseSample `protobuf:"bytes,84,opt,name=close_sample,json=closeSample,proto3,oneof"`
 }
 
+type Command_DeferCheck struct {
+	DeferCheck *DeferCheck `protobuf:"bytes,85,opt,name=defer_check,json=deferCheck,proto3,oneof"`
+}
+
 type Command_RequestDeletion struct {
 	RequestDeletion *RequestDeletion `protobuf:"bytes,115,opt,name=request_deletion,json=requestDeletion,proto3,oneof"`
 }
@@ -1435,6 +1449,8 @@ func (*Command_RecomputeChunks) isCommand_Kind() {}
 
 func (*Command_CloseSample) isCommand_Kind() {}
 
+func (*Command_DeferCheck) isCommand_Kind() {}
+
 func (*Command_RequestDeletion) isCommand_Kind() {}
 
 func (*Command_StartDeletion) isCommand_Kind() {}
@@ -1614,7 +1630,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xac1\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xec1\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1689,7 +1705,9 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\rrecord_checks\x18Q \x01(\v2\x1d.shardy.event.v1.RecordChecksH\x00R\frecordChecks\x12M\n" +
 	"\x10distrust_workers\x18R \x01(\v2 .shardy.event.v1.DistrustWorkersH\x00R\x0fdistrustWorkers\x12M\n" +
 	"\x10recompute_chunks\x18S \x01(\v2 .shardy.event.v1.RecomputeChunksH\x00R\x0frecomputeChunks\x12A\n" +
-	"\fclose_sample\x18T \x01(\v2\x1c.shardy.event.v1.CloseSampleH\x00R\vcloseSample\x12M\n" +
+	"\fclose_sample\x18T \x01(\v2\x1c.shardy.event.v1.CloseSampleH\x00R\vcloseSample\x12>\n" +
+	"\vdefer_check\x18U \x01(\v2\x1b.shardy.event.v1.DeferCheckH\x00R\n" +
+	"deferCheck\x12M\n" +
 	"\x10request_deletion\x18s \x01(\v2 .shardy.event.v1.RequestDeletionH\x00R\x0frequestDeletion\x12G\n" +
 	"\x0estart_deletion\x18t \x01(\v2\x1e.shardy.event.v1.StartDeletionH\x00R\rstartDeletion\x12M\n" +
 	"\x10announce_erasure\x18u \x01(\v2 .shardy.event.v1.AnnounceErasureH\x00R\x0fannounceErasure\x12V\n" +
@@ -1811,41 +1829,42 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*DistrustWorkers)(nil),    // 53: shardy.event.v1.DistrustWorkers
 	(*RecomputeChunks)(nil),    // 54: shardy.event.v1.RecomputeChunks
 	(*CloseSample)(nil),        // 55: shardy.event.v1.CloseSample
-	(*RequestDeletion)(nil),    // 56: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 57: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 58: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 59: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 60: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 61: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 62: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 63: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 64: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 65: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 66: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 67: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 68: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 69: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 70: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 71: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 72: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 73: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 74: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 75: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 76: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 77: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 78: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 79: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 80: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 81: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 82: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 83: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 84: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 85: shardy.event.v1.RestoreDeployment
-	(*MoveHorizon)(nil),        // 86: shardy.event.v1.MoveHorizon
-	(*CreateToken)(nil),        // 87: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 88: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 89: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 90: shardy.event.v1.AddRuntime
+	(*DeferCheck)(nil),         // 56: shardy.event.v1.DeferCheck
+	(*RequestDeletion)(nil),    // 57: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 58: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 59: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 60: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 61: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 62: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 63: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 64: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 65: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 66: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 67: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 68: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 69: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 70: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 71: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 72: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 73: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 74: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 75: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 76: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 77: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 78: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 79: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 80: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 81: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 82: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 83: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 84: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 85: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 86: shardy.event.v1.RestoreDeployment
+	(*MoveHorizon)(nil),        // 87: shardy.event.v1.MoveHorizon
+	(*CreateToken)(nil),        // 88: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 89: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 90: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 91: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1902,47 +1921,48 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	53, // 51: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
 	54, // 52: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
 	55, // 53: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
-	56, // 54: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	57, // 55: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	58, // 56: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	59, // 57: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	60, // 58: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	61, // 59: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	62, // 60: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	63, // 61: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	64, // 62: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	65, // 63: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	66, // 64: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	67, // 65: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	68, // 66: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	69, // 67: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	70, // 68: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	71, // 69: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	72, // 70: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	73, // 71: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	74, // 72: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	75, // 73: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	76, // 74: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	77, // 75: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	78, // 76: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	79, // 77: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	80, // 78: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	81, // 79: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	82, // 80: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	83, // 81: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	84, // 82: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	85, // 83: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	86, // 84: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
-	87, // 85: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	88, // 86: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	89, // 87: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	90, // 88: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 89: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	90, // [90:90] is the sub-list for method output_type
-	90, // [90:90] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	56, // 54: shardy.event.v1.Command.defer_check:type_name -> shardy.event.v1.DeferCheck
+	57, // 55: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	58, // 56: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	59, // 57: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	60, // 58: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	61, // 59: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	62, // 60: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	63, // 61: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	64, // 62: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	65, // 63: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	66, // 64: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	67, // 65: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	68, // 66: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	69, // 67: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	70, // 68: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	71, // 69: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	72, // 70: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	73, // 71: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	74, // 72: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	75, // 73: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	76, // 74: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	77, // 75: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	78, // 76: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	79, // 77: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	80, // 78: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	81, // 79: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	82, // 80: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	83, // 81: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	84, // 82: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	85, // 83: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	86, // 84: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	87, // 85: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
+	88, // 86: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	89, // 87: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	90, // 88: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	91, // 89: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 90: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	91, // [91:91] is the sub-list for method output_type
+	91, // [91:91] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -2023,6 +2043,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_DistrustWorkers)(nil),
 		(*Command_RecomputeChunks)(nil),
 		(*Command_CloseSample)(nil),
+		(*Command_DeferCheck)(nil),
 		(*Command_RequestDeletion)(nil),
 		(*Command_StartDeletion)(nil),
 		(*Command_AnnounceErasure)(nil),

@@ -525,6 +525,61 @@ func (x *RecomputationEnded) GetUndecided() []uint32 {
 	return nil
 }
 
+// CheckDeferred records that the last stage waits only for the referee, whose first check needs hours more. Clients may
+// take the outputs unchecked. The pipeline keeps running, and waits for a first check however busy the referee is.
+// The fact is repeated with new estimates.
+type CheckDeferred struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Stage            uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	RemainingSeconds uint32                 `protobuf:"varint,2,opt,name=remaining_seconds,json=remainingSeconds,proto3" json:"remaining_seconds,omitempty"` // The estimated time until the check ends.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CheckDeferred) Reset() {
+	*x = CheckDeferred{}
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckDeferred) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckDeferred) ProtoMessage() {}
+
+func (x *CheckDeferred) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckDeferred.ProtoReflect.Descriptor instead.
+func (*CheckDeferred) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CheckDeferred) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *CheckDeferred) GetRemainingSeconds() uint32 {
+	if x != nil {
+		return x.RemainingSeconds
+	}
+	return 0
+}
+
 // SampleClosed ends the checks of the current stage. StageCompleted follows it.
 type SampleClosed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -537,7 +592,7 @@ type SampleClosed struct {
 
 func (x *SampleClosed) Reset() {
 	*x = SampleClosed{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +604,7 @@ func (x *SampleClosed) String() string {
 func (*SampleClosed) ProtoMessage() {}
 
 func (x *SampleClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +617,7 @@ func (x *SampleClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleClosed.ProtoReflect.Descriptor instead.
 func (*SampleClosed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SampleClosed) GetStage() uint32 {
@@ -601,7 +656,7 @@ type PipelineRewound struct {
 
 func (x *PipelineRewound) Reset() {
 	*x = PipelineRewound{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +668,7 @@ func (x *PipelineRewound) String() string {
 func (*PipelineRewound) ProtoMessage() {}
 
 func (x *PipelineRewound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +681,7 @@ func (x *PipelineRewound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRewound.ProtoReflect.Descriptor instead.
 func (*PipelineRewound) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PipelineRewound) GetStage() uint32 {
@@ -669,7 +724,7 @@ type DrawSample struct {
 
 func (x *DrawSample) Reset() {
 	*x = DrawSample{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +736,7 @@ func (x *DrawSample) String() string {
 func (*DrawSample) ProtoMessage() {}
 
 func (x *DrawSample) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +749,7 @@ func (x *DrawSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawSample.ProtoReflect.Descriptor instead.
 func (*DrawSample) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DrawSample) GetStage() uint32 {
@@ -735,7 +790,7 @@ type RecordChecks struct {
 
 func (x *RecordChecks) Reset() {
 	*x = RecordChecks{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -747,7 +802,7 @@ func (x *RecordChecks) String() string {
 func (*RecordChecks) ProtoMessage() {}
 
 func (x *RecordChecks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -760,7 +815,7 @@ func (x *RecordChecks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChecks.ProtoReflect.Descriptor instead.
 func (*RecordChecks) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecordChecks) GetStage() uint32 {
@@ -789,7 +844,7 @@ type ChunkCheck struct {
 
 func (x *ChunkCheck) Reset() {
 	*x = ChunkCheck{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +856,7 @@ func (x *ChunkCheck) String() string {
 func (*ChunkCheck) ProtoMessage() {}
 
 func (x *ChunkCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +869,7 @@ func (x *ChunkCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCheck.ProtoReflect.Descriptor instead.
 func (*ChunkCheck) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChunkCheck) GetChunk() uint32 {
@@ -847,7 +902,7 @@ type DistrustWorkers struct {
 
 func (x *DistrustWorkers) Reset() {
 	*x = DistrustWorkers{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +914,7 @@ func (x *DistrustWorkers) String() string {
 func (*DistrustWorkers) ProtoMessage() {}
 
 func (x *DistrustWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +927,7 @@ func (x *DistrustWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustWorkers.ProtoReflect.Descriptor instead.
 func (*DistrustWorkers) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DistrustWorkers) GetWorkers() [][]byte {
@@ -892,7 +947,7 @@ type RecomputeChunks struct {
 
 func (x *RecomputeChunks) Reset() {
 	*x = RecomputeChunks{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +959,7 @@ func (x *RecomputeChunks) String() string {
 func (*RecomputeChunks) ProtoMessage() {}
 
 func (x *RecomputeChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +972,7 @@ func (x *RecomputeChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecomputeChunks.ProtoReflect.Descriptor instead.
 func (*RecomputeChunks) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecomputeChunks) GetStage() uint32 {
@@ -934,6 +989,66 @@ func (x *RecomputeChunks) GetChunks() []uint32 {
 	return nil
 }
 
+type DeferCheck struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Stage            uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	Draw             uint32                 `protobuf:"varint,2,opt,name=draw,proto3" json:"draw,omitempty"`
+	RemainingSeconds uint32                 `protobuf:"varint,3,opt,name=remaining_seconds,json=remainingSeconds,proto3" json:"remaining_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *DeferCheck) Reset() {
+	*x = DeferCheck{}
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeferCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeferCheck) ProtoMessage() {}
+
+func (x *DeferCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeferCheck.ProtoReflect.Descriptor instead.
+func (*DeferCheck) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DeferCheck) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *DeferCheck) GetDraw() uint32 {
+	if x != nil {
+		return x.Draw
+	}
+	return 0
+}
+
+func (x *DeferCheck) GetRemainingSeconds() uint32 {
+	if x != nil {
+		return x.RemainingSeconds
+	}
+	return 0
+}
+
 type CloseSample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
@@ -944,7 +1059,7 @@ type CloseSample struct {
 
 func (x *CloseSample) Reset() {
 	*x = CloseSample{}
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1071,7 @@ func (x *CloseSample) String() string {
 func (*CloseSample) ProtoMessage() {}
 
 func (x *CloseSample) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_sample_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_sample_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1084,7 @@ func (x *CloseSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSample.ProtoReflect.Descriptor instead.
 func (*CloseSample) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_sample_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CloseSample) GetStage() uint32 {
@@ -1032,7 +1147,10 @@ const file_shardy_event_v1_sample_proto_rawDesc = "" +
 	"\x12RecomputationEnded\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12/\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x1b.shardy.event.v1.SettledJobR\x04jobs\x12\x1c\n" +
-	"\tundecided\x18\x03 \x03(\rR\tundecided\"m\n" +
+	"\tundecided\x18\x03 \x03(\rR\tundecided\"R\n" +
+	"\rCheckDeferred\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12+\n" +
+	"\x11remaining_seconds\x18\x02 \x01(\rR\x10remainingSeconds\"m\n" +
 	"\fSampleClosed\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x125\n" +
@@ -1062,7 +1180,12 @@ const file_shardy_event_v1_sample_proto_rawDesc = "" +
 	"\aworkers\x18\x01 \x03(\fR\aworkers\"?\n" +
 	"\x0fRecomputeChunks\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x16\n" +
-	"\x06chunks\x18\x02 \x03(\rR\x06chunks\"5\n" +
+	"\x06chunks\x18\x02 \x03(\rR\x06chunks\"c\n" +
+	"\n" +
+	"DeferCheck\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x12\n" +
+	"\x04draw\x18\x02 \x01(\rR\x04draw\x12+\n" +
+	"\x11remaining_seconds\x18\x03 \x01(\rR\x10remainingSeconds\"5\n" +
 	"\vCloseSample\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03keyBFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
@@ -1079,7 +1202,7 @@ func file_shardy_event_v1_sample_proto_rawDescGZIP() []byte {
 	return file_shardy_event_v1_sample_proto_rawDescData
 }
 
-var file_shardy_event_v1_sample_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_shardy_event_v1_sample_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_shardy_event_v1_sample_proto_goTypes = []any{
 	(*SampleReport)(nil),         // 0: shardy.event.v1.SampleReport
 	(*StageSample)(nil),          // 1: shardy.event.v1.StageSample
@@ -1088,23 +1211,25 @@ var file_shardy_event_v1_sample_proto_goTypes = []any{
 	(*WorkersDistrusted)(nil),    // 4: shardy.event.v1.WorkersDistrusted
 	(*RecomputationStarted)(nil), // 5: shardy.event.v1.RecomputationStarted
 	(*RecomputationEnded)(nil),   // 6: shardy.event.v1.RecomputationEnded
-	(*SampleClosed)(nil),         // 7: shardy.event.v1.SampleClosed
-	(*PipelineRewound)(nil),      // 8: shardy.event.v1.PipelineRewound
-	(*DrawSample)(nil),           // 9: shardy.event.v1.DrawSample
-	(*RecordChecks)(nil),         // 10: shardy.event.v1.RecordChecks
-	(*ChunkCheck)(nil),           // 11: shardy.event.v1.ChunkCheck
-	(*DistrustWorkers)(nil),      // 12: shardy.event.v1.DistrustWorkers
-	(*RecomputeChunks)(nil),      // 13: shardy.event.v1.RecomputeChunks
-	(*CloseSample)(nil),          // 14: shardy.event.v1.CloseSample
-	(*SettledJob)(nil),           // 15: shardy.event.v1.SettledJob
-	(*BlobRef)(nil),              // 16: shardy.event.v1.BlobRef
+	(*CheckDeferred)(nil),        // 7: shardy.event.v1.CheckDeferred
+	(*SampleClosed)(nil),         // 8: shardy.event.v1.SampleClosed
+	(*PipelineRewound)(nil),      // 9: shardy.event.v1.PipelineRewound
+	(*DrawSample)(nil),           // 10: shardy.event.v1.DrawSample
+	(*RecordChecks)(nil),         // 11: shardy.event.v1.RecordChecks
+	(*ChunkCheck)(nil),           // 12: shardy.event.v1.ChunkCheck
+	(*DistrustWorkers)(nil),      // 13: shardy.event.v1.DistrustWorkers
+	(*RecomputeChunks)(nil),      // 14: shardy.event.v1.RecomputeChunks
+	(*DeferCheck)(nil),           // 15: shardy.event.v1.DeferCheck
+	(*CloseSample)(nil),          // 16: shardy.event.v1.CloseSample
+	(*SettledJob)(nil),           // 17: shardy.event.v1.SettledJob
+	(*BlobRef)(nil),              // 18: shardy.event.v1.BlobRef
 }
 var file_shardy_event_v1_sample_proto_depIdxs = []int32{
 	1,  // 0: shardy.event.v1.SampleReport.stages:type_name -> shardy.event.v1.StageSample
-	15, // 1: shardy.event.v1.RecomputationEnded.jobs:type_name -> shardy.event.v1.SettledJob
+	17, // 1: shardy.event.v1.RecomputationEnded.jobs:type_name -> shardy.event.v1.SettledJob
 	0,  // 2: shardy.event.v1.SampleClosed.report:type_name -> shardy.event.v1.SampleReport
-	11, // 3: shardy.event.v1.RecordChecks.checks:type_name -> shardy.event.v1.ChunkCheck
-	16, // 4: shardy.event.v1.ChunkCheck.output:type_name -> shardy.event.v1.BlobRef
+	12, // 3: shardy.event.v1.RecordChecks.checks:type_name -> shardy.event.v1.ChunkCheck
+	18, // 4: shardy.event.v1.ChunkCheck.output:type_name -> shardy.event.v1.BlobRef
 	5,  // [5:5] is the sub-list for method output_type
 	5,  // [5:5] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
@@ -1125,7 +1250,7 @@ func file_shardy_event_v1_sample_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_sample_proto_rawDesc), len(file_shardy_event_v1_sample_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
