@@ -35,7 +35,7 @@ func TestOutputCursorKeepsFewOutputsBehindALateChunk(t *testing.T) {
 	expectUpTo := func(end uint32) {
 		t.Helper()
 		for ; ; yielded++ {
-			chunk, output, err := cursor.next(t.Context())
+			chunk, output, err := cursor.next(t.Context(), false)
 			if len(cursor.early) > maxEarlyOutputs {
 				t.Fatalf("the cursor keeps %d outputs", len(cursor.early))
 			}

@@ -53,6 +53,11 @@ func newOutputSender(
 	return s
 }
 
+// takesUnchecked reports whether the call ends with the outputs that the running pipeline has now.
+func (s *outputSender) takesUnchecked() bool {
+	return s.req.AcceptUnchecked && s.view.offersUnchecked()
+}
+
 // readCorrections compares the view's new corrections with the chunks that were sent. It must follow each change of the
 // view.
 func (s *outputSender) readCorrections() {
@@ -73,7 +78,7 @@ func (s *outputSender) checkSent() error {
 	v := s.view
 	needsInput := v.p.MoreChunks && v.p.Settled == v.p.Chunks && !v.sample.recomputing()
 	switch {
-	case s.staleBelow == 0 || v.running() && v.sample.lied && !needsInput:
+	case s.staleBelow == 0 || v.running() && v.sample.lied && !needsInput && !s.takesUnchecked():
 		return nil
 	case v.discarded.corrections > s.seen:
 		return errDiscarded
@@ -114,11 +119,11 @@ func nameChunks(chunks []uint32) string {
 
 // sendReady sends all outputs that the cursor has, unless the client must start again or outputs are about to change.
 func (s *outputSender) sendReady(ctx context.Context) error {
-	if s.staleBelow > 0 || s.view.running() && s.view.sample.recomputing() {
+	if s.staleBelow > 0 || s.view.running() && s.view.sample.recomputing() && !s.takesUnchecked() {
 		return nil
 	}
 	for {
-		chunk, output, err := s.cursor.next(ctx)
+		chunk, output, err := s.cursor.next(ctx, s.takesUnchecked())
 		if err != nil {
 			return err
 		}

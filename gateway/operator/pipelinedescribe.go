@@ -55,6 +55,9 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 		if v.sample.recomputing() {
 			p.Detail = "waiting for the chunks of caught workers to be computed again"
 		}
+		if v.offersUnchecked() {
+			p.Detail = "waiting for a long check by the referee; the output can be downloaded unchecked"
+		}
 	}
 	pd.progress.addTo(ctx, p, v)
 	mark, err := pd.suspects(ctx, v, false)

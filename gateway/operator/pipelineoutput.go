@@ -27,7 +27,8 @@ const maxEarlyOutputs = 1 << 16
 //
 // With follow, the call sends each output once all earlier ones are verified. It stops at a failed
 // chunk until the pipeline has completed, because requeueing that chunk's job can still supply the
-// output. With partial, a pipeline that has failed or was cancelled sends the outputs that it has.
+// output. With partial, a pipeline that has failed or was cancelled sends the outputs that it has. With
+// accept_unchecked, a pipeline that offers its outputs unchecked counts as completed, and the last response says so.
 //
 // A caught worker causes many corrections. The call therefore pauses while chunks are computed again,
 // and reports all corrections of sent outputs in one error, so that a client has to start again only once.
@@ -68,8 +69,9 @@ func (svc *pipelineService) sendOutput(
 		if err := sender.checkSent(); err != nil {
 			return err
 		}
+		unchecked := sender.takesUnchecked()
 		running := v.running()
-		if running {
+		if running && !unchecked {
 			select {
 			case <-changed.ch:
 			case <-ctx.Done():
@@ -89,6 +91,9 @@ func (svc *pipelineService) sendOutput(
 		if err != nil || !running && v.p.State == state {
 			return err
 		}
+		if unchecked && v.offersUnchecked() {
+			return send(&operatorv1.DownloadOutputResponse{Unchecked: true})
+		}
 	}
 }
 
@@ -100,7 +105,7 @@ func checkDownloadable(v *pipelineView, req *operatorv1.DownloadOutputRequest) e
 		return actors.Deleted(v.p.Deleted)
 	case v.stopped() && !req.Partial:
 		return fmt.Errorf("%w: it is %s; a partial download has its verified outputs", errNotCompleted, state)
-	case v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && !req.Follow:
+	case v.running() && !req.Follow && !(req.AcceptUnchecked && v.offersUnchecked()):
 		return fmt.Errorf("%w: it is %s", errNotCompleted, state)
 	}
 	return v.checkUntainted()
@@ -129,8 +134,9 @@ func newOutputCursor(entities *entityReader, v *pipelineView) *outputCursor {
 	}
 }
 
-// next returns the next chunk that has an output. The output is nil if the view has no further one.
-func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.BlobRef, err error) {
+// next returns the next chunk that has an output. The output is nil if the view has no further one. In a running
+// pipeline, it stops at a failed chunk unless skipHoles is set.
+func (c *outputCursor) next(ctx context.Context, skipHoles bool) (chunk uint32, output *eventv1.BlobRef, err error) {
 	p := c.view.p
 	if c.firstRev != c.view.firstRev { // The view has moved to another stage.
 		*c = *newOutputCursor(c.entities, c.view)
@@ -152,7 +158,7 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 				return 0, nil, err
 			}
 			continue
-		case !known && !c.view.stopped() || output == nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
+		case !known && !c.view.stopped() || output == nil && c.view.running() && !skipHoles:
 			return 0, nil, nil
 		}
 		delete(c.early, c.chunk)

@@ -114,6 +114,9 @@ func (svc *pipelineOutcomeService) WatchResults(
 		if !v.running() || req.NoWait {
 			return v.checkUntainted()
 		}
+		if req.AcceptUnchecked && v.offersUnchecked() {
+			return out.Send(&operatorv1.WatchResultsResponse{Cursor: cursor, Unchecked: true})
+		}
 		select {
 		case <-changed.ch:
 		case <-ctx.Done():

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/pipeline/chunkstate"
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -28,12 +29,13 @@ type pipelineView struct {
 	earlier   []stageView           // the stages before it, to which the pipeline may return
 	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
 	// those corrected in the last stage or retried after its end, and those whose output changed while the pipeline was
-	// stopped. If the last stage is discarded, chunk 0 stands for all of it.
+	// stopped or after an unchecked offer. If the last stage is discarded, chunk 0 stands for all of it.
 	corrected []uint32
 	discarded discard // the latest one
 	sample    sampleView
 	idle      bool // a stage has completed and the next one has not started
 	tainted   bool // see PipelineFailed.tainted
+	offered   bool // the outputs have been offered unchecked at some time
 
 	maxFailures uint32
 	amendments  []amendment // oldest first
@@ -76,6 +78,9 @@ func newPipelineView(id string) *pipelineView {
 func (v *pipelineView) snapshot() *operatorv1.Pipeline {
 	p := proto.CloneOf(v.p)
 	v.sample.describe(p, v.spec)
+	if p.UncheckedOutputChanged && p.Statement != "" {
+		p.Statement += "; " + sample.Changed
+	}
 	return p
 }
 
@@ -89,7 +94,9 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		v.change(c)
 		v.noteEnded(c)
 		v.sample.change(c, v)
+		v.changeOffer(c)
 	}
+	v.applyOffer(f, atUs)
 	v.sample.apply(f)
 	end := func(state operatorv1.PipelineState, detail string) {
 		p.State = state
@@ -185,7 +192,8 @@ func (v *pipelineView) change(c chunkstate.Change) {
 	v.p.Settled = v.counts.Settled
 	v.p.Failed = earlierFailures + v.counts.Failed
 	retried := c.Kind == chunkstate.Reopened && v.p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED
-	if retried || corrected && v.inLastStage() || v.stopped() && (corrected || r.Verified) {
+	filled := v.offered && r.Verified // An unchecked download passes over holes.
+	if retried || filled && v.inLastStage() || corrected && v.inLastStage() || v.stopped() && (corrected || r.Verified) {
 		v.corrected = append(v.corrected, c.Chunk)
 	}
 	if c.TakesVerdict() {

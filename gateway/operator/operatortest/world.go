@@ -68,6 +68,17 @@ func Start(t testing.TB, cfg operator.Config) *World {
 // StartWith is like Start, but lets the test modify the API's dependencies.
 func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *World {
 	t.Helper()
+	return start(t, cfg, more, nil)
+}
+
+// StartWithReferee is like Start for a world whose pipelines have their samples checked.
+func StartWithReferee(t testing.TB, cfg operator.Config, referee host.Referee) *World {
+	t.Helper()
+	return start(t, cfg, func(*operator.Deps) {}, referee)
+}
+
+func start(t testing.TB, cfg operator.Config, more func(*operator.Deps), referee host.Referee) *World {
+	t.Helper()
 	w := &World{Log: memlog.New(), answer: Echo}
 	var err error
 	if w.Blobs, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.Log}); err != nil {
@@ -79,7 +90,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 		t.Fatal(err)
 	}
 	w.Host, err = host.New(host.Config{
-		Gate: gate, AdmitChunks: w.Quotas.AdmitChunks,
+		Gate: gate, AdmitChunks: w.Quotas.AdmitChunks, Referee: referee,
 		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
 		Logger: slog.New(slog.DiscardHandler), FlushEvery: time.Millisecond, CountEvery: time.Millisecond,
 	})

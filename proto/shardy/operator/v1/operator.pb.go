@@ -1989,8 +1989,14 @@ type Pipeline struct {
 	Progress       []*ChunkProgress `protobuf:"bytes,37,rep,name=progress,proto3" json:"progress,omitempty"`
 	SegmentWarning string           `protobuf:"bytes,38,opt,name=segment_warning,json=segmentWarning,proto3" json:"segment_warning,omitempty"` // Set if any chunk has had a ChunkProgress.warning. ListPipelines does not set this.
 	HasTable       bool             `protobuf:"varint,39,opt,name=has_table,json=hasTable,proto3" json:"has_table,omitempty"`                  // See PipelineRunService.GetTable. ListPipelines does not set this.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while a running pipeline offers its outputs unchecked: they are complete, but the referee's first check needs
+	// hours more. It is the estimated end of that check, which may have passed. ListPipelines does not set this.
+	CheckDueUs int64 `protobuf:"varint,45,opt,name=check_due_us,json=checkDueUs,proto3" json:"check_due_us,omitempty"`
+	// The outputs have changed since they were offered unchecked, so copies from that time are wrong. They are then not
+	// offered again before the pipeline has completed. ListPipelines does not set this.
+	UncheckedOutputChanged bool `protobuf:"varint,46,opt,name=unchecked_output_changed,json=uncheckedOutputChanged,proto3" json:"unchecked_output_changed,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Pipeline) Reset() {
@@ -2215,6 +2221,20 @@ func (x *Pipeline) GetSegmentWarning() string {
 func (x *Pipeline) GetHasTable() bool {
 	if x != nil {
 		return x.HasTable
+	}
+	return false
+}
+
+func (x *Pipeline) GetCheckDueUs() int64 {
+	if x != nil {
+		return x.CheckDueUs
+	}
+	return 0
+}
+
+func (x *Pipeline) GetUncheckedOutputChanged() bool {
+	if x != nil {
+		return x.UncheckedOutputChanged
 	}
 	return false
 }
@@ -2794,10 +2814,12 @@ type DownloadOutputRequest struct {
 	Join        bool   `protobuf:"varint,5,opt,name=join,proto3" json:"join,omitempty"`               // A response may hold the outputs of several chunks. Its chunk is the first of them.
 	// Accept a pipeline that has failed or was cancelled, and send the verified outputs of the stage that
 	// it had reached.
-	Partial       bool   `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
-	Resumptions   uint32 `protobuf:"varint,7,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // With partial and from: the value in the last response that had data.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partial     bool   `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
+	Resumptions uint32 `protobuf:"varint,7,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // With partial and from: the value in the last response that had data.
+	// Treat a pipeline that offers its outputs unchecked like a completed one. See Pipeline.check_due_us.
+	AcceptUnchecked bool `protobuf:"varint,8,opt,name=accept_unchecked,json=acceptUnchecked,proto3" json:"accept_unchecked,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DownloadOutputRequest) Reset() {
@@ -2879,6 +2901,13 @@ func (x *DownloadOutputRequest) GetResumptions() uint32 {
 	return 0
 }
 
+func (x *DownloadOutputRequest) GetAcceptUnchecked() bool {
+	if x != nil {
+		return x.AcceptUnchecked
+	}
+	return false
+}
+
 type DownloadOutputResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -2886,6 +2915,7 @@ type DownloadOutputResponse struct {
 	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                   // The byte offset of data in the whole output.
 	Corrections   uint32                 `protobuf:"varint,4,opt,name=corrections,proto3" json:"corrections,omitempty"` // The number of outputs of the last stage that have been corrected so far, or have arrived after a failure.
 	Resumptions   uint32                 `protobuf:"varint,5,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // See Pipeline.resumptions.
+	Unchecked     bool                   `protobuf:"varint,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`     // The call ends because of accept_unchecked. This last response has no other field.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2953,6 +2983,13 @@ func (x *DownloadOutputResponse) GetResumptions() uint32 {
 		return x.Resumptions
 	}
 	return 0
+}
+
+func (x *DownloadOutputResponse) GetUnchecked() bool {
+	if x != nil {
+		return x.Unchecked
+	}
+	return false
 }
 
 type PutBlobRequest struct {
@@ -7238,7 +7275,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xb5\a\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\x91\b\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -7269,7 +7306,10 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x0esuspect_chunks\x18$ \x01(\rR\rsuspectChunks\x12=\n" +
 	"\bprogress\x18% \x03(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\x12'\n" +
 	"\x0fsegment_warning\x18& \x01(\tR\x0esegmentWarning\x12\x1b\n" +
-	"\thas_table\x18' \x01(\bR\bhasTable\"$\n" +
+	"\thas_table\x18' \x01(\bR\bhasTable\x12 \n" +
+	"\fcheck_due_us\x18- \x01(\x03R\n" +
+	"checkDueUs\x128\n" +
+	"\x18unchecked_output_changed\x18. \x01(\bR\x16uncheckedOutputChanged\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\xba\x01\n" +
 	"\x13GetPipelineResponse\x128\n" +
@@ -7306,7 +7346,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x15CancelPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x18\n" +
-	"\x16CancelPipelineResponse\"\xc5\x01\n" +
+	"\x16CancelPipelineResponse\"\xf0\x01\n" +
 	"\x15DownloadOutputRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
@@ -7314,13 +7354,15 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\vcorrections\x18\x04 \x01(\rR\vcorrections\x12\x12\n" +
 	"\x04join\x18\x05 \x01(\bR\x04join\x12\x18\n" +
 	"\apartial\x18\x06 \x01(\bR\apartial\x12 \n" +
-	"\vresumptions\x18\a \x01(\rR\vresumptions\"\x96\x01\n" +
+	"\vresumptions\x18\a \x01(\rR\vresumptions\x12)\n" +
+	"\x10accept_unchecked\x18\b \x01(\bR\x0facceptUnchecked\"\xb4\x01\n" +
 	"\x16DownloadOutputResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12 \n" +
 	"\vcorrections\x18\x04 \x01(\rR\vcorrections\x12 \n" +
-	"\vresumptions\x18\x05 \x01(\rR\vresumptions\"X\n" +
+	"\vresumptions\x18\x05 \x01(\rR\vresumptions\x12\x1c\n" +
+	"\tunchecked\x18\x06 \x01(\bR\tunchecked\"X\n" +
 	"\x0ePutBlobRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +

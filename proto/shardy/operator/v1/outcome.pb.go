@@ -27,10 +27,11 @@ type WatchResultsRequest struct {
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // The pipeline's ID.
 	Cursor uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // To resume an interrupted call, the cursor of the last response. Some results may be sent again.
 	// Send the outcomes of this stage, counted from 0, instead of the last one. The pipeline must have completed.
-	Stage         *uint32 `protobuf:"varint,3,opt,name=stage,proto3,oneof" json:"stage,omitempty"`
-	NoWait        bool    `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"` // End after the outcomes so far, even if the pipeline is running.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stage           *uint32 `protobuf:"varint,3,opt,name=stage,proto3,oneof" json:"stage,omitempty"`
+	NoWait          bool    `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`                            // End after the outcomes so far, even if the pipeline is running.
+	AcceptUnchecked bool    `protobuf:"varint,5,opt,name=accept_unchecked,json=acceptUnchecked,proto3" json:"accept_unchecked,omitempty"` // Also end once the pipeline offers its outputs unchecked. See Pipeline.check_due_us.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WatchResultsRequest) Reset() {
@@ -91,10 +92,18 @@ func (x *WatchResultsRequest) GetNoWait() bool {
 	return false
 }
 
+func (x *WatchResultsRequest) GetAcceptUnchecked() bool {
+	if x != nil {
+		return x.AcceptUnchecked
+	}
+	return false
+}
+
 type WatchResultsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*ChunkResult         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"` // Empty in the first response and in keep-alive responses.
 	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Unchecked     bool                   `protobuf:"varint,3,opt,name=unchecked,proto3" json:"unchecked,omitempty"` // The call ends because of accept_unchecked. This last response has no results.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +150,13 @@ func (x *WatchResultsResponse) GetCursor() uint64 {
 		return x.Cursor
 	}
 	return 0
+}
+
+func (x *WatchResultsResponse) GetUnchecked() bool {
+	if x != nil {
+		return x.Unchecked
+	}
+	return false
 }
 
 type ChunkResult struct {
@@ -607,16 +623,18 @@ var File_shardy_operator_v1_outcome_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_outcome_proto_rawDesc = "" +
 	"\n" +
-	" shardy/operator/v1/outcome.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\x1a!shardy/operator/v1/operator.proto\"{\n" +
+	" shardy/operator/v1/outcome.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\x1a!shardy/operator/v1/operator.proto\"\xa6\x01\n" +
 	"\x13WatchResultsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\x12\x19\n" +
 	"\x05stage\x18\x03 \x01(\rH\x00R\x05stage\x88\x01\x01\x12\x17\n" +
-	"\ano_wait\x18\x04 \x01(\bR\x06noWaitB\b\n" +
-	"\x06_stage\"i\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12)\n" +
+	"\x10accept_unchecked\x18\x05 \x01(\bR\x0facceptUncheckedB\b\n" +
+	"\x06_stage\"\x87\x01\n" +
 	"\x14WatchResultsResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.shardy.operator.v1.ChunkResultR\aresults\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"\xff\x01\n" +
+	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\x12\x1c\n" +
+	"\tunchecked\x18\x03 \x01(\bR\tunchecked\"\xff\x01\n" +
 	"\vChunkResult\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x120\n" +
 	"\x06output\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x10\n" +
