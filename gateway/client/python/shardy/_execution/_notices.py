@@ -24,6 +24,7 @@ from .._job._pages import split_last
 from .._job._text import MAX_PRINTED, PIECE_COST, Piece
 from .._job._watch import MAX_DETAIL, MAX_DETAILS
 from .._pipelines._report import CAUGHT
+from .._pipelines._unchecked import UNCHECKED
 from .._text import escape, escape_lines
 from .._values._codec import DecodeError, decode, has_types
 from .._values._columns import infers_text
@@ -199,8 +200,8 @@ class Notices:
         return advice and f" (The client has the module, but the job does not: {escape(advice)}.)"
 
     def add_unverified(self, message: str) -> None:
-        """Keep the first message that is not empty as a VerificationWarning. An earlier one does not hide a catch."""
-        kind = "caught" if message == CAUGHT else "unverified"
+        """Keep the first message that is not empty as a VerificationWarning. An earlier one hides no catch or pending check."""
+        kind = "caught" if message == CAUGHT else message if message.startswith(UNCHECKED) else "unverified"
         with self._lock:
             if message and kind not in self._warned:
                 self._warned.add(kind)

@@ -25,6 +25,7 @@ from .._pipelines._pipeline import Pipeline, abandon
 from .._pipelines._progress import Progress
 from .._pipelines._report import CAUGHT, NOT_COMPLETED, Totals
 from .._pipelines._results import Result, job_failure
+from .._pipelines._unchecked import Unchecked
 from .._values._codec import DecodeError, decode, encode
 from ._advice import failure_advice, lacked_memory, memory_advice, without_flags
 from ._batching import Sample, split
@@ -164,7 +165,7 @@ class Run:
             if any(self.open.values()):
                 self.cancel()
 
-    def compute(self, spec: Message, hold_seconds: float) -> None:
+    def compute(self, spec: Message, hold_seconds: float, *, wait_for_check: bool) -> None:
         """Compute the batches. After an error it may be called again, and then delivers those that are still open."""
         self._channel = self._channel.operation()
         self._spec = spec
@@ -174,7 +175,7 @@ class Run:
         pipeline = upload.pipeline
         try:
             with contextlib.closing(upload):
-                hold = Hold(self._channel, pipeline, hold_seconds, self.stop)
+                hold = Hold(self._channel, pipeline, hold_seconds, self.stop, unchecked=Unchecked(pipeline, accepted=not wait_for_check))
                 with contextlib.closing(hold.early(self._note_arrival, upload.check)) as results:
                     for result in results:
                         self._receive_early(pipeline, result)
@@ -263,8 +264,11 @@ class Run:
             self._files.final = True
         if hold.status.state == "completed":
             self._warning = self._totals.warning_for(report)
+        pending = hold.unchecked.pending(hold.status)
+        if pending:
+            self._warning = hold.unchecked.warning(hold.status)
         # A pipeline that was cancelled may still have the outputs of a caught worker.
-        suspect = hold.status.state != "completed" and report and report.caught_workers
+        suspect = not pending and hold.status.state != "completed" and report and report.caught_workers
         if suspect:
             self._warning = CAUGHT
         for result in hold.rest():

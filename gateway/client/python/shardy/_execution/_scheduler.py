@@ -568,7 +568,7 @@ class Scheduler:
                     lane.template = template
                     lane.template_files = run.shared
                 spec = pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}
-                run.compute(spec, self._hold)
+                run.compute(spec, self._hold, wait_for_check=self._options.wait_for_check)
                 return
             except APIError as error:
                 if error.reason not in LOST or attempt == MAX_RECOVERIES:

@@ -114,7 +114,7 @@ class Client:
         spec.update(requestId=request_id, moreChunks=parts.more, maxFailures=max_failures if parts.more else min(max_failures, len(first)))
         channel = self._channel.operation()
         response = _submit.submit(channel, spec, first, Stop())
-        pipeline = Pipeline(channel, escape(response["id"]), owned=not request_id)
+        pipeline = Pipeline(channel, escape(response["id"]), owned=not request_id, wait_for_check=options.wait_for_check)
         if spec["moreChunks"]:
             _submit.skip_known(parts, response.get("parts", [])[1:])
             pipeline._start_upload(parts)
@@ -126,7 +126,7 @@ class Client:
         """Compute all chunks, and return their outputs joined in order. Any exception cancels the pipeline."""
         with self.submit(program, input, options) as pipeline:
             if progress:
-                pipeline.wait(progress)
+                pipeline._wait_for_results(progress)
             return pipeline.read()
 
     def sweep(
@@ -156,7 +156,7 @@ class Client:
             program = self.admit(program, chunk_env=True)
         command = _sweep.Command(args, env or {}, stdin, templates or {}, program._data_names)
         with self.submit(program, map(command.chunk, rows), options, max_failures=max_failures) as pipeline:
-            pipeline.wait(progress)
+            pipeline._wait_for_results(progress)
             for row, result in zip(rows, pipeline.results(ordered=True), strict=True):
                 row.update(_sweep.columns(result, output_files=program._output_files, keep_stderr=program._keep_stderr))
         return rows

@@ -16,6 +16,7 @@ from .._errors import CorrectedError
 from ._order import HeldResults
 from ._progress import Progress, read_progress
 from ._results import Result, ResultReader, result_messages
+from ._unchecked import Unchecked
 
 HOLD_SECONDS = 3.0
 TICK_SECONDS = 0.1
@@ -42,10 +43,13 @@ def may_release(status: Progress, quiet: bool) -> bool:
 class Hold:
     """Reads results for a caller that cannot take them back. It delivers them at the pipeline's end, or as may_release allows.
 
-    feedback says that the input may not end until results are delivered.
+    feedback says that the input may not end until results are delivered. Without unchecked, the end follows the first check.
     """
 
-    def __init__(self, channel: Channel, pipeline: str, seconds: float, stop: Stop, *, feedback: bool = False) -> None:
+    def __init__(
+        self, channel: Channel, pipeline: str, seconds: float, stop: Stop, *, feedback: bool = False, unchecked: Unchecked | None = None
+    ) -> None:
+        self.unchecked = unchecked or Unchecked(pipeline, accepted=False)
         self._feedback = feedback
         self._channel = channel
         self._pipeline = pipeline
@@ -74,6 +78,7 @@ class Hold:
                 self._held = HeldResults()
                 self._due.clear()
         self.status = read_progress(self._channel, self._pipeline, self._stop)
+        self.unchecked.check(self.status)
 
     def rest(self) -> Iterator[Result]:
         """Yield the other results by chunk. Omit the outputs if a requested bound was not established."""
@@ -85,7 +90,7 @@ class Hold:
 
     def _follow(self, arrived: Callable[[Result], None], tick: Callable[[], None]) -> Iterator[Result]:
         at_once = self.status.state == "running" and not self.status.max_wrong_per_million and not (self._seconds and self.status.report)
-        with contextlib.closing(_watch_with_ticks(self._channel, self._pipeline, self._stop)) as results:
+        with contextlib.closing(_watch_with_ticks(self._channel, self._pipeline, self._stop, self.unchecked)) as results:
             for result in results:
                 tick()
                 if result:
@@ -116,16 +121,16 @@ class Hold:
         self._next_status = time.monotonic() + pause
 
 
-def _watch_with_ticks(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result | None, None, None]:
+def _watch_with_ticks(channel: Channel, pipeline: str, stop: Stop, unchecked: Unchecked) -> Generator[Result | None, None, None]:
     """Like watch, but also yield None while no result arrives."""
     reader = ResultReader(channel)
-    receiver = _Receiver(channel, pipeline, 0)
+    receiver = _Receiver(channel, pipeline, 0, unchecked)
     try:
         while (message := receiver.get(stop)) is not None:
             yield from reader.read(message)
             yield None
             if receiver.pid != os.getpid():  # The child of a fork lacks the thread.
-                receiver = _Receiver(channel, pipeline, reader.cursor)
+                receiver = _Receiver(channel, pipeline, reader.cursor, unchecked)
     finally:
         receiver.close()
 
@@ -133,11 +138,11 @@ def _watch_with_ticks(channel: Channel, pipeline: str, stop: Stop) -> Generator[
 class _Receiver:
     """Reads a pipeline's messages in a thread, because a read from a socket cannot be continued after a timeout."""
 
-    def __init__(self, channel: Channel, pipeline: str, cursor: int) -> None:
+    def __init__(self, channel: Channel, pipeline: str, cursor: int, unchecked: Unchecked) -> None:
         self.pid = os.getpid()
         self._items: queue.Queue[Message | BaseException | None] = queue.Queue(MAX_QUEUED)
         self._closed = Stop()
-        messages = result_messages(channel, pipeline, cursor, self._closed)
+        messages = result_messages(channel, pipeline, cursor, self._closed, unchecked)
         threading.Thread(target=self._run, args=(messages,), name="shardy-results", daemon=True).start()
 
     def get(self, stop: Stop) -> Message | None:

@@ -27,6 +27,7 @@ class Options:
     margin: int = 0
     max_replicas: int = 0
     max_wrong_per_million: int = 0  # A pipeline completes only when the referee's sample has established this bound.
+    wait_for_check: bool = False  # Results wait for the referee's first check even if that needs hours more.
     value: int = 0
     in_turn: bool = False
 

@@ -24,6 +24,7 @@ from ._order import Reorderer
 from ._progress import Progress, parse_progress, read_progress
 from ._report import warning_for
 from ._results import Result, job_failure, list_failures, watch
+from ._unchecked import CHANGED, Unchecked
 
 CANCEL_TIMEOUT = 3.0
 REPORTED_FAILURES = 20
@@ -42,8 +43,9 @@ def abandon(channel: Channel, pipeline: str, reason: str) -> None:
 class Pipeline:
     """A submitted pipeline. As a context manager, it cancels the pipeline if the block raises an exception."""
 
-    def __init__(self, channel: Channel, id: str, *, owned: bool) -> None:
+    def __init__(self, channel: Channel, id: str, *, owned: bool, wait_for_check: bool = False) -> None:
         self.id = id
+        self._unchecked = Unchecked(id, accepted=not wait_for_check)
         self._channel = channel
         self._pid = os.getpid()
         self._owned = owned  # Nobody else would continue the pipeline, so an interruption cancels it.
@@ -73,7 +75,17 @@ class Pipeline:
         return parse_progress(self._channel.call("PipelineService/GetPipeline", {"id": self.id})["pipeline"])
 
     def wait(self, progress: Callable[[Progress], object] | None = None, timeout: float | None = None) -> Progress:
-        """Wait for the end, and pass each new state to progress. Raise PipelineError unless the pipeline completes."""
+        """Wait for the end, and pass each new state to progress. Raise PipelineError unless the pipeline completes.
+
+        That includes the referee's first check. Raise CorrectedError if it changes results that this handle has delivered.
+        """
+        return self._wait(progress, timeout, until_offer=False)
+
+    def _wait_for_results(self, progress: Callable[[Progress], object] | None = None, timeout: float | None = None) -> None:
+        """Like wait, but return as soon as results would not wait either."""
+        self._wait(progress, timeout, until_offer=self._unchecked.accepted)
+
+    def _wait(self, progress: Callable[[Progress], object] | None, timeout: float | None, *, until_offer: bool) -> Progress:
         last = None
         with self._reading(timeout) as stop:
             wait = pipeline_wait(self._channel, self.id)
@@ -83,6 +95,9 @@ class Pipeline:
                     if (state := parse_progress(message["pipeline"])) != last and progress:
                         progress(state)
                     last = state
+                    self._unchecked.check(state)
+                    if until_offer and state.check_due:
+                        return state
             final = self._require_completed(last or self._status(stop), stop)
             self._warn_if_unverified(final)
             return final
@@ -93,22 +108,31 @@ class Pipeline:
         Chunks that failed within max_failures are yielded once the pipeline has completed. Without ordered, a later result for a
         chunk replaces an earlier one. With it, results wait for the referee's checks, for hold seconds if the pipeline is still
         computing by then and has neither a bound nor a caught worker. The correction of a yielded result raises CorrectedError.
+
+        If the first check needs hours more, the results end before it with a VerificationWarning, unless the options have
+        wait_for_check. The pipeline keeps running, and wait reports the check.
         """
         check_hold(hold)
         with self._reading(timeout) as stop:
             held = Reorderer(self.id, ordered)
             final = yield from (self._in_order(held, hold, stop) if ordered else self._as_completed(held, stop))
-            for result in held.rest(final.state == "completed"):
+            self._unchecked.check(final)
+            pending = self._unchecked.pending(final)
+            if pending:  # The caller may not ask for more than the last result.
+                warnings.warn(self._unchecked.warning(final), VerificationWarning, stacklevel=user_level())
+            for result in held.rest(pending or final.state == "completed"):
                 if not result.ok:
                     result.failure = job_failure(self._channel, result, stop)
                 yield result
+            if pending:
+                return
             self._require_completed(final, stop)
             log.info("pipeline %s: %s", self.id, final.statement)
             self._warn_if_unverified(final)
 
     def read(self, timeout: float | None = None) -> bytes:
-        """Wait for the end, and return the outputs in order. A failed chunk raises an error, also within max_failures."""
-        self.wait(timeout=timeout)
+        """Wait as results does, and return the outputs in order. A failed chunk raises an error, also within max_failures."""
+        self._wait_for_results(timeout=timeout)
         return b"".join(result.data for result in self.results(ordered=True))
 
     def failures(self) -> Iterator[Failure]:
@@ -139,7 +163,7 @@ class Pipeline:
     def _as_completed(self, held: Reorderer, stop: Stop) -> Generator[Result, None, Progress]:
         # The history of a pipeline that has ended is read in full, so that no result is yielded that a later one replaces.
         running = self._status(stop).state == "running"
-        with contextlib.closing(watch(self._channel, self.id, stop)) as results:
+        with contextlib.closing(watch(self._channel, self.id, stop, self._unchecked)) as results:
             for result in results:
                 held.add(result)
                 if running:
@@ -147,7 +171,7 @@ class Pipeline:
         return self._status(stop)
 
     def _in_order(self, held: Reorderer, seconds: float, stop: Stop) -> Generator[Result, None, Progress]:
-        hold = Hold(self._channel, self.id, seconds, stop, feedback=True)
+        hold = Hold(self._channel, self.id, seconds, stop, feedback=True, unchecked=self._unchecked)
         with contextlib.closing(hold.early()) as early:
             for result in itertools.chain(early, hold.rest()):
                 held.add(result)
@@ -155,7 +179,7 @@ class Pipeline:
         return hold.status
 
     def _warn_if_unverified(self, final: Progress) -> None:
-        message = warning_for(final.report)
+        message = f"pipeline {self.id}: {CHANGED}" if final.unchecked_output_changed else warning_for(final.report)
         if message and not self._warned:
             self._warned = True
             warnings.warn(message, VerificationWarning, stacklevel=user_level())

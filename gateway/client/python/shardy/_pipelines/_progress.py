@@ -29,6 +29,8 @@ class Progress:
     estimate: str = ""  # the approximate cost of that bound
     computed: tuple[tuple[int, float], ...] = ()  # up to 100 open chunks in segments, each with its seconds so far
     segment_warning: str = ""  # set if a chunk's state was too large to save
+    check_due: float = 0  # set while the results are offered unchecked: the estimated end of the first check, as a time.time()
+    unchecked_output_changed: bool = False  # Results that were read unchecked are wrong.
 
 
 def parse_progress(pipeline: Message) -> Progress:
@@ -51,6 +53,8 @@ def parse_progress(pipeline: Message) -> Progress:
         estimate=escape(pipeline.get("estimate", "")),
         computed=tuple((chunk.get("chunk", 0), int(chunk.get("fuel", 0)) / FUEL_PER_SECOND) for chunk in pipeline.get("progress", ())),
         segment_warning=warning,
+        check_due=int(pipeline.get("checkDueUs", 0)) / 1e6,
+        unchecked_output_changed=pipeline.get("uncheckedOutputChanged", False),
     )
 
 

@@ -6,10 +6,11 @@ from collections.abc import Generator, Iterator
 from .._api._channel import Channel
 from .._api._stop import Stop
 from .._api._wire import BlobRef, Message, enum_name, from_base64
-from .._errors import APIError, CorrectedError, Failure, JobFailedError
+from .._errors import APIError, CorrectedError, Failure, InvalidArgumentError, JobFailedError
 from .._text import escape, escape_lines
 from ._content import checked, download
 from ._explain import pipeline_wait
+from ._unchecked import Unchecked
 
 FAILURES_PER_PAGE = 500
 
@@ -72,14 +73,20 @@ class ResultReader:
         self.cursor = max(self.cursor, int(message.get("cursor", 0)))
 
 
-def result_messages(channel: Channel, pipeline: str, cursor: int, stop: Stop) -> Generator[Message, None, None]:
-    """Yield the messages from a cursor on, until the pipeline has ended."""
+def result_messages(channel: Channel, pipeline: str, cursor: int, stop: Stop, unchecked: Unchecked) -> Generator[Message, None, None]:
+    """Yield the messages from a cursor on, until the pipeline has ended or its results are taken unchecked."""
     wait = pipeline_wait(channel, pipeline)
-    messages = channel.stream("PipelineOutcomeService/WatchResults", lambda: {"id": pipeline, "cursor": cursor}, stop, wait)
+    messages = channel.stream("PipelineOutcomeService/WatchResults", lambda: {"id": pipeline, "cursor": cursor, **unchecked.request()}, stop, wait)
     try:
         for message in filter(None, messages):
+            unchecked.note(message)
             yield message
             cursor = max(cursor, int(message.get("cursor", 0)))
+    except InvalidArgumentError:
+        if not unchecked.accepted:
+            raise
+        # An orchestrator of an earlier release refuses the unknown field.
+        yield from result_messages(channel, pipeline, cursor, stop, Unchecked(pipeline, accepted=False))
     except APIError as error:
         if error.reason != "OUTPUT_CORRECTED":
             raise
@@ -88,10 +95,11 @@ def result_messages(channel: Channel, pipeline: str, cursor: int, stop: Stop) ->
         messages.close()
 
 
-def watch(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result, None, None]:
+def watch(channel: Channel, pipeline: str, stop: Stop, unchecked: Unchecked | None = None) -> Generator[Result, None, None]:
     """Yield each outcome once, in the order of completion, until the pipeline has ended. A later one for a chunk replaces an earlier one."""
     reader = ResultReader(channel)
-    with contextlib.closing(result_messages(channel, pipeline, 0, stop)) as messages:
+    unchecked = unchecked or Unchecked(pipeline, accepted=False)
+    with contextlib.closing(result_messages(channel, pipeline, 0, stop, unchecked)) as messages:
         for message in messages:
             yield from reader.read(message)
 
