@@ -27,6 +27,18 @@ func (e *EndedError) Error() string {
 // Wait waits for a pipeline to end and returns its last state. The error is an [*EndedError] if the
 // pipeline did not complete. If update is not nil, it receives each new state, and its error ends the wait.
 func (c *Client) Wait(ctx context.Context, id string, update func(*operatorv1.Pipeline) error) (last *operatorv1.Pipeline, err error) {
+	return c.wait(ctx, id, update, false)
+}
+
+// WaitForOutput is like [Client.Wait], but also returns a running pipeline that offers its outputs unchecked, because the
+// referee's first check needs hours more. Such a pipeline has CheckDueUs set.
+func (c *Client) WaitForOutput(ctx context.Context, id string, update func(*operatorv1.Pipeline) error) (*operatorv1.Pipeline, error) {
+	return c.wait(ctx, id, update, true)
+}
+
+func (c *Client) wait(
+	ctx context.Context, id string, update func(*operatorv1.Pipeline) error, acceptUnchecked bool,
+) (last *operatorv1.Pipeline, err error) {
 	ctx = c.histories.beginWait(ctx, id)
 	for res, err := range Stream(ctx, c, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchPipelineResponse], error) {
 		return c.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
@@ -41,6 +53,9 @@ func (c *Client) Wait(ctx context.Context, id string, update func(*operatorv1.Pi
 			if err := update(last); err != nil {
 				return last, err
 			}
+		}
+		if acceptUnchecked && last.GetCheckDueUs() != 0 {
+			return last, nil
 		}
 		if last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 			break
@@ -60,6 +75,9 @@ type OutputOptions struct {
 	Partial bool
 	// If OnChunk is set, each write belongs to one chunk, and OnChunk receives its number first.
 	OnChunk func(chunk uint32)
+	// If OnUnchecked is set, a pipeline that offers its outputs unchecked counts as completed, and OnUnchecked is called
+	// if the download ends for that reason. What was written is wrong if the pipeline later has UncheckedOutputChanged.
+	OnUnchecked func()
 }
 
 // WriteOutput writes the outputs of a pipeline's last stage in chunk order, and returns their total
@@ -75,11 +93,15 @@ func (c *Client) WriteOutput(ctx context.Context, id string, to io.Writer, o Out
 		// The orchestrator checks a resumed download for corrections only if it has Follow.
 		return c.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
 			Id: id, From: counter.n, Follow: o.Follow || counter.n > 0, Partial: o.Partial, Corrections: corrections, Resumptions: resumptions,
-			Join: o.OnChunk == nil,
+			Join: o.OnChunk == nil, AcceptUnchecked: o.OnUnchecked != nil,
 		})
 	}, func(m *operatorv1.DownloadOutputResponse) []byte {
 		if len(m.Data) > 0 {
 			corrections, resumptions = m.Corrections, m.Resumptions
+		}
+		if m.Unchecked && o.OnUnchecked != nil {
+			o.OnUnchecked()
+			return nil
 		}
 		if o.OnChunk != nil {
 			o.OnChunk(m.Chunk)
@@ -105,11 +127,16 @@ func (c *countingWriter) Write(data []byte) (int, error) {
 // one. DownloadResult returns the output of a result's job. The reason OUTPUT_CORRECTED means that an
 // earlier stage was wrong: the caller must discard all results and call Results again.
 func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.ChunkResult, error] {
+	return c.UncheckedResults(ctx, id, nil)
+}
+
+// UncheckedResults is like [Client.Results]. onUnchecked has the meaning of [OutputOptions.OnUnchecked].
+func (c *Client) UncheckedResults(ctx context.Context, id string, onUnchecked func()) iter.Seq2[*operatorv1.ChunkResult, error] {
 	return func(yield func(*operatorv1.ChunkResult, error) bool) {
 		ctx := c.histories.beginWait(ctx, id)
 		var cursor uint64
 		open := func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
-			return c.WatchResults(ctx, &operatorv1.WatchResultsRequest{Id: id, Cursor: cursor})
+			return c.WatchResults(ctx, &operatorv1.WatchResultsRequest{Id: id, Cursor: cursor, AcceptUnchecked: onUnchecked != nil})
 		}
 		for res, err := range streamWithProgress(ctx, c, open, func(res *operatorv1.WatchResultsResponse) bool { return res.Cursor > cursor }) {
 			if err != nil {
@@ -117,6 +144,9 @@ func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.C
 				return
 			}
 			cursor = max(cursor, res.Cursor)
+			if res.Unchecked && onUnchecked != nil {
+				onUnchecked()
+			}
 			for _, result := range res.Results {
 				if !yield(result, nil) {
 					return

@@ -36,7 +36,7 @@ type computation struct {
 	implicitBound bool
 
 	result    RunResult
-	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended
+	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended or offers its outputs unchecked
 	choice    requestChoice
 	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
 	input     *client.Submission
@@ -116,7 +116,7 @@ func (c *computation) runToDir(ctx context.Context) error {
 		if !c.streaming {
 			return w.downloadInOrder(ctx, s, c.result.Failed > 0)
 		}
-		return w.download(ctx, s.id)
+		return w.download(ctx, s)
 	}
 	err := c.run(ctx)
 	if c.input == nil || !c.streaming {
@@ -133,11 +133,11 @@ func (c *computation) runToDir(ctx context.Context) error {
 
 // finishDir brings the directory up to date with a pipeline that has ended. err is the result of the run.
 func (c *computation) finishDir(ctx context.Context, w *dirWriter, err error) error {
-	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+	if !hasOutput(c.ended) {
 		if c.ended.Rewinds > 0 { // The first download may have been stopped before it learnt of that.
 			err = errors.Join(err, w.removeWritten())
 		}
-		_, rest := w.download(ctx, c.result.ID)
+		_, rest := w.download(ctx, outputSource{ws: c.ws, api: c.api, id: c.result.ID})
 		err = errors.Join(err, unlessReason(rest, "UNENDED"))
 	} else if err != nil {
 		return err // The outputs that the download has not reached are not known to be stale.
@@ -304,6 +304,11 @@ func (c *computation) await(ctx context.Context) error {
 	if c.choice.shared {
 		source.accept = c.checkTolerance
 	}
+	wait := bar.Wait
+	if c.download != nil && !c.req.WaitForCheck {
+		source.unchecked = &uncheckedDownload{command: c.checkedCommand}
+		wait = bar.WaitForOutput
+	}
 	group, groupCtx := errgroup.WithContext(ctx)
 	inputDone := make(chan struct{})
 	c.upload.Mute()
@@ -332,14 +337,20 @@ func (c *computation) await(ctx context.Context) error {
 	}
 	var downloaded func()
 	group.Go(func() error {
-		err := c.noteEnd(bar.Wait(groupCtx))
+		err := c.noteEnd(wait(groupCtx))
 		downloaded = ws.Waiting("the download of the output")
 		return err
 	})
 	err := group.Wait()
 	defer downloaded()
 	if err == nil && c.download != nil && !source.follow {
+		source.follow = IsUnchecked(c.ended) // The offer may be withdrawn.
 		c.result.OutputBytes, downloadErr = c.download(ctx, source)
+	}
+	if err == nil && downloadErr == nil && (source.tookUnchecked() || IsUnchecked(c.ended)) {
+		// The watch and the download may have ended at different states.
+		c.ended = nil
+		err = c.noteEnd(source.wait(ctx))
 	}
 	if err == nil && hasStopped(downloadErr) { // A correction has failed the pipeline after it completed.
 		err = c.noteEnd(c.api.Wait(ctx, id, nil))
@@ -353,12 +364,26 @@ func (c *computation) await(ctx context.Context) error {
 	if c.ended == nil && client.Reason(err) == reasonCorrected { // The download may have seen the end before the watch.
 		c.ended = EndedPipeline(ctx, c.api, id)
 	}
-	defer LogStatement(ws, c.ended)
+	defer c.logChecks(err)
 	if c.toleratesFailures(err) {
 		return nil
 	}
 	c.explain(ctx, err)
 	return err
+}
+
+// logChecks prints how well the output was checked. err is the result of the run.
+func (c *computation) logChecks(err error) {
+	LogStatement(c.ws, c.ended)
+	if err != nil || !IsUnchecked(c.ended) {
+		return
+	}
+	c.result.WaitCommand = c.checkedCommand()
+	logLater(c.ws, c.result.ID, c.result.WaitCommand)
+	if c.req.Recorder != nil {
+		c.ws.Warn(c.req.Provenance + " is not written yet: the command that waits for the check writes it")
+		c.result.Notes = c.ws.Notes
+	}
 }
 
 // toleratesFailures reports whether the pipeline has ended with failed chunks that are left to the
@@ -436,7 +461,7 @@ func (c *computation) explain(ctx context.Context, err error) {
 			ws.CommandLine("pipeline output %s%s", id, elsewhere.arguments()))
 	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.req.hasTable() && c.input.Complete():
 		ws.Logf("the output is still on the orchestrator; to download it: %s", c.attachCommand())
-	case c.ended == nil && c.input.Complete():
+	case (c.ended == nil || IsUnchecked(c.ended)) && c.input.Complete():
 		reportStillRunning(ws, id, c.attachCommand())
 	}
 }

@@ -24,11 +24,39 @@ type Download struct {
 	Output   OutputOptions // must have passed Check
 	Follow   bool          // write the outputs while the pipeline runs
 	Partial  bool          // accept a pipeline that has failed or was cancelled
+	// WaitForCheck implies Follow, and does not accept outputs that are offered unchecked.
+	WaitForCheck bool
 }
 
-// Write writes the outputs.
-func (d Download) Write(ctx context.Context, ws *Workspace, api *Remote) error {
-	return d.Output.write(ctx, outputSource{ws: ws, api: api, id: d.Pipeline, follow: d.Follow, partial: d.Partial})
+// Write writes the outputs, and then prints and returns how well they were checked. That is zero if it is unknown.
+func (d Download) Write(ctx context.Context, ws *Workspace, api *Remote) (Checks, error) {
+	s := outputSource{ws: ws, api: api, id: d.Pipeline, follow: d.Follow || d.WaitForCheck, partial: d.Partial}
+	command := func() string { return d.Output.checkedCommand(ws, d.Pipeline) }
+	if !d.WaitForCheck {
+		s.unchecked = &uncheckedDownload{command: command}
+	}
+	if err := d.Output.write(ctx, s); err != nil {
+		return Checks{}, err
+	}
+	p, err := s.stateAfterDownload(ctx)
+	if p == nil || err != nil {
+		return Checks{}, err
+	}
+	checks := ChecksOf(p)
+	LogStatement(ws, p)
+	if IsUnchecked(p) {
+		checks.WaitCommand = command()
+		logLater(ws, p.Id, checks.WaitCommand)
+	}
+	return checks, nil
+}
+
+// stateAfterDownload returns the state that describes the output, or nil if it is unknown.
+func (s outputSource) stateAfterDownload(ctx context.Context) (*operatorv1.Pipeline, error) {
+	if s.tookUnchecked() {
+		return s.wait(ctx)
+	}
+	return EndedPipeline(ctx, s.api, s.id), nil
 }
 
 // ToDir reports whether each chunk has its own files.
@@ -80,10 +108,10 @@ func (f OutputOptions) write(ctx context.Context, s outputSource) error {
 		w.archives = &taskDirs{Dir: w.dir}
 		defer reportKept(s.ws, w.archives)
 	}
-	if _, err := w.download(ctx, s.id); err != nil {
+	if _, err := w.download(ctx, s); err != nil {
 		return err
 	}
-	p, err := s.api.Wait(ctx, s.id, nil) // It has ended, but may have failed.
+	p, err := s.wait(ctx) // It may have failed.
 	if _, stopped := errors.AsType[*client.EndedError](err); err != nil && !(stopped && s.partial) {
 		return err
 	}
@@ -98,7 +126,7 @@ func checkHasFiles(ctx context.Context, s outputSource) error {
 		return err
 	}
 	switch p := res.Pipeline; {
-	case p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
+	case hasOutput(p):
 	case p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
 		if !s.follow {
 			return Refusedf("the pipeline is running: --follow waits for its output")

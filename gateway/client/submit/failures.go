@@ -64,6 +64,7 @@ func (r failureReport) print(ctx context.Context) {
 	}
 	switch {
 	case ws.Quiet:
+	case IsUnchecked(p): // A running pipeline cannot be resumed.
 	case p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
 		r.printSteps(ctx, failed)
 	case r.typed != nil || r.output != nil:

@@ -129,10 +129,10 @@ func (c *computation) identifySources(ctx context.Context, h io.Writer) error {
 }
 
 // attachCommand returns the command that waits for this pipeline and writes its files, even after the pipeline has
-// ended. It returns "" if "pipeline output" can write them.
-func (c *computation) attachCommand() string {
+// ended. It returns "" if "pipeline output" can write them. The command has any further flags.
+func (c *computation) attachCommand(flags ...string) string {
 	if !c.req.hasTable() && (c.req.Recorder == nil || c.req.Typed.File == "") {
 		return ""
 	}
-	return c.req.Typed.line(c.ws, []string{"detach", "request-id", "timeout"}, "--request-id", c.choice.id)
+	return c.req.Typed.line(c.ws, []string{"detach", "request-id", "timeout"}, append([]string{"--request-id", c.choice.id}, flags...)...)
 }

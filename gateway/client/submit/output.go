@@ -29,6 +29,8 @@ type outputSource struct {
 
 	// accept, if set, can refuse the output of a completed pipeline before it replaces a file.
 	accept func(context.Context) error
+	// unchecked is nil if the download waits for the referee however long that takes.
+	unchecked *uncheckedDownload
 }
 
 func (s outputSource) checkAccepted(ctx context.Context) error {
@@ -100,7 +102,8 @@ func ConvertToFiles(
 // stream writes the outputs in chunk order and returns their total size. If onChunk is not nil, each
 // write belongs to one chunk, and onChunk receives its number first.
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
-	size, err := s.api.WriteOutput(ctx, s.id, to, client.OutputOptions{Follow: s.follow, Partial: s.partial, OnChunk: onChunk})
+	options := client.OutputOptions{Follow: s.follow, Partial: s.partial, OnChunk: onChunk, OnUnchecked: s.onUnchecked()}
+	size, err := s.api.WriteOutput(ctx, s.id, to, options)
 	if err != nil {
 		return size, err
 	}
@@ -157,7 +160,7 @@ func (s outputSource) writeFile(
 			noteMalformed(s.ws, err)
 		}
 		if running {
-			if err := awaitEnd(ctx, s.api, s.id); err != nil {
+			if err := s.awaitEnd(ctx); err != nil {
 				return false, err
 			}
 		}
@@ -167,13 +170,4 @@ func (s outputSource) writeFile(
 // noteMalformed reports a contentError at once, so that the user need not wait if the program is at fault.
 func noteMalformed(ws *Workspace, err error) {
 	ws.Logf("unless the output is corrected before the pipeline ends, the command will fail: %s", err)
-}
-
-// awaitEnd waits until a pipeline has ended in any way.
-func awaitEnd(ctx context.Context, api *Remote, id string) error {
-	_, err := api.Wait(ctx, id, nil)
-	if _, ended := errors.AsType[*client.EndedError](err); ended {
-		return nil
-	}
-	return err
 }

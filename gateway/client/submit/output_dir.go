@@ -42,13 +42,13 @@ type writtenOutput struct {
 // download writes the outputs as they are verified, until the pipeline has ended, and returns their
 // total size. A later call writes only the outputs that are new. If an earlier stage turns out to have had a
 // wrong result, all outputs that were written are deleted, and any new ones are written at the end.
-func (w *dirWriter) download(ctx context.Context, id string) (size uint64, err error) {
-	err = w.applyAll(ctx, id)
+func (w *dirWriter) download(ctx context.Context, s outputSource) (size uint64, err error) {
+	err = w.applyAll(ctx, s)
 	for client.Reason(err) == reasonCorrected {
-		if err := awaitEnd(ctx, w.api, id); err != nil {
+		if err := s.awaitEnd(ctx); err != nil {
 			return 0, err
 		}
-		err = w.applyAll(ctx, id)
+		err = w.applyAll(ctx, s)
 	}
 	if err != nil {
 		return 0, err
@@ -63,12 +63,12 @@ func (w *dirWriter) download(ctx context.Context, id string) (size uint64, err e
 }
 
 // applyAll applies the results of one watch.
-func (w *dirWriter) applyAll(ctx context.Context, id string) error {
+func (w *dirWriter) applyAll(ctx context.Context, s outputSource) error {
 	if w.written == nil {
 		w.written = map[uint32]writtenOutput{}
 	}
 	w.unusable = map[uint32]error{}
-	for r, err := range w.api.Results(ctx, id) {
+	for r, err := range w.api.UncheckedResults(ctx, s.id, s.onUnchecked()) {
 		if err == nil {
 			err = w.apply(ctx, r)
 		}
@@ -210,7 +210,7 @@ func (w *dirWriter) checkRemovable(name string) error {
 // removeStale deletes what an earlier run has written for the chunks of an ended pipeline that have now
 // failed. If the pipeline has completed and its outputs are numbered, it deletes all other numbers too.
 func (w *dirWriter) removeStale(ctx context.Context, p *operatorv1.Pipeline) error {
-	if w.names == nil && !w.byOrigin && p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+	if w.names == nil && !w.byOrigin && hasOutput(p) {
 		return w.removeOtherNumbers()
 	}
 	if p.Failed == 0 {

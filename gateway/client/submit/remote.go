@@ -36,6 +36,8 @@ type UploadProgress interface {
 type PipelineProgress interface {
 	// Wait is like [client.Client.Wait], and updates the display until it returns.
 	Wait(ctx context.Context) (*operatorv1.Pipeline, error)
+	// WaitForOutput is the same for [client.Client.WaitForOutput].
+	WaitForOutput(ctx context.Context) (*operatorv1.Pipeline, error)
 	// Note shows a message beside the display. It may be called during Wait.
 	Note(text string)
 }

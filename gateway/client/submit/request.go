@@ -25,9 +25,10 @@ type Request struct {
 	Credentials CredentialAction
 	Later       []*Stage // the stages after the first; see AddStage
 
-	HeaderOnce bool // the first line of each output is a header, which is written once
-	Detach     bool // the run returns once its input is uploaded
-	DryRun     bool // the request is only prepared, which needs no orchestrator
+	HeaderOnce   bool // the first line of each output is a header, which is written once
+	Detach       bool // the run returns once its input is uploaded
+	WaitForCheck bool // the run waits for the referee even if the output is offered unchecked
+	DryRun       bool // the request is only prepared, which needs no orchestrator
 
 	// Given, if set, reports whether the user has chosen an option, by the name of its flag. The others get defaults
 	// that depend on the module.

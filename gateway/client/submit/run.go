@@ -41,6 +41,7 @@ func Prepare(ctx context.Context, ws *Workspace, api *Remote, file string, modul
 }
 
 // Execute submits the run. Unless the request is detached, it waits for the end and writes the output and the provenance.
+// If it returns before a long check, the result says so, and the provenance is not written.
 func (r *Run) Execute(ctx context.Context) (_ RunResult, err error) {
 	f := r.req
 	c := &computation{ws: r.ws, api: r.api, batch: r.batch, req: f}
@@ -49,7 +50,7 @@ func (r *Run) Execute(ctx context.Context) (_ RunResult, err error) {
 	} else {
 		err = c.runToOutput(ctx, f.outputOptions())
 	}
-	if err == nil && f.Recorder != nil {
+	if err == nil && f.Recorder != nil && !c.result.Unchecked {
 		err = f.Recorder.Finish(ctx, r.ws, r.api, c.result.ID, r.batch.converter(f, r.table))
 	}
 	return c.result, err

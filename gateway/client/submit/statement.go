@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -39,11 +40,22 @@ func AnnounceBound(ctx context.Context, ws *Workspace, api *Remote, id string, s
 type Checks struct {
 	Statement string          `json:"statement,omitempty"`
 	Sample    json.RawMessage `json:"sample,omitempty"` // a SampleReport
+
+	// Unchecked says that the pipeline is still running, and that its first check should end at about CheckDue.
+	// WaitCommand waits for that, and writes the output again.
+	Unchecked   bool      `json:"unchecked,omitempty"`
+	CheckDue    time.Time `json:"check_due,omitzero"`
+	WaitCommand string    `json:"wait_command,omitempty"`
+	// Changed says that a copy of the output which was taken unchecked is wrong.
+	Changed bool `json:"unchecked_output_changed,omitempty"`
 }
 
 // ChecksOf returns the statement and the sample of a pipeline.
 func ChecksOf(p *operatorv1.Pipeline) Checks {
-	c := Checks{Statement: StatementOf(p)}
+	c := Checks{Statement: StatementOf(p), Unchecked: IsUnchecked(p), Changed: p.UncheckedOutputChanged}
+	if c.Unchecked {
+		c.CheckDue = time.UnixMicro(p.CheckDueUs).UTC().Truncate(time.Second)
+	}
 	if p.Sample != nil {
 		// A report has only numbers, which can always be encoded.
 		c.Sample, _ = protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(p.Sample)
@@ -51,8 +63,8 @@ func ChecksOf(p *operatorv1.Pipeline) Checks {
 	return c
 }
 
-// StatementOf says how well a pipeline was checked. It is empty unless the pipeline has ended. An orchestrator of an
-// earlier release takes no sample and makes no statement.
+// StatementOf says how well a pipeline was checked. It is empty unless the pipeline has ended, offers its outputs
+// unchecked, or has changed them since. An orchestrator of an earlier release takes no sample and makes no statement.
 func StatementOf(p *operatorv1.Pipeline) string {
 	switch p.GetState() {
 	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
@@ -60,10 +72,16 @@ func StatementOf(p *operatorv1.Pipeline) string {
 	case operatorv1.PipelineState_PIPELINE_STATE_FAILED, operatorv1.PipelineState_PIPELINE_STATE_CANCELLED:
 		return cmp.Or(p.Statement, sample.Unfinished(nil))
 	}
+	switch {
+	case IsUnchecked(p):
+		return sample.Pending(time.Until(time.UnixMicro(p.CheckDueUs)))
+	case p.GetUncheckedOutputChanged():
+		return sample.Changed
+	}
 	return ""
 }
 
-// LogStatement prints the statement of a pipeline that has ended to stderr. p may be nil.
+// LogStatement prints the result of StatementOf to stderr. p may be nil.
 func LogStatement(ws *Workspace, p *operatorv1.Pipeline) {
 	if text := StatementOf(p); text != "" {
 		ws.Logf("%s", text)

@@ -16,7 +16,7 @@ import (
 )
 
 // A sweepOutput collects the outcomes of a sweep's tasks while they run, and writes the table and the directories once
-// the pipeline has completed. Corrections thus never leave a wrong row, even in a pipe.
+// the pipeline has completed or offers its outputs unchecked. Corrections until then leave no wrong row, even in a pipe.
 type sweepOutput struct {
 	ws        *Workspace
 	table     tasktable.Table
@@ -143,7 +143,7 @@ func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64
 	_, changed := errors.AsType[contentError](err)
 	for again := changed; again || client.Reason(err) == reasonCorrected; again = false {
 		if !o.present {
-			if err := awaitEnd(ctx, s.api, s.id); err != nil {
+			if err := s.awaitEnd(ctx); err != nil {
 				return 0, err
 			}
 		}
@@ -190,7 +190,7 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 		known[*task] = texts != nil
 		return o.store.Put(int(*task), texts...)
 	}
-	results := s.api.Results(ctx, s.id)
+	results := s.api.UncheckedResults(ctx, s.id, s.onUnchecked())
 	if o.present {
 		results = watchResults(ctx, s.api, &operatorv1.WatchResultsRequest{Id: s.id, NoWait: true})
 	}
@@ -209,7 +209,7 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 		}
 	}
 	if !o.present {
-		if _, err := s.api.Wait(ctx, s.id, nil); err != nil {
+		if _, err := s.wait(ctx); err != nil {
 			return err
 		}
 	}

@@ -47,7 +47,7 @@ type setting struct {
 
 var (
 	// notInFile lists the flags of "shardy run" that are not keys.
-	notInFile = []string{"then", "reduce", "detach", "dry-run"}
+	notInFile = []string{"then", "reduce", "detach", "dry-run", "wait-for-check"}
 	// pathKeys have a path as their value.
 	pathKeys = []string{"program", "input", "output", "canary", "params", "stdin-template", "provenance"}
 	// pairKeys have NAME=VALUE pairs as their values, which can be written as an object.

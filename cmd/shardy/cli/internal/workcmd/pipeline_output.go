@@ -20,7 +20,7 @@ func addOutputFlags(f *submit.OutputOptions, c *cobra.Command, defaultTo, usage 
 
 func pipelineOutput(a *core.App) *cobra.Command {
 	var output submit.OutputOptions
-	var follow, partial bool
+	var follow, partial, waitForCheck bool
 	c := &cobra.Command{
 		Use: "output PIPELINE", Short: "Download the outputs of the last stage", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline output 01k9x2 --output image.raw\n  shardy pipeline output 01k9x2 --partial --output verified.txt",
@@ -31,33 +31,30 @@ func pipelineOutput(a *core.App) *cobra.Command {
 			if res, _ := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id}); res.GetPipeline().GetHasTable() {
 				a.Logf("these outputs lack their parameters; for the sweep's table: %s", submit.TableCommand(a.Workspace(), id))
 			}
-			if follow {
+			if follow || waitForCheck {
 				_, stop := explainPipelineWaits(ctx, a, api, id)
 				defer stop()
 			}
 			defer a.Waiting("the rest of the pipeline's output")()
-			download := submit.Download{Pipeline: id, Output: output, Follow: follow, Partial: partial}
-			err := download.Write(ctx, a.Workspace(), Remote(a, api))
+			download := submit.Download{Pipeline: id, Output: output, Follow: follow, Partial: partial, WaitForCheck: waitForCheck}
+			checks, err := download.Write(ctx, a.Workspace(), Remote(a, api))
 			if partial && err == nil || !partial && core.Reason(err) == "UNENDED" {
 				explainIncomplete(ctx, a, api, id, partial)
 			}
-			if err != nil {
+			if err != nil || !a.JSON || checks.Statement == "" {
 				return err
 			}
-			p := submit.EndedPipeline(ctx, Remote(a, api), id)
-			if p != nil && a.JSON && output.To != "-" && output.To != "" {
-				return a.PrintJSON(submit.ChecksOf(p))
+			if output.To != "-" && output.To != "" {
+				return a.PrintJSON(checks)
 			}
-			if p != nil && a.JSON { // The output has taken stdout.
-				line, _ := json.Marshal(submit.ChecksOf(p)) // It has only strings and valid JSON.
-				a.LogLine(string(line))
-			}
-			submit.LogStatement(a.Workspace(), p)
+			line, _ := json.Marshal(checks) // It has only strings, a time and valid JSON.
+			a.LogLine(string(line))         // The output has taken stdout.
 			return nil
 		}),
 	}
 	addOutputFlags(&output, c, "-", "file to write, - for stdout")
 	c.Flags().BoolVar(&follow, "follow", false, "if the pipeline is still running, write its output as it is verified")
+	c.Flags().BoolVar(&waitForCheck, "wait-for-check", false, "like --follow, but wait for the referee's first check even if that needs hours more")
 	c.Flags().BoolVar(&partial, "partial", false, "if the pipeline has failed or was cancelled, write the verified outputs of the stage that it reached")
 	return c
 }
@@ -66,7 +63,7 @@ func pipelineOutput(a *core.App) *cobra.Command {
 func explainIncomplete(ctx context.Context, a *core.App, api *core.Client, id string, partial bool) {
 	res, err := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id})
 	switch p := res.GetPipeline(); {
-	case err != nil || p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
+	case err != nil || p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || submit.IsUnchecked(p):
 	case partial:
 		a.Logf("the output is incomplete: it has the verified chunks of stage %d of %d", p.Stage+1, p.Stages)
 	case p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:

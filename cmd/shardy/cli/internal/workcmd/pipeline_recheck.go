@@ -88,7 +88,7 @@ func recheck(ctx context.Context, a *core.App, api *core.Client, pipelines []*op
 	for i, before := range pipelines {
 		var after *operatorv1.Pipeline
 		if errs[i] == nil && before.Deleted == nil {
-			after, errs[i] = watchPipeline(ctx, a, api, before.Id, newProgress(a))
+			after, errs[i] = Remote(a, api).Progress.Pipeline(before.Id, 0, "").Wait(ctx)
 		}
 		pipelines[i] = cmp.Or(after, before)
 		if n := int(after.GetSample().GetWrong()) - int(before.Sample.GetWrong()); n > 0 {

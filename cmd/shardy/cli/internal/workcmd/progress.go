@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -43,7 +44,11 @@ type pipelineDisplay struct {
 }
 
 func (d pipelineDisplay) Wait(ctx context.Context) (*operatorv1.Pipeline, error) {
-	return watchPipeline(ctx, d.bar.app, d.api, d.id, d.bar)
+	return d.watch(ctx, d.api.Wait)
+}
+
+func (d pipelineDisplay) WaitForOutput(ctx context.Context) (*operatorv1.Pipeline, error) {
+	return d.watch(ctx, d.api.WaitForOutput)
 }
 
 func (d pipelineDisplay) Note(text string) { d.bar.note(text) }
@@ -288,15 +293,21 @@ func refereeProgress(p *operatorv1.Pipeline) string {
 	if p.Sample.Recomputed > 0 {
 		text += fmt.Sprintf(", %d recomputed", p.Sample.Recomputed)
 	}
+	if left := time.Until(time.UnixMicro(p.CheckDueUs)); left > 0 {
+		text += ", " + sample.Roughly(left) + " left"
+	}
+	if p.UncheckedOutputChanged {
+		text += "; " + sample.Changed
+	}
 	return text
 }
 
-// watchPipeline waits for a pipeline to end and returns its last state. It displays the progress and
-// explains long waits.
-func watchPipeline(
-	ctx context.Context, a *core.App, api *core.Client, id string, bar *progress,
-) (*operatorv1.Pipeline, error) {
-	defer bar.finish()
-	defer startExplainingWaits(ctx, a, api, pipelineTarget(api, id, bar.idle, bar.note))()
-	return api.Wait(ctx, id, bar.update)
+// A waitFunc is a method of the client that waits for a pipeline.
+type waitFunc func(ctx context.Context, id string, update func(*operatorv1.Pipeline) error) (*operatorv1.Pipeline, error)
+
+// watch returns the result of wait. Meanwhile, it displays the progress and explains long waits.
+func (d pipelineDisplay) watch(ctx context.Context, wait waitFunc) (*operatorv1.Pipeline, error) {
+	defer d.bar.finish()
+	defer startExplainingWaits(ctx, d.bar.app, d.api, pipelineTarget(d.api, d.id, d.bar.idle, d.bar.note))()
+	return wait(ctx, d.id, d.bar.update)
 }

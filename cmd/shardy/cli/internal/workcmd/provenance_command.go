@@ -24,7 +24,7 @@ func isRecorded(c *cobra.Command, flag, poolFlag string) bool {
 	switch flag {
 	case "fuel", "time-limit", "max-output":
 		return true
-	case "provenance", "name", "detach", "dry-run", "segment":
+	case "provenance", "name", "detach", "dry-run", "segment", "wait-for-check":
 		return false
 	}
 	options := new(cobra.Command)

@@ -110,6 +110,9 @@ func (f *runFlags) command() *cobra.Command {
 	c.Flags().Var((*credentialsFlag)(&f.Credentials), "credentials", credentialsUsage)
 	AddPipelineFlags(&f.Options, c, "pool")
 	addSegmentFlag(&f.Options, c)
+	c.Flags().BoolVar(&f.WaitForCheck, "wait-for-check", false,
+		"wait for the referee's first check even if that needs hours more, instead of writing the output unchecked")
+	cmdline.GroupFlags(c, "Verification", "wait-for-check")
 	AddProvenanceFlag(&f.Request, c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(submit.ProgramFuel))
