@@ -102,6 +102,9 @@ func (tb *Table) claim(t *task, e Deliver) {
 		tb.fail(t, *t.failure, nil)
 	default:
 		tb.move(t, Resumed)
+		if t.saveUnreported {
+			tb.saved(Saved{Token: t.Token})
+		}
 	}
 }
 

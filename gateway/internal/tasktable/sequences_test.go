@@ -332,7 +332,7 @@ func (w *world) observeAction(e Event, a Action, before []State) {
 		w.require(task.owed || delivered && (from == Lapsed || from == Cancelled), "a task ends twice")
 		task.owed = task.owed && a.Strip.GetMayReturn()
 	case RecordSave:
-		w.require(task.owed && from.InFlight(), "a save is reported for a task that the worker does not run")
+		w.require(task.owed && w.table.State(a.Task.Token).InFlight(), "a save is reported for a task that the worker does not run")
 	case Transfer:
 		task.owed = task.owed && from == Recording
 	case Load:
@@ -487,7 +487,7 @@ func (w *world) fingerprint() fingerprint {
 			*x = taskFingerprint{
 				state: t.state, slot: t.slot, ack: t.ack, absence: t.absence, first: t.prev == nil,
 				oldest: other == nil || t.arrival < other.arrival, started: t.started, slotAcks: t.Acked,
-				failed: t.failure != nil, saved: !t.savedAt.IsZero(), enforced: limit.enforced, due: until(t.due), deadline: until(t.deadline.at),
+				failed: t.failure != nil, saved: !t.savedAt.IsZero() || t.saveUnreported, enforced: limit.enforced, due: until(t.due), deadline: until(t.deadline.at),
 				ackedAt: until(t.ackedAt.Add(ackDelay)), used: limit.used,
 			}
 		}

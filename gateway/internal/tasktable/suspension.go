@@ -25,10 +25,14 @@ func (t *task) mayBeSaved() bool {
 
 func (tb *Table) saved(e Saved) {
 	t, state := tb.lookUp(e.Token)
+	if state == Unclaimed {
+		t.saveUnreported = true
+	}
 	if !state.InFlight() || !t.mayBeSaved() || !t.savedAt.IsZero() && tb.now.Sub(t.savedAt) < saveReportInterval {
 		return
 	}
 	t.savedAt = tb.now
+	t.saveUnreported = false
 	tb.forwardAck(t)
 	tb.emit(Action{Kind: RecordSave, Task: t.Task})
 }

@@ -23,7 +23,8 @@ func openSavedRun(t *testing.T) (s *site.Site, pipeline string, anna, bert *site
 func TestWorkersContinueTheirSavedTasks(t *testing.T) {
 	s, pipeline, anna, bert := openSavedRun(t)
 	anna.Kill()
-	s.MustRun("worker", "pause", "--key-file", filepath.Join(s.LogDir, "bert.key"))
+	bertsKey := filepath.Join(s.LogDir, "bert.key")
+	s.MustRun("worker", "pause", "--key-file", bertsKey)
 	at := s.AwaitFact(0, "AttemptSuspended")
 	s.Must(bert.Stop(t.Context()))
 	s.AwaitFact(at, "AttemptSuspended")
@@ -31,7 +32,9 @@ func TestWorkersContinueTheirSavedTasks(t *testing.T) {
 	s.Start()
 	anna = s.StartSavingWorker("anna", s.Addr)
 	bert = s.StartSavingWorker("bert", s.Addr)
-	s.AwaitFact(s.AwaitFact(at, "AttemptResumed"), "AttemptResumed")
+	at = s.AwaitFact(at, "AttemptResumed")
+	s.Poll("bert resumes", func() bool { return s.Shardy("worker", "resume", "--key-file", bertsKey).Code == 0 })
+	s.AwaitFact(at, "AttemptResumed")
 	s.CheckSavedRun(pipeline, anna, bert)
 	s.Stop()
 	if h := s.ReadHistory(); len(h.Stripped) > 0 || len(h.Contradicted()) > 0 {
