@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/internal/spool"
+	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -284,6 +285,9 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 	for _, f := range facts {
 		switch f := f.(type) {
 		case *eventv1.WorkerBanned:
+			if key, ok := parseKey(to.ID); ok {
+				g.trySpawn(func() { g.stepWorker([32]byte(key), tasktable.Banned{}) })
+			}
 			g.withSession(to, func(s *session) {
 				s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_BANNED, "%s", clip(f.GetReason())))
 			})

@@ -57,7 +57,8 @@ func (p Principal) SeesContent() bool { return p.Is(Submitters) }
 
 // SeesUndecided reports whether the principal may see the results of a job that can still be computed. Someone who
 // knew them could make a worker agree without computing. A record that cannot be decoded may contain such results, so
-// its bytes need the same right.
+// its bytes need the same right. The reports of running tasks are an exception: those who see content also see the last
+// kilobyte of both streams, but not the final fuel, which is part of a vote.
 func (p Principal) SeesUndecided() bool { return p.Is(Admin) }
 
 // SeesResults reports whether the principal may read the outputs of a job's replicas. final says that no further

@@ -113,7 +113,7 @@ func (s State) ack(c *eventv1.AckTask, atUs int64) (actors.Decision, error) {
 		return actors.Decision{}, err
 	}
 	if s.Phase == Running {
-		return actors.Decision{}, nil
+		return s.resume(atUs), nil
 	}
 	return decideFact(&eventv1.TaskAcked{
 		Attempt: s.Attempt, ExecutionDeadlineUs: atUs + int64(s.ExecutionTimeoutMs)*1000,

@@ -15,7 +15,7 @@ import (
 //	running, saved ---------------------> suspended ----------------------------> revoked, and lapsed
 //	       ^                                  |        the wait ends, the slot is
 //	       +----------------------------------+        taken back, or the worker
-//	          the worker reports the save again        returns without the task
+//	          the worker returns with the task         returns without the task
 //
 // Nobody can check the claim of a save. The wait therefore follows from the time for which the worker has held the
 // task, and the dispatcher gives the chunk to an idle worker meanwhile; see actors/dispatch/absence.go.
@@ -68,15 +68,19 @@ func (s *State) presentUs(atUs int64) int64 {
 // recordSave notes that the worker is connected, and has a save of the task.
 func (s State) recordSave(c *eventv1.RecordSave, atUs int64) (actors.Decision, error) {
 	d, err := s.ack(&eventv1.AckTask{Token: c.Token}, atUs) // The acknowledgement may have been delayed or lost.
-	switch x := s.absences.current; {
-	case err != nil:
-	case x != nil:
-		deadlineUs := s.ExecutionDeadlineUs + max(atUs-x.SinceUs, 0)
-		d.Facts = append(d.Facts, &eventv1.AttemptResumed{Attempt: s.Attempt, ExecutionDeadlineUs: deadlineUs})
-	case !s.absences.saved:
+	if err == nil && !s.absences.saved {
 		d.Facts = append(d.Facts, &eventv1.ProgressSaved{Attempt: s.Attempt})
 	}
 	return d, err
+}
+
+// resume ends a suspension, because the worker had the task at atUs. A delayed report from before the absence does not.
+func (s *State) resume(atUs int64) actors.Decision {
+	x := s.absences.current
+	if x == nil || atUs < x.SinceUs {
+		return actors.Decision{}
+	}
+	return decideFact(&eventv1.AttemptResumed{Attempt: s.Attempt, ExecutionDeadlineUs: s.ExecutionDeadlineUs + atUs - x.SinceUs})
 }
 
 // suspend returns the facts with which the slot waits for a worker that has left. It reports false if it does not wait.

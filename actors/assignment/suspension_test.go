@@ -35,7 +35,8 @@ func TestSlotWaitsForASavedTask(t *testing.T) {
 		Effects(actors.Arm{AtUs: story.Start + 27*hourUs, LongestMs: 24*hourUs/1000 + 1, Command: story.Command(0, expire)}).
 		At(4 * hourUs).When(leaving).Nothing().
 		When(dispatch(2)).Refuses(assignment.ErrNotWaiting).
-		At(8 * hourUs).When(save).Then(&eventv1.AttemptResumed{Attempt: 1, ExecutionDeadlineUs: story.Start + 105*hourUs}).
+		At(2 * hourUs).When(&eventv1.AckTask{Token: token(1)}).Nothing().
+		At(8 * hourUs).When(&eventv1.AckTask{Token: token(1)}).Then(&eventv1.AttemptResumed{Attempt: 1, ExecutionDeadlineUs: story.Start + 105*hourUs}).
 		At(104 * hourUs).When(expire).Then().
 		When(result(1)).Then(returned(1))
 }

@@ -18,6 +18,9 @@ import (
 //
 // A slot has two spares at most, which limits the draws. If all workers of a job are absent nevertheless, the slot with
 // the least progress is taken back when the absence has lasted as long as that progress took.
+//
+// Other tenants can keep a fleet busy for ever. A job that has stood still for that long therefore needs no idle worker if
+// its own tenant has nothing else waiting, or if it has a raised priority.
 
 const (
 	// A slot gets a spare after an absence of one part in spareDivisor of its progress, and of maxSpareDelayUs at most.
@@ -90,7 +93,7 @@ func (c *stragglerCheck) appendForAbsences(commands []actors.Tell) []actors.Tell
 			break
 		}
 		spare := a.needsSpare(c.nowUs)
-		if !spare && !a.holdsUpJob(c.nowUs) || !c.reserveIdle(a.job, a.slot) {
+		if !c.findsWorker(a, spare) {
 			continue
 		}
 		a.askedUs = c.nowUs
@@ -107,6 +110,28 @@ func (c *stragglerCheck) appendForAbsences(commands []actors.Tell) []actors.Tell
 		}
 	}
 	return commands
+}
+
+// findsWorker reports whether to act on an absence now, with a spare or else by taking the slot back.
+func (c *stragglerCheck) findsWorker(a *absence, spare bool) bool {
+	j := a.job
+	standstill := a.holdsUpJob(c.nowUs)
+	if !spare && !standstill {
+		return false
+	}
+	b := j.exclusions()
+	eligible := hasUnbarredWorker(c.index.queue(requirementOf(j)).buckets, &b, false)
+	if !spare && !eligible { // Another member may turn out to have no worker, and the progress would then be lost.
+		return false
+	}
+	urgent := standstill && (j.priority() > 0 || !c.shares.hasWaitingJobs(j.terms.tenant))
+	return urgent && eligible || c.reserveIdle(j, a.slot)
+}
+
+// hasWaitingJobs reports whether any job of a tenant waits for a worker.
+func (s *shares) hasWaitingJobs(tenant string) bool {
+	a := s.accounts[tenant]
+	return a != nil && a.jobs > 0
 }
 
 // needsSpare reports whether the job should be asked for a spare, which it may refuse.

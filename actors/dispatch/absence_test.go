@@ -42,9 +42,20 @@ func TestAbsenceCausesNoDrawInABusyFleet(t *testing.T) {
 	s.connect("c", 1000)
 	s.submit(4)
 	s.connect("d", 1000)
-	s.expectLate(3*hourMs, "")
-	s.end(3*hourMs, "b", false)
-	s.expectLate(3*hourMs+1000, "spare a")
+	s.expectLate(2*hourMs-1000, "")
+	s.end(2*hourMs-1000, "b", false)
+	s.expectLate(2*hourMs-500, "spare a")
+}
+
+func TestOnlyItsOwnBacklogMakesAJobWaitForADay(t *testing.T) {
+	for tenant, want := range map[string]string{"own": "", "other": "spare a"} {
+		s := absentStage(t, func(x *actors.Seek) { x.Spec.Tenant = "own" })
+		s.connect("b", 1000)
+		s.edit = func(x *actors.Seek) { x.Spec.Tenant = tenant }
+		s.submit(5)
+		s.expectLate(2*hourMs-1000, "")
+		s.expectLate(2*hourMs, want)
+	}
 }
 
 func TestJobWithoutAnyWorkerIsTakenBack(t *testing.T) {

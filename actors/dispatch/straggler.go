@@ -59,6 +59,7 @@ type stragglerCheck struct {
 	watch      *watch
 	roster     *roster
 	index      *classIndex
+	shares     *shares
 	dataCache  *dataCache
 	bytesPerMs uint64 // see Config.TransferBytesPerMs
 	nowUs      int64
@@ -105,6 +106,7 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 		watch:      m.watch,
 		roster:     m.roster,
 		index:      m.index,
+		shares:     m.shares,
 		dataCache:  m.dataCache,
 		bytesPerMs: m.timeouts.bytesPerMs,
 		nowUs:      m.clock.nowUs,

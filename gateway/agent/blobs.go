@@ -194,9 +194,15 @@ func (l *blobStore) readFromDisk(name [32]byte) ([]byte, error) {
 	if err != nil || sha256.Sum256(data) != name {
 		return nil, os.ErrNotExist
 	}
-	now := time.Now()
-	_ = os.Chtimes(l.path(name), now, now) // the cache evicts by modification time
+	l.touch(name)
 	return data, nil
+}
+
+// touch makes a cached file the last to be evicted, which goes by the time of modification.
+func (l *blobStore) touch(name [32]byte) {
+	if now := time.Now(); l.cfg.CacheDir != "" {
+		_ = os.Chtimes(l.path(name), now, now) // It may not be in the cache.
+	}
 }
 
 // save adds a downloaded blob to the disk cache, if there is one, and reports whether it is there.

@@ -99,6 +99,8 @@ type Config struct {
 	SaveDir string
 	// SaveBytes is the space for those saves. If they need more, they take it from DiskBytes.
 	SaveBytes int64
+	// SpareDisk, if set, returns the bytes that can be written to SaveDir without harm. Saves take at most half of them.
+	SpareDisk func() int64
 	// LeavesForGood, if set, is called when the agent stops. If it reports true, the agent hands its saved tasks back
 	// and removes their saves.
 	LeavesForGood func() bool

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -21,8 +22,9 @@ const (
 	// saveTimeout limits how long a worker that leaves waits for its tasks to be saved. Service managers allow 30 seconds
 	// or more, of which the default drain takes eight.
 	saveTimeout = 20 * time.Second
-	// maxCrashes is the number of times for which a task continues from one save after its sandbox has died.
-	maxCrashes = 2
+	// A task that fails continues from the same save up to maxRetries times, after pauses that grow by retryStep.
+	maxRetries = 6
+	retryStep  = 20 * time.Second
 )
 
 // loadSaved parks the tasks that an earlier process has saved.
@@ -58,40 +60,63 @@ func (tt *taskTable) addSaved(m *workerv1.TaskAssign, s *saveState) bool {
 // parked reports whether the task is parked. The caller holds taskTable.mu.
 func (it *heldTask) parked() bool { return it.save != nil && it.save.parked }
 
-// keepForLater reports whether a task whose run has ended with an error stays in the table, and arranges for that. The
-// caller holds mu.
+// runSaved is like run, but a task that has a save continues from it after a failure. The sandbox may have been killed
+// for lack of memory, or a machine that has just started may be unable to fetch or compile the module.
+func (tt *taskTable) runSaved(ctx context.Context, b *batch) (Result, error) {
+	for {
+		r, err := tt.run(ctx, b)
+		it := b.members[0].held
+		if it.save == nil {
+			return r, err
+		}
+		failures := tt.endRun(it, err)
+		damaged := errors.Is(err, sandbox.ErrImage)
+		if damaged {
+			it.save.file.Discard(err)
+		}
+		switch {
+		case err == nil || ctx.Err() != nil || errors.Is(err, errInterrupted):
+			return r, err
+		case damaged && !it.save.restored: // It starts again from its input.
+		case it.saved() && failures <= maxRetries:
+			tt.agent.cfg.Log.Warn("a task has failed, and will continue from its save", "job", it.first.GetJob(), "error", err)
+			if err := ctxtime.Sleep(ctx, time.Duration(failures-1)*retryStep); err != nil {
+				return r, err
+			}
+		case it.save.restored && !it.save.continued:
+			return r, fmt.Errorf("%w: %w", errNotRestored, err)
+		default:
+			return r, err
+		}
+	}
+}
+
+// endRun notes that a task which has paused no longer has a sandbox, and returns its failures since the latest save.
+func (tt *taskTable) endRun(it *heldTask, err error) int {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	it.save.box = nil
+	it.save.interrupt = false
+	if err != nil && !errors.Is(err, errInterrupted) && !it.save.evicted {
+		it.save.failures++
+	}
+	tt.checkIdle()
+	return it.save.failures
+}
+
+// keepForLater parks or queues a task whose run was interrupted or evicted, and reports whether it is one. The caller
+// holds mu.
 func (tt *taskTable) keepForLater(it *heldTask, err error) bool {
-	s := it.save
-	if s == nil {
+	if err == nil || it.cancelled || !it.saved() || !it.save.evicted && !errors.Is(err, errInterrupted) {
 		return false
 	}
-	evicted := s.evicted
-	s.box = nil
-	s.interrupt = false
-	s.evicted = false
-	defer tt.checkIdle()
-	switch {
-	case err == nil || it.cancelled:
-		return false
-	case errors.Is(err, sandbox.ErrImage) && !s.restored: // It starts again from its input.
-	case !it.saved():
-		return false
-	case errors.Is(err, errInterrupted) || evicted:
-	case sandboxDied(err) && s.crashes < maxCrashes:
-		tt.agent.cfg.Log.Warn("a sandbox has ended; its task continues from its save", "job", it.assign.GetJob(), "error", err)
-		s.crashes++
-	default:
-		return false
-	}
-	s.parked = true
+	it.save.evicted = false
+	it.save.parked = true
 	if !tt.draining && !tt.pause.paused() {
 		tt.unpark(it)
 	}
+	tt.checkIdle()
 	return true
-}
-
-func sandboxDied(err error) bool {
-	return errors.Is(err, sandbox.ErrKilled) || errors.Is(err, sandbox.ErrCrashed) || errors.Is(err, sandbox.ErrMemory)
 }
 
 // unpark puts a task at the front of the queue. The caller holds mu.
@@ -118,26 +143,29 @@ func (tt *taskTable) unparkAll() {
 func (tt *taskTable) interruptAll(ran time.Duration) {
 	for _, it := range tt.byToken {
 		s := it.save
-		if s == nil || s.box == nil || s.file == nil || s.failing || !it.saved() && time.Since(it.started) < ran {
+		if s == nil || s.box == nil || s.file == nil || s.failing || s.interrupt || !it.saved() && time.Since(it.started) < ran {
 			continue
 		}
 		s.interrupt = true
-		s.box.Wake()
+		s.box.Wake(true)
+		tt.interruptedAt = time.Now()
 	}
 }
 
-// saveAll saves and parks the running tasks that can be saved. It gives up after saveTimeout, or when the agent quits.
+// saveAll saves and parks the running tasks that can be saved. It gives up saveTimeout after the last was asked
+// to stop, or when the agent quits.
 func (tt *taskTable) saveAll(ctx context.Context) {
 	tt.mu.Lock()
 	stopped := tt.pause.pace == sharing.Stopped
 	if !stopped {
 		tt.interruptAll(0)
 	}
+	deadline := tt.interruptedAt.Add(saveTimeout)
 	tt.mu.Unlock()
 	if stopped {
 		return
 	}
-	timeout := time.NewTimer(saveTimeout)
+	timeout := time.NewTimer(time.Until(deadline))
 	defer timeout.Stop()
 	select {
 	case <-tt.when(func(it *heldTask) bool { return it.save == nil || !it.save.interrupt }):
@@ -193,17 +221,3 @@ func (tt *taskTable) removeSave(it *heldTask) {
 // errNotRestored marks the failure of a task from an earlier process before its first pause. The cause may be a damaged
 // save or an expired ticket, so the task is handed back without blame.
 var errNotRestored = errors.New("the saved task cannot be continued")
-
-// explainFailure discards the save of a task that could not be restored, and returns the error to report.
-func (it *heldTask) explainFailure(err error) error {
-	if err == nil || it.save == nil {
-		return err
-	}
-	if errors.Is(err, sandbox.ErrImage) {
-		it.save.file.Discard(err)
-	}
-	if it.save.restored && it.save.box == nil {
-		return fmt.Errorf("%w: %w", errNotRestored, err)
-	}
-	return err
-}

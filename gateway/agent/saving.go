@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/saves"
+	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -25,6 +26,8 @@ const (
 	progressInterval = 5 * time.Second
 	// minTimeLeft is the least time limit with which a saved task continues. The orchestrator's own limit applies too.
 	minTimeLeft = time.Minute
+	// minCacheBytes is the part of the disk space that saves leave for their modules, unless that exceeds a quarter.
+	minCacheBytes = 128 * mebibyte
 )
 
 // errInterrupted ends a run whose task has just been saved, and will continue later.
@@ -39,12 +42,13 @@ type saveState struct {
 	reported time.Time // when progress was last sent
 
 	restored   bool   // it is from an earlier process, so the agent lacks its input
+	continued  bool   // it has paused in this process
 	savedToken uint64 // the token in the label of the latest save
 	failing    bool   // the last attempt to save it has failed
 	interrupt  bool   // its run should end with a save at the next pause
 	evicted    bool   // its run has been cancelled, and it continues from its latest save
 	parked     bool   // it is neither queued nor running; see parking.go
-	crashes    int    // the runs that have lost their sandbox since the latest save
+	failures   int    // the runs that have failed since the latest save
 }
 
 // saved reports whether the task can continue from the disk. The caller holds taskTable.mu, or runs the task.
@@ -75,17 +79,19 @@ func (k *taskKeeper) Paused(p *sandbox.Pause) error {
 	if label == nil {
 		return nil
 	}
+	tt.agent.blobs.touch([32]byte(it.first.GetModule())) // The save may displace cached files, and is useless without this one.
 	err := it.save.file.Write(p, label.encode())
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	it.save.failing = err != nil
 	if err != nil {
 		it.save.interrupt = false
+		p.Sandbox.Wake(false)
 		tt.checkIdle()
 		return nil // The task continues without a save.
 	}
 	it.save.savedToken = label.assign.GetToken()
-	it.save.crashes = 0
+	it.save.failures = 0
 	tt.sendProgress(it)
 	if interrupt || it.save.interrupt {
 		return errInterrupted
@@ -96,7 +102,7 @@ func (k *taskKeeper) Paused(p *sandbox.Pause) error {
 // notePause reports a task's progress if that is due. It returns the label for a save, or nil if none is due, and whether
 // the run should end after that save.
 func (tt *taskTable) notePause(it *heldTask, p *sandbox.Pause) (_ *saveLabel, interrupt bool) {
-	yields := tt.agent.pool != nil && tt.agent.pool.member.ShouldYield(p.Sandbox)
+	yields := tt.agent.pool != nil && tt.agent.pool.member.ShouldYield(p.Sandbox, it.canWait())
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	if it.cancelled {
@@ -110,6 +116,7 @@ func (tt *taskTable) notePause(it *heldTask, p *sandbox.Pause) (_ *saveLabel, in
 	}
 	s := it.save
 	s.box = p.Sandbox
+	s.continued = true
 	stderr, stdout := link.SplitErrors(p.Errors)
 	s.progress = &workerv1.TaskProgress{Fuel: p.FuelUsed, Stdout: textEnd(stdout), Stderr: textEnd(stderr)}
 	if time.Since(s.reported) >= progressInterval {
@@ -126,6 +133,13 @@ func (tt *taskTable) notePause(it *heldTask, p *sandbox.Pause) (_ *saveLabel, in
 		return nil, false
 	}
 	return &saveLabel{assign: it.assign, intervalFuel: it.saveIntervalFuel(), elapsed: time.Since(it.limitFrom)}, yields
+}
+
+// canWait reports whether the task's time limit allows it to give way to other operators. A rival may keep the core for
+// sharing.MaxTurn, and a limit is usually four times the time that a task needs.
+func (it *heldTask) canWait() bool {
+	limit := time.Duration(it.first.GetExecutionTimeoutMs()) * time.Millisecond
+	return limit == 0 || limit > sharing.MaxTurn && time.Duration(it.wait.total.Load()) < limit/2
 }
 
 // saveIntervalFuel returns the length of segments that the task's client has chosen, or 0. The caller holds taskTable.mu.
@@ -195,7 +209,8 @@ func (a *Agent) openSaves() *saves.Dir {
 	}
 	return saves.Open(saves.Config{
 		Path:     a.cfg.SaveDir,
-		Limit:    func(int64) int64 { return a.cfg.DiskBytes + a.cfg.SaveBytes },
+		Limit:    a.cfg.DiskBytes + a.cfg.SaveBytes - min(a.cfg.DiskBytes/4, minCacheBytes),
+		Spare:    a.cfg.SpareDisk,
 		MakeRoom: a.blobs.trim,
 		Log:      a.cfg.Log,
 	})

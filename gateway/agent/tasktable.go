@@ -46,8 +46,9 @@ type taskTable struct {
 	meter     workloadMeter // guarded by mu
 	lastStart time.Time     // when a runner last took a task; guarded by mu
 
-	offlineSince time.Time      // the end of the last session; guarded by mu
-	removals     sync.WaitGroup // the goroutines that remove saves
+	offlineSince  time.Time      // the end of the last session; guarded by mu
+	interruptedAt time.Time      // when a task was last asked to stop with a save; guarded by mu
+	removals      sync.WaitGroup // the goroutines that remove saves
 }
 
 // Stats counts an agent's tasks by outcome.
@@ -142,8 +143,8 @@ func (tt *taskTable) runLoop(ctx context.Context) {
 			return
 		}
 		b := tt.newBatch(it)
-		r, err := tt.run(run, b)
-		tt.finish(b, r, b.members[0].held.explainFailure(err))
+		r, err := tt.runSaved(run, b)
+		tt.finish(b, r, err)
 	}
 }
 

@@ -301,14 +301,18 @@ func (r *Referee) compute(
 		return sandbox.Result{}, fmt.Errorf("input: %w", err)
 	}
 	// A save contains the tenant's content, and must go with any of it.
-	content := [][32]byte{[32]byte(cmp.Or(q.Chunk, spec.Input).Sha256)}
+	t := saves.Task{Content: [][32]byte{[32]byte(cmp.Or(q.Chunk, spec.Input).Sha256)}}
 	for _, part := range spec.Shared {
-		content = append(content, [32]byte(part.Sha256))
+		t.Content = append(t.Content, [32]byte(part.Sha256))
 	}
-	return r.saves.Run(ctx, box, sandbox.Task{
+	t.Task = sandbox.Task{
 		Module: [32]byte(spec.Module), Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit,
 		MaxOutput: spec.GetOutput().GetMaxBytes(), Timeout: timeout,
-	}, content...)
+	}
+	if q.Advances != nil {
+		t.Advances = func(fuel uint64) { q.Advances(sample.Progress{Fuel: fuel}) }
+	}
+	return r.saves.Run(ctx, box, t)
 }
 
 func (r *Referee) store(ctx context.Context, res sandbox.Result) error {

@@ -115,7 +115,7 @@ func TestAbandonedSampleLeavesTheModuleCompiled(t *testing.T) {
 	r.loadTime = 10 * time.Millisecond
 	r.shortRun = time.Hour
 	abandon(endless)
-	if _, err := r.compute(t.Context(), r.box, endless.Spec, nil, time.Millisecond); !errors.Is(err, sandbox.ErrTimeout) {
+	if _, err := r.compute(t.Context(), r.box, sample.Request{Spec: endless.Spec}, time.Millisecond); !errors.Is(err, sandbox.ErrTimeout) {
 		t.Fatalf("got %v, want a timeout, which replaces the child", err)
 	}
 	if err := r.loadModule(t.Context(), r.box, brief.Spec); err != nil || !isCompiled() {

@@ -99,7 +99,6 @@ func (s *agentSet) configure(settings limits.Settings) error {
 	s.caches = caches
 	s.sandboxes.SetSpare(settings.SpareSandboxes(caches))
 	s.group.Update(named, settings.MaxOperators())
-	s.sweepSaves(named)
 	return nil
 }
 
@@ -124,6 +123,9 @@ func (s *agentSet) validate() error {
 // run serves the operators until ctx ends, or all have refused the worker.
 func (s *agentSet) run(ctx context.Context) error {
 	s.stopping = ctx.Done()
+	sweeping, stop := context.WithCancel(ctx)
+	defer stop()
+	go s.sweepSaves(sweeping)
 	err := s.group.Run(ctx)
 	if onlyBans(err) { // A service manager should not restart the worker.
 		return &cmdline.ExitError{Code: cmdline.ExitRefused, Err: err}
@@ -269,6 +271,7 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	s.serving[o] = assignment{restart: restart, payment: cfg.Payment, cacheDir: cfg.CacheDir}
 	cfg.DiskBytes = settings.CacheBytes(s.caches)
 	cfg.SaveDir = s.saveDir(o)
+	cfg.SpareDisk = func() int64 { return limits.SpareDisk(s.template.CacheDir) }
 	cfg.SaveBytes = settings.SaveBytes()
 	s.mu.Unlock()
 	cfg.MaxAllocation = settings.Memory * mebibyte
@@ -306,6 +309,7 @@ func (s *agentSet) trimCaches() {
 	if !limited || root == "" {
 		return
 	}
+	s.trimSaves(spare)
 	for _, dir := range append(operators.Caches(root), root) {
 		switch {
 		case inUse[dir]:

@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/referee"
@@ -39,12 +41,13 @@ func (o *Orchestrator) openRefereeSaves(ctx context.Context) {
 	}
 	o.refereeSaves = saves.Open(saves.Config{
 		Path:  o.cfg.inDataDir("saves"),
-		Limit: func(used int64) int64 { return min(used+max(o.storage.spareInDataDir(), 0)/2, maxSaveBytes) },
+		Limit: maxSaveBytes,
+		Spare: o.storage.spareInDataDir,
 		Log:   o.cfg.Logger,
 	})
 	o.refereeSaves.Erase(slices.DeleteFunc(o.refereeSaves.Content(), func(sum [32]byte) bool {
 		_, err := o.storage.blobs.Size(ctx, sum)
-		return err == nil
+		return !errors.Is(err, events.ErrNotFound)
 	}))
 }
 

@@ -113,8 +113,10 @@ func (j *job) bindPauses() {
 			return
 		}
 	}
-	j.begin = j.instance.function(framing.StartFunction, i32+i32, i64)
 	j.proceed = j.instance.function(framing.ContinueFunction, "", i64)
+	if j.proceed != nil {
+		j.begin = j.instance.function(framing.StartFunction, i32+i32, i64)
+	}
 }
 
 // runWithPauses calls a module that pauses until it ends. start is nil if the parent restores the memory.

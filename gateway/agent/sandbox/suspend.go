@@ -18,9 +18,13 @@ func (s *Sandbox) Suspend(suspended bool) { s.group.suspend(suspended) }
 const wakeTime = 10 * time.Second
 
 // Wake lets a task that pauses reach its next pause although the sandbox is suspended, so that its Keeper can save it.
-// The effect ends with the run, or after ten seconds unless the Keeper is at work then.
-func (s *Sandbox) Wake() {
+// The effect ends with the run, with a call with false, or after ten seconds unless the Keeper is at work then.
+func (s *Sandbox) Wake(on bool) {
 	g := s.group
+	if !on {
+		g.endWake()
+		return
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.wake == nil {

@@ -24,8 +24,11 @@ const (
 type Config struct {
 	// Path is created with the first save.
 	Path string
-	// Limit returns the most bytes that the saves may take, given the bytes that they take now.
-	Limit func(used int64) int64
+	// Limit is the most bytes that the saves may take.
+	Limit int64
+	// Spare, if set, returns the bytes that can be written to the disk without harm. The saves take at most half of
+	// what would be spare without them.
+	Spare func() int64
 	// MakeRoom, if set, is called before each save is written, and may free space elsewhere.
 	MakeRoom func()
 	// Log receives the reasons why tasks are not saved or restored. Default: none.
@@ -42,7 +45,8 @@ type Dir struct {
 	budget writeBudget
 }
 
-// Open reads the labels of a directory's saves. It removes those that are incomplete, damaged or too old.
+// Open reads the labels of a directory's saves. It removes those that are incomplete, damaged or too old, and the oldest
+// ones beyond Config.Limit.
 func Open(cfg Config) *Dir {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	d := &Dir{cfg: cfg}
@@ -54,7 +58,19 @@ func Open(cfg Config) *Dir {
 		}
 	}
 	d.removeExpired()
+	slices.SortFunc(d.files, func(a, b *File) int { return a.written.Compare(b.written) })
+	for d.used > cfg.Limit {
+		d.files[0].Remove()
+	}
 	return d
+}
+
+// limit returns the most bytes that the saves may take now.
+func (d *Dir) limit() int64 {
+	if d.cfg.Spare == nil {
+		return d.cfg.Limit
+	}
+	return min(d.cfg.Limit, d.Used()/2+max(d.cfg.Spare(), 0)/2)
 }
 
 func (d *Dir) load(path string) {
@@ -116,17 +132,17 @@ func (d *Dir) removeExpired() {
 	d.removeIf(func(f *File) bool { return !f.taken && time.Since(f.written) > MaxAge })
 }
 
-// Sweep removes the files below root that are older than MaxAge, and the directories that this leaves empty. It serves
+// Sweep removes the files below root that are older than age, and the directories that this leaves empty. It serves
 // the directories that no process opens any more.
-func Sweep(root string) {
+func Sweep(root string, age time.Duration) {
 	entries, _ := os.ReadDir(root)
 	for _, e := range entries {
 		path := filepath.Join(root, e.Name())
 		info, err := e.Info()
 		if e.IsDir() {
-			Sweep(path)
+			Sweep(path, age)
 		}
-		if err == nil && time.Since(info.ModTime()) > MaxAge {
+		if err == nil && time.Since(info.ModTime()) > age {
 			_ = os.Remove(path) // This fails for a directory that still has a save.
 		}
 	}

@@ -5,7 +5,7 @@
 //   - A save replaces the previous one atomically, and is durable when [File.Write] returns. Only if the limit leaves no
 //     space for both is the previous one removed first.
 //   - A damaged save is never continued. Its label is refused when the directory is opened, or its image when it is read.
-//   - The files of a [Dir] stay within its limit, including those that are being written.
+//   - The files of a [Dir] stay within its limit, including those that are being written, and do not fill the disk.
 //   - Saves that are merely due write 2 MiB a second on average, so that a task cannot wear out a disk. Each task is
 //     nevertheless saved every nine minutes.
 //

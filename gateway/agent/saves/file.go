@@ -111,6 +111,9 @@ func (f *File) write(p *sandbox.Pause, label []byte) error {
 	if err != nil {
 		return err
 	}
+	if err := os.MkdirAll(d.cfg.Path, 0o700); err != nil {
+		return err
+	}
 	size = fileSize(label, size)
 	if err := f.reserve(size); err != nil {
 		return err
@@ -118,9 +121,6 @@ func (f *File) write(p *sandbox.Pause, label []byte) error {
 	defer d.addUsed(-size)
 	if d.cfg.MakeRoom != nil {
 		d.cfg.MakeRoom()
-	}
-	if err := os.MkdirAll(d.cfg.Path, 0o700); err != nil {
-		return err
 	}
 	temp, err := os.CreateTemp(d.cfg.Path, "*"+durable.Ending)
 	if err != nil {
@@ -140,7 +140,7 @@ func (f *File) write(p *sandbox.Pause, label []byte) error {
 // then this file's previous one.
 func (f *File) reserve(size int64) error {
 	d := f.dir
-	limit := d.cfg.Limit(d.Used())
+	limit := d.limit()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	unneeded := slices.DeleteFunc(slices.Clone(d.files), func(other *File) bool { return other.taken })

@@ -15,22 +15,29 @@ import (
 // This file serves callers that have a task's input whenever they run it. Their labels are lists of hashes: that of the
 // module, those of other content from which the task derives, and one that identifies the task.
 
-// Run is like box.Run, but continues from the save of an earlier call that has ended with an error. content names the
-// blobs whose erasure must remove the save, besides the module. d may be nil.
-func (d *Dir) Run(ctx context.Context, box *sandbox.Sandbox, t sandbox.Task, content ...[32]byte) (sandbox.Result, error) {
+// A Task is a request to [Dir.Run].
+type Task struct {
+	sandbox.Task
+	Content  [][32]byte        // the blobs whose erasure must remove the save, besides the module
+	Advances func(fuel uint64) // if set, receives the fuel so far at each pause
+}
+
+// Run is like box.Run, but continues from the save of an earlier call that has ended with an error. d may be nil.
+func (d *Dir) Run(ctx context.Context, box *sandbox.Sandbox, task Task) (sandbox.Result, error) {
+	t := task.Task
 	if d == nil {
 		return box.Run(ctx, t)
 	}
 	d.removeExpired()
 	names := slices.Clone(t.Module[:])
-	for _, sum := range content {
+	for _, sum := range task.Content {
 		names = append(names, sum[:]...)
 	}
-	k := &keeper{identity: sync.OnceValue(func() []byte { return identify(t) }), names: names}
-	// Only a module that has been saved is worth the hash of its input.
-	k.File = d.Take(func(label []byte) bool {
-		return bytes.HasPrefix(label, t.Module[:]) && bytes.HasSuffix(label, k.identity())
-	})
+	k := &keeper{identity: sync.OnceValue(func() []byte { return identify(t) }), names: names, advances: task.Advances}
+	if slices.Contains(d.Content(), t.Module) { // Only a module that may have been saved is worth the hash of its input.
+		identity := k.identity()
+		k.File = d.Take(func(label []byte) bool { return bytes.HasSuffix(label, identity) })
+	}
 	if k.File == nil {
 		k.File = d.New(slices.Concat(names, make([]byte, sha256.Size))) // A task that is never saved needs no identity.
 	}
@@ -65,9 +72,13 @@ type keeper struct {
 	*File
 	names    []byte
 	identity func() []byte
+	advances func(fuel uint64)
 }
 
 func (k *keeper) Paused(p *sandbox.Pause) error {
+	if k.advances != nil {
+		k.advances(p.FuelUsed)
+	}
 	if k.Due(p, 0) {
 		_ = k.Write(p, slices.Concat(k.names, k.identity())) // It has logged the cause.
 	}
@@ -79,7 +90,9 @@ func (d *Dir) Content() (sums [][32]byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, f := range d.files {
-		sums = append(sums, f.content()...)
+		if f.size > 0 {
+			sums = append(sums, f.content()...)
+		}
 	}
 	return sums
 }

@@ -104,10 +104,9 @@ func TestScheduleLimitsWearAndLoss(t *testing.T) {
 // A bench has a sandbox with a task that pauses several times.
 type bench struct {
 	*testing.T
-	box   *sandbox.Sandbox
-	task  sandbox.Task
-	path  string
-	limit int64
+	box  *sandbox.Sandbox
+	task sandbox.Task
+	path string
 }
 
 func newBench(t *testing.T) *bench {
@@ -116,14 +115,14 @@ func newBench(t *testing.T) *bench {
 	program, err := os.ReadFile("../../../cmd/shardy/examples/wasm/collatz.wasm")
 	must(t, err)
 	module := resumetest.NewJob(t, program, link.Settings{}).Resumable
-	b := &bench{T: t, box: resumetest.Open(t, sandbox.Engines()[0]), path: filepath.Join(t.TempDir(), "saves"), limit: 1 << 30}
+	b := &bench{T: t, box: resumetest.Open(t, sandbox.Engines()[0]), path: filepath.Join(t.TempDir(), "saves")}
 	b.task = sandbox.Task{Module: wasm.Name(module), Input: []byte("1000000"), FuelLimit: resumetest.Fuel}
 	must(t, b.box.Load(t.Context(), b.task.Module, module))
 	return b
 }
 
 func (b *bench) open() *Dir {
-	return Open(Config{Path: b.path, Limit: func(int64) int64 { return b.limit }})
+	return Open(Config{Path: b.path, Limit: 1 << 30})
 }
 
 func (b *bench) files() []string {
@@ -160,7 +159,7 @@ func (b *bench) interrupt(input string, content [32]byte) {
 
 func (b *bench) expectOutputOf(input string, task sandbox.Task, d *Dir) {
 	b.Helper()
-	got, err := d.Run(b.Context(), b.box, task)
+	got, err := d.Run(b.Context(), b.box, Task{Task: task})
 	must(b, err)
 	task.Input = []byte(input)
 	want, err := b.box.Run(b.Context(), task)
@@ -204,27 +203,32 @@ func TestSavesGoWithTheirContentOrWithAge(t *testing.T) {
 	expectFiles(0)
 
 	b.interrupt("900000", [32]byte{1})
-	Sweep(filepath.Dir(b.path))
+	Sweep(filepath.Dir(b.path), MaxAge)
 	expectFiles(1)
 	old := time.Now().Add(-MaxAge - time.Minute)
 	must(t, os.Chtimes(b.files()[0], old, old))
-	Sweep(filepath.Dir(b.path))
+	Sweep(filepath.Dir(b.path), MaxAge)
+	expectFiles(0)
+
+	b.interrupt("900000", [32]byte{1})
+	Open(Config{Path: b.path, Limit: 1000})
 	expectFiles(0)
 }
 
 func TestLimitHoldsWhileASaveIsWritten(t *testing.T) {
 	b := newBench(t)
 	var d *Dir
-	d = Open(Config{Path: b.path, Limit: func(int64) int64 { return b.limit }, MakeRoom: func() {
-		if d.Used() > b.limit {
-			t.Errorf("%d bytes exceed the limit of %d", d.Used(), b.limit)
+	disk := int64(1 << 30)
+	d = Open(Config{Path: b.path, Limit: disk, Spare: func() int64 { return disk - d.Used() }, MakeRoom: func() {
+		if d.Used() > disk/2 {
+			t.Errorf("%d bytes exceed half of %d", d.Used(), disk)
 		}
 	}})
 	first, second := d.New(nil), d.New(nil)
 	b.atFirstPause(b.task, func(p *sandbox.Pause) {
 		must(t, first.Write(p, nil))
 		size := d.Used()
-		b.limit = size * 3 / 2
+		disk = 3 * size
 		must(t, first.Write(p, nil)) // It gives up the previous save first.
 		if err := second.Write(p, nil); err == nil || !first.Exists() || d.Used() != size {
 			t.Errorf("a second save gives %v, and leaves %d bytes of %d", err, d.Used(), size)

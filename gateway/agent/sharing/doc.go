@@ -5,7 +5,7 @@
 //
 //   - A task that has started keeps its core for MaxTurn. Only benchmarks and compilations interrupt it, for 20 seconds
 //     and then for 1% of the time for each operator. A task that can be saved gives up its core and its sandbox
-//     after SavedTurn if another operator is due more time, and at once for its own operator's benchmark.
+//     after SavedTurn if another operator is due more time and its time limit allows, and at once for its own operator's benchmark.
 //   - A free core goes to the operator that has used the least time for its share, so the shares hold over several
 //     tasks. An operator without work saves nothing up.
 //   - An operator is asked only for the tasks that can start soon; see Operator.Limit. If others arrive, the agent

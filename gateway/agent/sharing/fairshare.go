@@ -223,13 +223,14 @@ func (o *Operator) wantsMore() bool { return !o.absent() && (len(o.calls) > o.co
 
 func (o *Operator) short() bool { return o.run < shortTask }
 
-// ShouldYield reports whether a running task should be saved, and be added again as a new call.
-func (s *Scheduler) ShouldYield(o *Operator, c *Call) bool {
+// ShouldYield reports whether a running task should be saved, and be added again as a new call. canWait says
+// whether it has time for other operators' tasks.
+func (s *Scheduler) ShouldYield(o *Operator, c *Call, canWait bool) bool {
 	if slices.ContainsFunc(o.calls, func(other *Call) bool { return other.Preferred && !other.Started }) {
 		return true
 	}
 	isDue := func(p *Operator) bool { return p.wantsMore() && p.usedAfter(p.cores) < o.usedAfter(o.cores-1) }
-	return c.ran >= SavedTurn && s.hasRival(o, isDue)
+	return canWait && c.ran >= SavedTurn && s.hasRival(o, isDue)
 }
 
 // hasRival reports whether an active operator other than o meets a condition.

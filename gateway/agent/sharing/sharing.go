@@ -138,10 +138,11 @@ func (m *Member) Starved() bool {
 }
 
 // ShouldYield reports whether the task in a sandbox should be saved and end its call, so that another call can start.
-func (m *Member) ShouldYield(box *sandbox.Sandbox) (yield bool) {
+// See Scheduler.ShouldYield.
+func (m *Member) ShouldYield(box *sandbox.Sandbox, canWait bool) (yield bool) {
 	m.set.change(func() {
 		if i := slices.IndexFunc(m.calls, func(c *call) bool { return c.box == box }); i >= 0 {
-			yield = m.set.scheduler.ShouldYield(m.operator, &m.calls[i].Call)
+			yield = m.set.scheduler.ShouldYield(m.operator, &m.calls[i].Call, canWait)
 		}
 	})
 	return yield

@@ -26,7 +26,7 @@ func TestSavedTasksShareTheCores(t *testing.T) {
 			}
 			longestWait = max(longestWait, waited)
 			for _, c := range slices.Clone(long.calls) {
-				if c.Runs && s.ShouldYield(long, c) {
+				if c.Runs && s.ShouldYield(long, c, true) {
 					s.Remove(long, c)
 					s.Add(long, new(Call))
 					s.Plan()
@@ -58,12 +58,12 @@ func TestSavedTaskYieldsOnlyForAReason(t *testing.T) {
 	s.Plan()
 	s.Advance(time.Hour)
 	s.Plan()
-	if s.ShouldYield(o, task) {
+	if s.ShouldYield(o, task, true) {
 		t.Error("the task yields although its operator is alone")
 	}
 	s.Add(o, &Call{Kind: UrgentCall})
 	s.Plan()
-	if !s.ShouldYield(o, task) {
+	if !s.ShouldYield(o, task, true) {
 		t.Error("the task keeps its sandbox from a benchmark")
 	}
 }

@@ -124,7 +124,7 @@ func (boxes pool) run(ctx context.Context, chunk []byte, stages ...*Program) (re
 		}
 		if err == nil {
 			task := sandbox.Task{Module: p.Module, Input: chunk, Shared: p.Data, FuelLimit: p.Fuel, MaxOutput: p.MaxOutput}
-			res, err = boxes.saves.Run(ctx, box, task)
+			res, err = boxes.saves.Run(ctx, box, saves.Task{Task: task})
 		}
 		if err != nil {
 			return res, cmp.Or(context.Cause(ctx), Uncheckedf("this machine cannot compute a chunk: %v", err))

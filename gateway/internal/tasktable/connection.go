@@ -52,7 +52,7 @@ func (tb *Table) connected(e Connected) {
 		case !e.MayRun(t.Spec.GetPool()):
 			tb.giveBack(t, drained, ForbiddenDetail)
 		case held.has(t.Token):
-			tb.move(t, Resumed)
+			tb.resume(t)
 		case t.ack != unacked:
 			tb.stripEnded(t, t.absence, notHeldDetail)
 			tb.move(t, None)
@@ -189,10 +189,10 @@ func (tb *Table) reportGone() {
 	}
 }
 
-// poolsChanged gives back the awaited tasks that the worker may no longer compute. The connection of such a worker is
+// poolsChanged gives back the awaited and suspended tasks that the worker may no longer compute. The connection of such a worker is
 // closed, so the tasks in flight need no check.
 func (tb *Table) poolsChanged(e PoolsChanged) {
-	for t := range tb.in(Awaited) {
+	for t := range tb.in(Awaited, Suspended) {
 		if !e.MayRun(t.Spec.GetPool()) {
 			tb.giveBack(t, drained, ForbiddenDetail)
 		}

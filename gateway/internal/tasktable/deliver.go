@@ -101,10 +101,7 @@ func (tb *Table) claim(t *task, e Deliver) {
 	case t.failure != nil:
 		tb.fail(t, *t.failure, nil)
 	default:
-		tb.move(t, Resumed)
-		if t.saveUnreported {
-			tb.saved(Saved{Token: t.Token})
-		}
+		tb.resume(t)
 	}
 }
 

@@ -229,6 +229,9 @@ type Downloading struct {
 // Quarantined tells that the worker must stop all of its tasks.
 type Quarantined struct{ event }
 
+// Banned tells that the worker will not be admitted again.
+type Banned struct{ event }
+
 // PoolsChanged tells that the worker may have been removed from a pool.
 type PoolsChanged struct {
 	event

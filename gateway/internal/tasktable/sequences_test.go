@@ -128,6 +128,7 @@ func movesFor(tasks int, spec *eventv1.JobSpec) (moves []move) {
 	addEvent(connected, "offer no credits", Credits{})
 	addEvent(connected, "transfer", Transfers{Sending: true, InTransit: []uint64{1}})
 	addEvent(connected, "quarantine", Quarantined{})
+	addEvent(always, "ban while absent", Banned{})
 	addEvent(always, "remove from the pool", PoolsChanged{MayRun: func(string) bool { return false }})
 	add(func(w *world) bool { return !w.table.Wake().IsZero() }, "wait", (*world).wait)
 
@@ -487,7 +488,7 @@ func (w *world) fingerprint() fingerprint {
 			*x = taskFingerprint{
 				state: t.state, slot: t.slot, ack: t.ack, absence: t.absence, first: t.prev == nil,
 				oldest: other == nil || t.arrival < other.arrival, started: t.started, slotAcks: t.Acked,
-				failed: t.failure != nil, saved: !t.savedAt.IsZero() || t.saveUnreported, enforced: limit.enforced, due: until(t.due), deadline: until(t.deadline.at),
+				failed: t.failure != nil, saved: !t.savedAt.IsZero(), enforced: limit.enforced, due: until(t.due), deadline: until(t.deadline.at),
 				ackedAt: until(t.ackedAt.Add(ackDelay)), used: limit.used,
 			}
 		}

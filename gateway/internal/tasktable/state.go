@@ -139,8 +139,6 @@ type task struct {
 	since   time.Time // when it started or, until then, when it first came into flight
 
 	savedAt time.Time // when its slot was last told of a save on this connection
-	// saveUnreported is set if the worker reported a save while the task was unclaimed.
-	saveUnreported bool
 
 	deadline deadline
 	limit    timeLimit

@@ -25,16 +25,28 @@ func (t *task) mayBeSaved() bool {
 
 func (tb *Table) saved(e Saved) {
 	t, state := tb.lookUp(e.Token)
-	if state == Unclaimed {
-		t.saveUnreported = true
-	}
 	if !state.InFlight() || !t.mayBeSaved() || !t.savedAt.IsZero() && tb.now.Sub(t.savedAt) < saveReportInterval {
 		return
 	}
 	t.savedAt = tb.now
-	t.saveUnreported = false
 	tb.forwardAck(t)
 	tb.emit(Action{Kind: RecordSave, Task: t.Task})
+}
+
+// resume continues a task that the worker has brought to a new connection. Its slot may be suspended, and must learn of
+// the return whether or not the worker reports a save.
+func (tb *Table) resume(t *task) {
+	tb.move(t, Resumed)
+	if t.mayBeSaved() {
+		tb.emit(Action{Kind: RecordAck, Task: t.Task, At: tb.now})
+	}
+}
+
+// banned gives back the tasks of a worker that cannot return.
+func (tb *Table) banned() {
+	for t := range tb.in(Suspended) {
+		tb.giveBack(t, eventv1.StripReason_STRIP_REASON_BANNED, "")
+	}
 }
 
 // suspend is like stripAbsent for a task that may be saved.

@@ -146,6 +146,8 @@ func (tb *Table) apply(e Event) {
 		tb.downloading(e)
 	case Quarantined:
 		tb.quarantined()
+	case Banned:
+		tb.banned()
 	case PoolsChanged:
 		tb.poolsChanged(e)
 	case Forget:

@@ -1239,6 +1239,7 @@ func (x *DispatchSlot) GetOpening() uint32 {
 	return 0
 }
 
+// AckTask reports that the worker has the task. It also resumes a suspended attempt.
 type AckTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
@@ -1283,7 +1284,7 @@ func (x *AckTask) GetToken() uint64 {
 	return 0
 }
 
-// RecordSave reports that the worker is connected, and has saved the task on its disk. It resumes a suspended attempt.
+// RecordSave reports that the worker has saved the task on its disk. It implies AckTask.
 type RecordSave struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.

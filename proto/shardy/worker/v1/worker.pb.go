@@ -1864,7 +1864,7 @@ type TaskProgress struct {
 	Stdout string `protobuf:"bytes,5,opt,name=stdout,proto3" json:"stdout,omitempty"` // The end of the program's standard output, at most 1,024 bytes.
 	Stderr string `protobuf:"bytes,6,opt,name=stderr,proto3" json:"stderr,omitempty"` // The same for its standard error.
 	// The worker has saved the task on its disk, and will list it in Proof.held even after a restart. If the worker leaves
-	// without handing the task back, the orchestrator may wait for it. The worker repeats this in each later session.
+	// without handing the task back, the orchestrator may wait for it.
 	Saved         bool `protobuf:"varint,7,opt,name=saved,proto3" json:"saved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
@@ -112,7 +113,7 @@ func (f *flags) openSaves() *saves.Dir {
 	if dir == "" {
 		return nil
 	}
-	return saves.Open(saves.Config{Path: dir, Limit: func(int64) int64 { return 2 * int64(f.memoryMiB) << 20 }})
+	return saves.Open(saves.Config{Path: dir, Limit: 2 * int64(f.memoryMiB) << 20, Spare: func() int64 { return limits.SpareDisk(dir) }})
 }
 
 // check changes to the recorded directory while it runs, because the spelling of a path can be part of a chunk.

@@ -118,8 +118,8 @@ class Pipeline:
             final = yield from (self._in_order(held, hold, stop) if ordered else self._as_completed(held, stop))
             self._unchecked.check(final)
             pending = self._unchecked.pending(final)
-            if pending:  # The caller may not ask for more than the last result.
-                warnings.warn(self._unchecked.warning(final), VerificationWarning, stacklevel=user_level())
+            if not ordered:
+                self._warn_if_unchecked(final)
             for result in held.rest(pending or final.state == "completed"):
                 if not result.ok:
                     result.failure = job_failure(self._channel, result, stop)
@@ -173,10 +173,20 @@ class Pipeline:
     def _in_order(self, held: Reorderer, seconds: float, stop: Stop) -> Generator[Result, None, Progress]:
         hold = Hold(self._channel, self.id, seconds, stop, feedback=True, unchecked=self._unchecked)
         with contextlib.closing(hold.early()) as early:
-            for result in itertools.chain(early, hold.rest()):
-                held.add(result)
-                yield from held.ready(result.chunk)
+            yield from self._release(held, early)
+            self._warn_if_unchecked(hold.status)  # The caller may not ask for more than the last result.
+            yield from self._release(held, hold.rest())
         return hold.status
+
+    @staticmethod
+    def _release(held: Reorderer, results: Iterator[Result]) -> Iterator[Result]:
+        for result in results:
+            held.add(result)
+            yield from held.ready(result.chunk)
+
+    def _warn_if_unchecked(self, status: Progress) -> None:
+        if self._unchecked.pending(status):
+            warnings.warn(self._unchecked.warning(status), VerificationWarning, stacklevel=user_level())
 
     def _warn_if_unverified(self, final: Progress) -> None:
         message = f"pipeline {self.id}: {CHANGED}" if final.unchecked_output_changed else warning_for(final.report)
