@@ -26,7 +26,7 @@ func DefaultSegmentFuel(limit uint64, p *eventv1.Policy) uint64 {
 	return min(max(120*FuelPerSecond, limit/segment.MaxSegments+1), p.GetMaxFuel())
 }
 
-const unprotected = "runs as one task, which starts again if its worker leaves"
+const unprotected = "runs as one task, which starts again if its worker leaves for good"
 
 // Start returns the progress of a job that has just been submitted, or nil if it was not meant to run in segments.
 func Start(job string, spec *eventv1.JobSpec) *operatorv1.ChunkProgress {
@@ -70,8 +70,8 @@ func add(p *operatorv1.ChunkProgress, s *eventv1.Segment) {
 	case segment.State:
 		p.StateBytes = s.Output.GetSize()
 	case segment.Overrun:
-		p.Warning = "the program cannot stop in one of its calls, so that whole call " + unprotected +
-			": divide its work into shorter calls, or into more chunks"
+		p.Warning = "the program cannot stop in one of its calls, so that whole call runs as one task, " +
+			"which starts again if its worker leaves: divide its work into shorter calls, or into more chunks"
 	case segment.TooLarge:
 		p.StateBytes = s.StateBytes
 		p.Warning = fmt.Sprintf("a state of %s is too large to save, so the rest of the chunk %s: "+
