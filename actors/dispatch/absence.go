@@ -17,7 +17,7 @@ import (
 // there is no draw unless half of the groups have a free credit.
 //
 // A slot has two spares at most, which limits the draws. If all workers of a job are absent nevertheless, the slot with
-// the least progress is taken back when the absence has lasted as long as that progress took.
+// the least progress is taken back when the job has stood still for as long as the most progress took.
 //
 // Other tenants can keep a fleet busy for ever. A job that has stood still for that long therefore needs no idle worker if
 // its own tenant has nothing else waiting, or if it has a raised priority.
@@ -145,6 +145,7 @@ func (a *absence) holdsUpJob(nowUs int64) bool {
 	if !a.job.hasNoRequest() {
 		return false
 	}
+	var sinceUs, mostUs int64
 	for _, sl := range a.job.slots {
 		if sl.state != slotHeld {
 			continue
@@ -153,8 +154,10 @@ func (a *absence) holdsUpJob(nowUs int64) bool {
 		if b == nil || b.progressUs < a.progressUs || nowUs-max(b.sinceUs, b.askedUs) < minStandstillUs {
 			return false
 		}
+		sinceUs = max(sinceUs, b.sinceUs)
+		mostUs = max(mostUs, b.progressUs)
 	}
-	return nowUs-a.sinceUs >= a.progressUs
+	return nowUs-sinceUs >= mostUs
 }
 
 // hasNoRequest reports whether the job is open, and none of its slots waits for a worker.

@@ -110,7 +110,8 @@ func (p *tailPrinter) newLines(reports []*operatorv1.TaskReport) (lines []string
 		shown[r.Job] = r
 		output := slices.Concat(
 			streamLines("stdout", before.GetStdout(), r.Stdout),
-			streamLines("stderr", before.GetStderr(), r.Stderr))
+			streamLines("stderr", before.GetStderr(), r.Stderr),
+		)
 		if before == nil || len(output) > 0 && r.Job != p.lastJob {
 			lines = append(lines, p.heading(r))
 			p.lastJob = r.Job
