@@ -62,11 +62,11 @@ type reportingTask struct {
 	isSegment bool
 }
 
-// endReportsLocked ends the reports of the tasks that have left flight. The caller holds mu.
+// endReportsLocked ends the reports of the tasks that the worker will not continue. The caller holds mu.
 func (w *workerEntry) endReportsLocked(now time.Time) {
 	for token, t := range w.reporting {
 		state := w.table.State(token)
-		if state.InFlight() {
+		if state.InFlight() || t.isSegment && (state == tasktable.Awaited || state == tasktable.Suspended) {
 			continue
 		}
 		delete(w.reporting, token)

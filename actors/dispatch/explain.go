@@ -107,6 +107,10 @@ func (m *Matcher) Explain(id string) []string {
 		sl := &j.slots[i]
 		switch sl.state {
 		case slotHeld:
+			if sl.absence != nil {
+				lines = append(lines, fmt.Sprintf("waiting for worker %s: it has left with a save of slot %d", shortKey(sl.holder.key), sl.number))
+				continue
+			}
 			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s",
 				sl.number, shortKey(sl.holder.key), sl.heldFor(m.clock.nowUs)))
 		case slotReserved:

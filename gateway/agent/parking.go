@@ -78,7 +78,8 @@ func (tt *taskTable) runSaved(ctx context.Context, b *batch) (Result, error) {
 		case err == nil || ctx.Err() != nil || errors.Is(err, errInterrupted):
 			return r, err
 		case damaged && !it.save.restored: // It starts again from its input.
-		case it.saved() && failures <= maxRetries:
+		case it.saved() && failures <= maxRetries && !isPermanent(err):
+			tt.agent.health.setError(fmt.Errorf("a saved task has failed, and will continue: %w", err))
 			tt.agent.cfg.Log.Warn("a task has failed, and will continue from its save", "job", it.first.GetJob(), "error", err)
 			if err := ctxtime.Sleep(ctx, time.Duration(failures-1)*retryStep); err != nil {
 				return r, err
@@ -89,6 +90,13 @@ func (tt *taskTable) runSaved(ctx context.Context, b *batch) (Result, error) {
 			return r, err
 		}
 	}
+}
+
+// isPermanent reports whether the sandbox has refused a task, as it does after the owner has lowered its memory.
+func isPermanent(err error) bool {
+	refusals := []error{sandbox.ErrCompile, sandbox.ErrTooLarge, sandbox.ErrTask, sandbox.ErrABI, sandbox.ErrUnmetered}
+	isRefusal := slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
+	return isRefusal && !errors.Is(err, sandbox.ErrTimeout)
 }
 
 // endRun notes that a task which has paused no longer has a sandbox, and returns its failures since the latest save.
@@ -110,6 +118,7 @@ func (tt *taskTable) keepForLater(it *heldTask, err error) bool {
 	if err == nil || it.cancelled || !it.saved() || !it.save.evicted && !errors.Is(err, errInterrupted) {
 		return false
 	}
+	tt.agent.cfg.Log.Info("saved a task to continue it later", "job", it.assign.GetJob())
 	it.save.evicted = false
 	it.save.parked = true
 	if !tt.draining && !tt.pause.paused() {
@@ -219,5 +228,5 @@ func (tt *taskTable) removeSave(it *heldTask) {
 }
 
 // errNotRestored marks the failure of a task from an earlier process before its first pause. The cause may be a damaged
-// save or an expired ticket, so the task is handed back without blame.
+// save, an expired ticket or a changed setting, so the task is handed back without blame.
 var errNotRestored = errors.New("the saved task cannot be continued")

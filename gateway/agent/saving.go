@@ -145,6 +145,9 @@ func (it *heldTask) canWait() bool {
 // saveIntervalFuel returns the length of segments that the task's client has chosen, or 0. The caller holds taskTable.mu.
 func (it *heldTask) saveIntervalFuel() uint64 {
 	_, t, _ := framing.CutTrailer(it.input)
+	if t.Length() < 2*t.MinLength { // The segment ends before such a save is of use.
+		return it.first.GetSaveIntervalFuel()
+	}
 	return cmp.Or(it.first.GetSaveIntervalFuel(), t.MinLength)
 }
 

@@ -299,6 +299,9 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 	switch {
 	case it.cancelled:
 		return
+	case errors.Is(o.err, errNotRestored):
+		tt.agent.cfg.Log.Warn("handing back a task", "job", it.assign.GetJob(), "cause", o.err)
+		it.failure = o.err
 	case o.err != nil:
 		tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", o.err)
 		tt.stats.Failed++
@@ -480,9 +483,13 @@ func (tt *taskTable) resume(held, resumed []uint64) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for _, token := range held {
-		if !keep[token] {
-			tt.remove(token)
+		if keep[token] {
+			continue
 		}
+		if it := tt.byToken[token]; it != nil && it.saved() {
+			tt.agent.cfg.Log.Info("removing a saved task that the orchestrator no longer expects", "job", it.assign.GetJob())
+		}
+		tt.remove(token)
 	}
 }
 

@@ -74,7 +74,7 @@ func add(p *operatorv1.ChunkProgress, s *eventv1.Segment) {
 			"which starts again if its worker leaves: divide its work into shorter calls, or into more chunks"
 	case segment.TooLarge:
 		p.StateBytes = s.StateBytes
-		p.Warning = fmt.Sprintf("a state of %s is too large to save, so the rest of the chunk %s: "+
+		p.Warning = fmt.Sprintf("a state of %s is too large to move to another worker, so the rest of the chunk %s: "+
 			"let the program change less memory, or divide its work into more chunks", mebibytes(s.StateBytes), unprotected)
 		if s.StateBytes <= segment.MaxStateBytes {
 			p.Warning += "; a higher --memory may also make space for the state"

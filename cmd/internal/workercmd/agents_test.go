@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -58,7 +59,11 @@ func TestCacheSizeLimitsAllCachesTogether(t *testing.T) {
 		}
 	}
 	s := &agentSet{wallet: new(pay.Wallet), named: new(workerFlags).namedOperators}
-	s.init(agent.Config{Log: slog.Default(), CacheDir: root}, sandbox.Config{})
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	s.init(agent.Config{Log: slog.Default(), CacheDir: root, Key: key}, sandbox.Config{})
+	for _, address := range []string{"https://left.example", "https://a.example"} {
+		must(os.MkdirAll(s.saveDir(operatorAt(address)), 0o700))
+	}
 	settings := limits.Settings{AgentSettings: limits.AgentSettings{CacheSize: 1}}
 	restarts := 0
 	for i, address := range []string{"https://a.example", "https://b.example"} {
@@ -75,6 +80,9 @@ func TestCacheSizeLimitsAllCachesTogether(t *testing.T) {
 			}
 		}
 	}
+	if saves, _ := filepath.Glob(filepath.Join(s.ownSaves(), "*")); !slices.Equal(saves, []string{s.saveDir(operatorAt("https://a.example"))}) {
+		t.Errorf("the directories of saves are %s", saves)
+	}
 }
 
 func TestOnlyBansEndAServiceForGood(t *testing.T) {
@@ -89,7 +97,7 @@ func TestOnlyBansEndAServiceForGood(t *testing.T) {
 func TestOperatorIsServedIfItsCacheCannotBeCreated(t *testing.T) {
 	s := &agentSet{wallet: new(pay.Wallet)}
 	const file = "agents.go"
-	s.init(agent.Config{Log: slog.New(slog.DiscardHandler), CacheDir: file}, sandbox.Config{CacheDir: file})
+	s.init(agent.Config{Log: slog.New(slog.DiscardHandler), CacheDir: file, Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}, sandbox.Config{CacheDir: file})
 	if cfg, box := s.assign(operatorAt("https://a.example"), nil); cfg.CacheDir != "" || box.CacheDir != "" {
 		t.Errorf("the caches are %q and %q, want none", cfg.CacheDir, box.CacheDir)
 	}

@@ -1,6 +1,7 @@
 package workercmd
 
 import (
+	"crypto/ed25519"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -59,7 +60,7 @@ func TestOperatorsShareNoInvitationCacheOrTrust(t *testing.T) {
 		t.Fatal(err)
 	}
 	served.Discovery = new(operators.Discovery)
-	template := agent.Config{CacheDir: t.TempDir(), Log: slog.Default(), PrivateMirrors: true}
+	template := agent.Config{CacheDir: t.TempDir(), Log: slog.Default(), PrivateMirrors: true, Key: make(ed25519.PrivateKey, ed25519.PrivateKeySize)}
 	s := &agentSet{operators: served, wallet: new(pay.Wallet)}
 	s.init(template, sandbox.Config{})
 	caches := map[string]bool{template.CacheDir: true}

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -131,7 +132,7 @@ func (p *Pause) sendImage(image io.Reader) error {
 		}
 	}
 	if _, err := io.ReadFull(image, part[:1]); err != io.EOF {
-		return errors.Join(err, errors.New("the image does not end after its last page"))
+		return cmp.Or(err, errors.New("the image does not end after its last page"))
 	}
 	return nil
 }

@@ -59,7 +59,8 @@ func Open(cfg Config) *Dir {
 	}
 	d.removeExpired()
 	slices.SortFunc(d.files, func(a, b *File) int { return a.written.Compare(b.written) })
-	for d.used > cfg.Limit {
+	for d.used > max(cfg.Limit, 0) {
+		cfg.Log.Warn("removing a saved task that exceeds the limit on disk space", "bytes", d.files[0].size, "limit", cfg.Limit)
 		d.files[0].Remove()
 	}
 	return d

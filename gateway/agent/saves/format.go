@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 
@@ -58,13 +59,13 @@ type reader struct {
 func decode(in io.Reader, size int64) (*reader, error) {
 	header := make([]byte, len(magic)+labelSize)
 	if _, err := io.ReadFull(in, header); err != nil {
-		return nil, errors.Join(errDamaged, err)
+		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	start := len(header)
 	length := int(min(binary.LittleEndian.Uint32(header[len(magic):]), maxLabel))
 	header = append(header, make([]byte, length+checksumSize)...)
 	if _, err := io.ReadFull(in, header[start:]); err != nil {
-		return nil, errors.Join(errDamaged, err)
+		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	r := &reader{label: header[start:][:length], in: in, sum: xxhash.New()}
 	r.left = size - fileSize(r.label, 0)

@@ -65,3 +65,20 @@ func TestDamagedSaveCostsOnlyItsProgress(t *testing.T) {
 		t.Errorf("revoked attempts: %v; contradicted results: %v", h.Stripped, h.Contradicted())
 	}
 }
+
+func TestSavedTaskIsHandedBackWhenItNoLongerFits(t *testing.T) {
+	soaktest.SkipRace(t)
+	t.Parallel()
+	p := site.SmallStatesPolicy()
+	p.Admission.Tiers[1].Mflops = 260 // The first tier has only 64 MiB, and these workers claim little speed.
+	s := site.Open(t, p)
+	anna := s.StartSavingWorker("anna", s.Addr, "--memory", "256")
+	bert := s.StartSavingWorker("bert", s.Addr, "--memory", "256")
+	pipeline := s.StartSavedRun("--memory", "256")
+	anna.Kill()
+	anna = s.StartSavingWorker("anna", s.Addr)
+	s.AwaitEvent("the task is handed back", 0, []string{"AssignmentStripped"}, func(e *site.Event) bool {
+		return e.Fact.(*eventv1.AssignmentStripped).Reason == eventv1.StripReason_STRIP_REASON_DRAINED
+	})
+	s.CheckSavedRun(pipeline, anna, bert, s.StartSavingWorker("carl", s.Addr, "--memory", "256"))
+}

@@ -17,9 +17,9 @@ func SmallStatesPolicy() *eventv1.Policy {
 }
 
 // StartSavingWorker is like StartWorker for a worker with a cache of its own.
-func (s *Site) StartSavingWorker(name, addr string) *Worker {
+func (s *Site) StartSavingWorker(name, addr string, args ...string) *Worker {
 	s.Helper()
-	return s.StartWorker(name, addr, "--cache-dir", filepath.Join(s.LogDir, name+".cache"))
+	return s.StartWorker(name, addr, append(args, "--cache-dir", filepath.Join(s.LogDir, name+".cache"))...)
 }
 
 // Saves returns the files in which such a worker has saved tasks.
@@ -31,11 +31,11 @@ func (s *Site) Saves(w *Worker) []string {
 
 // StartSavedRun starts a run with one chunk of several seconds, and waits until two workers have saved it. It needs
 // SmallStatesPolicy.
-func (s *Site) StartSavedRun() (pipeline string) {
+func (s *Site) StartSavedRun(flags ...string) (pipeline string) {
 	s.Helper()
 	module := s.WriteFile("collatz.wasm", examples.Module("collatz"))
-	pipeline = s.RunForID("run", module, "--input", s.WriteFile("limit.txt", []byte("9000000")),
-		"--time-limit", "1h", "--segment", "100ms", "--detach")
+	input := s.WriteFile("limit.txt", []byte("9000000"))
+	pipeline = s.RunForID(append([]string{"run", module, "--input", input, "--time-limit", "1h", "--segment", "100ms", "--detach"}, flags...)...)
 	saved := 0
 	s.AwaitEvent("two workers have saved the task", 0, []string{"ProgressSaved"}, func(*Event) bool {
 		saved++

@@ -2,19 +2,23 @@ package resumetest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 )
 
 var errStopped = errors.New("stopped")
@@ -127,6 +131,44 @@ func TestDamagedImageIsRefused(t *testing.T) {
 	if _, err := boxes[0].Run(t.Context(), task); !errors.Is(err, errStopped) {
 		t.Errorf("the intact image gives %v", err)
 	}
+}
+
+// A saver writes a save at the first pause after the program's first line, and measures the CPU time of both processes.
+type saver struct {
+	*saves.File
+	cpu time.Duration
+}
+
+func (k *saver) Paused(p *sandbox.Pause) error {
+	if !strings.Contains(p.Errors, "standard output") {
+		return nil
+	}
+	used := func() time.Duration { return cputime.Used() + p.Sandbox.TimeUsed() }
+	before := used()
+	err := k.Write(p, nil)
+	k.cpu += used() - before
+	return cmp.Or(err, errStopped)
+}
+
+func BenchmarkSave(b *testing.B) {
+	const heapKiB = 1536 << 10
+	j := NewJob(b, compile(b, "pages.c"), link.Settings{Memory: 2 << 30, Files: []link.File{{Name: "shared", Shared: 1}}})
+	box, err := sandbox.New(sandbox.Config{Engine: sandbox.Engines()[0], MaxModuleMemory: 2 << 30, CPUTime: true})
+	check(b, err)
+	defer box.Close()
+	check(b, box.Load(b.Context(), wasm.Name(j.Resumable), j.Resumable))
+	dir := saves.Open(saves.Config{Path: b.TempDir(), Limit: 4 << 30})
+	k := new(saver)
+	for b.Loop() {
+		k.File = dir.New(nil)
+		task := sandbox.Task{Module: wasm.Name(j.Resumable), Input: fmt.Appendf(nil, "x%d 0", heapKiB), FuelLimit: Fuel, Keeper: k}
+		if r, err := box.Run(b.Context(), task); !errors.Is(err, errStopped) {
+			b.Fatal(describe(r), err)
+		}
+		b.ReportMetric(float64(dir.Used()>>20), "MiB")
+		k.Remove()
+	}
+	b.ReportMetric(k.cpu.Seconds()/float64(b.N), "CPU-s/save")
 }
 
 // Other hosts call shardy_run, so a module must not be able to offer a native worker different code.

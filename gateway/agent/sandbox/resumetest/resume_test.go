@@ -47,7 +47,7 @@ func TestGeneratedPrograms(t *testing.T) {
 
 func compilePages(t *testing.T, flags ...string) []byte { return compile(t, "pages.c", flags...) }
 
-func compile(t *testing.T, source string, flags ...string) []byte {
+func compile(t testing.TB, source string, flags ...string) []byte {
 	soaktest.SkipRace(t)
 	soaktest.Need(t, soaktest.WASICompiler())
 	path := filepath.Join(t.TempDir(), "program.wasm")

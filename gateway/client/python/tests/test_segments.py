@@ -61,4 +61,4 @@ class FunctionTest(unittest.TestCase):
             with self.assertLogs("shardy", "WARNING") as logged:
                 self.assertEqual(pool.submit(work, 20 << 20).result(), work(20 << 20))
                 pool.shutdown()
-        self.assertEqual("".join(logged.output).count("too large to save"), 1)
+        self.assertEqual("".join(logged.output).count("too large to move"), 1)

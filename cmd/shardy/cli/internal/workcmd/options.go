@@ -124,7 +124,7 @@ func (s *segmentFlag) Set(text string) error {
 func addSegmentFlag(o *submit.Options, c *cobra.Command) {
 	c.Flags().Lookup("time-limit").Value.(*timeLimit).used = &o.Timed
 	c.Flags().Var(&segmentFlag{options: o}, "segment",
-		"save a program's state for other workers at this interval, or later if it is large; 0 for never (default: 2m if --time-limit exceeds 5m)")
+		"upload a program's state for other workers at this interval, or later if it is large; 0 for never (default: 2m if --time-limit exceeds 5m)")
 	cmdline.GroupFlags(c, "Resource", "segment")
 }
 

@@ -76,7 +76,7 @@ func tail(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.Ge
 		case res.Truncated && !previous.GetTruncated():
 			a.Logf("more chunks are running: select one with --chunk")
 		case len(res.Reports) == 0 && previous == nil:
-			a.Logf("no worker has reported yet: only native workers do, for long tasks of resumable programs")
+			a.Logf("there is no report yet: only native workers send any, while they compute long tasks of resumable programs")
 		}
 		if res.Ended || !follow {
 			return nil
