@@ -34,7 +34,7 @@ import (
 //
 //	reconnect_grace             15 s                           after an orchestrator restarts
 //	max_fuel                    10^14                          per job; an hour on a fast core
-//	max_input, max_output       16 MiB
+//	max_input, max_output       3.5 GiB                        a job is also limited by its memory
 //	ringer_per_million          10,000                         1 % of a worker's standard jobs
 //	referee_cpu_ms_per_minute   15,000
 //	tier1_standard              yes                            has no effect
@@ -58,8 +58,8 @@ func Default() *eventv1.Policy {
 		},
 		ReconnectGraceMs:      15_000,
 		MaxFuel:               100_000_000_000_000,
-		MaxInputBytes:         16 << 20,
-		MaxOutputBytes:        16 << 20,
+		MaxInputBytes:         defaultContentBytes,
+		MaxOutputBytes:        defaultContentBytes,
 		RingerPerMillion:      10_000,
 		RefereeCpuMsPerMinute: 15_000,
 		Tier1Standard:         true,
@@ -67,7 +67,10 @@ func Default() *eventv1.Policy {
 	}
 }
 
-const defaultNoWorkerTimeoutMs = 30_000
+const (
+	defaultNoWorkerTimeoutMs = 30_000
+	defaultContentBytes      = 3584 << 20
+)
 
 // NoWorkerTimeout returns how long a slot may wait while no connected worker is eligible for it, if
 // its job already has results. After that the slot is abandoned and the referee decides the job.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -125,6 +126,28 @@ func (b *backend) list(ctx context.Context, prefix string) (objects []*blob.List
 		}
 	}
 	return nil, err
+}
+
+// names returns the set of objects and directories that are directly below a key prefix, which ends in a slash.
+func (b *backend) names(ctx context.Context, prefix string) (map[string]bool, error) {
+	names := map[string]bool{}
+	if b.dir != nil { // The driver's listing fails if a file disappears during it.
+		entries, err := os.ReadDir(b.dir.path(prefix))
+		for _, e := range entries {
+			names[e.Name()] = true
+		}
+		return names, ignoreMissing(err)
+	}
+	for list := b.bucket.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"}); ; {
+		obj, err := list.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return names, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		names[strings.TrimPrefix(obj.Key, prefix)] = true
+	}
 }
 
 // isYoung reports whether an object that was written at the given time needs no renewal.

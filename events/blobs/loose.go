@@ -45,7 +45,12 @@ func (s *looseStore) upload(ctx context.Context, sum [32]byte, data []byte) erro
 	if s.touchWritten(ctx, sum, data) {
 		return nil
 	}
-	if err := s.writeSafely(ctx, sum, data); err != nil {
+	return s.write(ctx, sum, sourceOf(data))
+}
+
+// write writes a blob to the bucket, whether or not it is there.
+func (s *looseStore) write(ctx context.Context, sum [32]byte, from source) error {
+	if err := s.writeSafely(ctx, sum, from); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
 	s.written.Add(sum, struct{}{})

@@ -87,10 +87,20 @@ func (b *backend) checkMarker(ctx context.Context) error {
 	return err
 }
 
-// writeChecked writes an object to the bucket. A write to a directory would also succeed on an
+// writeChecked is like writeFrom for content in memory.
+func (b *backend) writeChecked(ctx context.Context, key string, data []byte) error {
+	return b.writeFrom(ctx, key, sourceOf(data))
+}
+
+// writeFrom writes an object to the bucket. A write to a directory would also succeed on an
 // empty mount point, so for a directory it checks before and after the write that the file set by
 // RequireMarker exists.
-func (b *backend) writeChecked(ctx context.Context, key string, data []byte) (err error) {
+func (b *backend) writeFrom(ctx context.Context, key string, from source) (err error) {
+	content, err := from.open()
+	if err != nil {
+		return sourceError{err}
+	}
+	defer content.Close()
 	defer func() { b.failures.write(err) }()
 	mounted := func() error {
 		if b.dir == nil {
@@ -101,7 +111,10 @@ func (b *backend) writeChecked(ctx context.Context, key string, data []byte) (er
 	if err := mounted(); err != nil {
 		return err
 	}
-	err = b.write(ctx, key, bytes.NewReader(data), "")
+	err = b.write(ctx, key, content, "")
+	if e, ok := errors.AsType[sourceError](err); ok {
+		return e
+	}
 	if ctx.Err() == nil {
 		b.writeFailed.Store(err != nil)
 	}

@@ -189,7 +189,7 @@ func (s *packStore) writeBatch(ctx context.Context, blobs []packedBlob) error {
 	}
 	id, data := newPackID(), encodePack(blobs)
 	pack := newLoadedPack(blobs, int64(len(data)), time.Now(), s.epoch.Load())
-	if err := s.backend.writeContent(ctx, id.key(), data); err != nil {
+	if err := s.backend.writeContent(ctx, id.key(), sourceOf(data)); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
 	s.cache.Add(id, pack)

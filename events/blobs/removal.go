@@ -155,10 +155,10 @@ func (s *looseStore) objectsOf(ctx context.Context, sum [32]byte) (blobObjects, 
 }
 
 // writeSafely writes a blob until it has a copy that no removal in progress can affect.
-func (s *looseStore) writeSafely(ctx context.Context, sum [32]byte, data []byte) error {
+func (s *looseStore) writeSafely(ctx context.Context, sum [32]byte, from source) error {
 	key := Key(sum)
 	for range writeAttempts {
-		if err := s.backend.writeContent(ctx, key, data); err != nil {
+		if err := s.backend.writeContent(ctx, key, from); err != nil {
 			return err
 		}
 		found, err := s.objectsOf(ctx, sum)

@@ -2,8 +2,12 @@ package blobs
 
 import (
 	"context"
+	"errors"
+	"io"
 	"slices"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/blocks"
 )
 
 // A sweep, which removes unused blobs and may run in another process, determines a blob's age from
@@ -33,7 +37,11 @@ func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 		if size, ok := s.loose.touch(ctx, sum); ok {
 			return size, nil
 		}
-		if data, err = s.Get(ctx, sum, s.max); err != nil {
+		data, err = s.Get(ctx, sum, blocks.Threshold)
+		if errors.Is(err, ErrTooLarge) {
+			return s.rewrite(ctx, sum)
+		}
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -42,6 +50,18 @@ func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 	}
 	_, err = s.Put(ctx, data)
 	return int64(len(data)), err
+}
+
+// rewrite renews a large blob by copying it onto itself.
+func (s *Store) rewrite(ctx context.Context, sum [32]byte) (int64, error) {
+	size, err := s.Size(ctx, sum)
+	if err != nil {
+		return 0, err
+	}
+	return size, s.PutStream(ctx, Ref{Sum: sum, Size: uint64(size)}, func() (io.ReadCloser, error) {
+		r, _, err := s.Open(ctx, sum)
+		return r, err
+	})
 }
 
 // touch resets the age of a blob in the bucket without writing its content. In an object store it

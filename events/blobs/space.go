@@ -19,11 +19,11 @@ type spaceError struct{ error }
 func (e spaceError) Unwrap() []error { return []error{e.error, ErrUnavailable} }
 
 // withSpace calls write unless the given number of bytes do not fit.
-func (b *backend) withSpace(bytes int, write func() error) error {
+func (b *backend) withSpace(bytes int64, write func() error) error {
 	if b.space == nil || bytes <= maxUncounted {
 		return write()
 	}
-	done, err := b.space.Take(int64(bytes))
+	done, err := b.space.Take(bytes)
 	if err != nil {
 		return spaceError{err}
 	}
@@ -32,9 +32,9 @@ func (b *backend) withSpace(bytes int, write func() error) error {
 }
 
 // writeContent writes a blob or a new pack to the bucket.
-func (b *backend) writeContent(ctx context.Context, key string, data []byte) error {
+func (b *backend) writeContent(ctx context.Context, key string, from source) error {
 	if b.dir == nil {
-		return b.writeChecked(ctx, key, data)
+		return b.writeFrom(ctx, key, from)
 	}
-	return b.withSpace(len(data), func() error { return b.writeChecked(ctx, key, data) })
+	return b.withSpace(from.size, func() error { return b.writeFrom(ctx, key, from) })
 }

@@ -16,6 +16,8 @@
 //
 // A damaged object stays in place, where an erasure finds it. An empty object HASH.damaged beside it tells the
 // other processes. A blob that is put while another process removes it gets a spare copy; see removal.go.
+//
+// Large content can arrive in blocks, which wait in the bucket until all of them are there; see upload.go.
 package blobs
 
 import (
@@ -23,11 +25,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"sync"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blocks"
 )
 
 // These are the errors of a store; test for them with errors.Is. ErrNotFound also matches
@@ -49,7 +54,7 @@ func (notFound) Error() string { return "no such blob" }
 func (notFound) Is(target error) bool { return target == events.ErrNotFound }
 
 // DefaultMaxBytes is the default size limit of one blob.
-const DefaultMaxBytes = 1 << 30
+const DefaultMaxBytes = blocks.MaxBytes
 
 // maxRecentWrites is the capacity of looseStore.written and packStore.inPacks.
 const maxRecentWrites = 32 << 10
@@ -92,6 +97,16 @@ type Store struct {
 	stager events.Stager // nil unless the log stores blobs
 	packs  *packStore
 	loose  *looseStore
+
+	joins   keyLocks // by the directory of an upload
+	joiners *semaphore.Weighted
+
+	verifying     sync.Mutex // makes looking up and adding a verification one step
+	verifications *lru.Cache[[32]byte, *verification]
+	verifiers     *semaphore.Weighted
+	background    sync.WaitGroup  // the goroutines of verifications
+	ctx           context.Context // ends them
+	stop          context.CancelFunc
 }
 
 // Open opens the store at the given address, which is one of:
@@ -114,6 +129,10 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	_, embedded := opts.Log.(events.Ahead)
 	b.needsReserve = opts.Log != nil && (!embedded || b.slack > 0)
 	s := &Store{max: opts.MaxBytes, readers: opts.Readers, backend: b}
+	s.joiners = semaphore.NewWeighted(parallelJoins)
+	s.verifications = newCache[[32]byte, *verification](maxVerifications)
+	s.verifiers = semaphore.NewWeighted(parallelVerifications)
+	s.ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	s.stager, _ = opts.Log.(events.Stager)
 	s.loose = newLooseStore(b, opts.MaxBytes)
 	s.packs = newPackStore(b, s.loose, opts.Log, opts.IndexDir)
@@ -128,6 +147,8 @@ func newCache[K comparable, V any](size int) *lru.Cache[K, V] {
 
 // Close closes the bucket. It does not close the log.
 func (s *Store) Close() error {
+	s.stop()
+	s.background.Wait()
 	return errors.Join(s.packs.close(), s.backend.bucket.Close())
 }
 
@@ -154,7 +175,7 @@ func (s *Store) put(ctx context.Context, content events.Blob, urgent bool) (Ref,
 	switch {
 	case err != nil:
 	case s.stager != nil && len(data) <= events.MaxStagedBytes:
-		err = s.backend.withSpace(len(data), func() error { return s.stager.Stage(ctx, content) })
+		err = s.backend.withSpace(int64(len(data)), func() error { return s.stager.Stage(ctx, content) })
 		if err != nil {
 			err = fmt.Errorf("put blob: %w", err)
 		}

@@ -72,6 +72,7 @@ func (svc *systemService) GetStatus(
 	if svc.rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
+	res.Blocks = svc.rules() >= 8
 	restrictHistory(res.History, callerOf(ctx))
 	if c := callerOf(ctx); c.Is(access.Client) {
 		return res, svc.restrictStatus(ctx, res, c.Tenants)

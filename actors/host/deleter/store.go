@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"context"
+	"io"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -53,6 +54,26 @@ func (s Store) PutAll(ctx context.Context, content []events.Blob) error {
 	}
 	defer leave()
 	return s.Store.PutAll(ctx, content)
+}
+
+// PutStream is like [blobs.Store.PutStream].
+func (s Store) PutStream(ctx context.Context, ref blobs.Ref, open func() (io.ReadCloser, error)) error {
+	leave, err := s.gate.await(ctx, ref.Sum)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return s.Store.PutStream(ctx, ref, open)
+}
+
+// JoinBlocks is like [blobs.Store.JoinBlocks].
+func (s Store) JoinBlocks(ctx context.Context, u blobs.Upload) error {
+	leave, err := s.gate.await(ctx, u.Content.Sum)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return s.Store.JoinBlocks(ctx, u)
 }
 
 // Renew is like [blobs.Store.Renew].

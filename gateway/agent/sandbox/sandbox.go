@@ -62,6 +62,9 @@ func (s Status) String() string {
 type Task struct {
 	Module [32]byte // SHA-256 of the bytes given to Load
 	Input  []byte   // at most Config.MaxPayload bytes
+	// Source, if set, is a large input that takes the place of Input. Such a task runs alone, and Timeout begins when
+	// all of its input has arrived.
+	Source *Source
 	// Shared, if set, is data that many tasks have in common. It is placed before Input. The child
 	// keeps the most recent one.
 	Shared *Shared
@@ -90,6 +93,14 @@ type Task struct {
 	Keeper Keeper
 
 	restores bool // the run begins with an image
+}
+
+// Source is an input that is read only when a task starts from it.
+type Source struct {
+	Size uint64 // total bytes in all parts, at most Config.MaxPayload
+	// Load yields the parts in order. It may be called again, and may reuse a part's buffer for the next part. The task
+	// starts only after Load has returned, and an error from it fails the run.
+	Load func(context.Context) iter.Seq2[[]byte, error]
 }
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
@@ -230,6 +241,15 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 		if image := t.Keeper.Restore(); image != nil {
 			defer image.Close()
 			return s.restore(ctx, t, module, image)
+		}
+	}
+	if t.Source != nil {
+		b = nil
+		for part, err := range t.Source.Load(ctx) {
+			if err != nil {
+				return Result{}, fmt.Errorf("input: %w", err)
+			}
+			t.Input = append(t.Input, part...)
 		}
 	}
 	mayKeepWeights := t.Shared != nil && s.child != nil && s.child.shared == t.Shared.Name

@@ -41,6 +41,8 @@ const (
 	// Content that the task needs is damaged or missing in the blob store. The slot fails, and the worker is not blamed.
 	StripReason_STRIP_REASON_CONTENT_LOST StripReason = 12
 	StripReason_STRIP_REASON_LATE_RESULT  StripReason = 13 // An earlier attempt has returned a result after all. The attempt does not count.
+	// The output is larger than this worker can return; see OutputSpec.max_bytes_is_default. The worker is not blamed.
+	StripReason_STRIP_REASON_OUTPUT_TOO_LARGE StripReason = 14
 )
 
 // Enum value maps for StripReason.
@@ -60,6 +62,7 @@ var (
 		11: "STRIP_REASON_TAKEN_BACK",
 		12: "STRIP_REASON_CONTENT_LOST",
 		13: "STRIP_REASON_LATE_RESULT",
+		14: "STRIP_REASON_OUTPUT_TOO_LARGE",
 	}
 	StripReason_value = map[string]int32{
 		"STRIP_REASON_UNSPECIFIED":       0,
@@ -76,6 +79,7 @@ var (
 		"STRIP_REASON_TAKEN_BACK":        11,
 		"STRIP_REASON_CONTENT_LOST":      12,
 		"STRIP_REASON_LATE_RESULT":       13,
+		"STRIP_REASON_OUTPUT_TOO_LARGE":  14,
 	}
 )
 
@@ -2031,7 +2035,7 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\vAbandonSlot\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\"\n" +
 	"\n" +
-	"\bOpenSlot*\xb4\x03\n" +
+	"\bOpenSlot*\xd7\x03\n" +
 	"\vStripReason\x12\x1c\n" +
 	"\x18STRIP_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18STRIP_REASON_ACK_TIMEOUT\x10\x01\x12\"\n" +
@@ -2047,7 +2051,8 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x12\x1b\n" +
 	"\x17STRIP_REASON_TAKEN_BACK\x10\v\x12\x1d\n" +
 	"\x19STRIP_REASON_CONTENT_LOST\x10\f\x12\x1c\n" +
-	"\x18STRIP_REASON_LATE_RESULT\x10\r*\x9f\x02\n" +
+	"\x18STRIP_REASON_LATE_RESULT\x10\r\x12!\n" +
+	"\x1dSTRIP_REASON_OUTPUT_TOO_LARGE\x10\x0e*\x9f\x02\n" +
 	"\fRejectReason\x12\x1d\n" +
 	"\x19REJECT_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REJECT_REASON_LENGTH\x10\x01\x12\x17\n" +

@@ -762,9 +762,12 @@ type OutputSpec struct {
 	Dtype          ElementType            `protobuf:"varint,1,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`          // The type of the output's elements.
 	Shape          []uint64               `protobuf:"varint,2,rep,packed,name=shape,proto3" json:"shape,omitempty"`                                    // At most 8 dimensions. If empty, any shape is allowed.
 	AllowNonFinite bool                   `protobuf:"varint,3,opt,name=allow_non_finite,json=allowNonFinite,proto3" json:"allow_non_finite,omitempty"` // Allows NaN and infinities in floating-point output. By default they are refused.
-	MaxBytes       uint64                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                     // 0 selects the deployment's limit.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	MaxBytes       uint64                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                     // 0 selects 16 MiB, or the deployment's limit if that is lower.
+	// The client has chosen max_bytes without knowing the output's size. Workers that cannot return so much then receive
+	// the job too, and it goes to others if their limit turns out to be too low.
+	MaxBytesIsDefault bool `protobuf:"varint,5,opt,name=max_bytes_is_default,json=maxBytesIsDefault,proto3" json:"max_bytes_is_default,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *OutputSpec) Reset() {
@@ -823,6 +826,13 @@ func (x *OutputSpec) GetMaxBytes() uint64 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *OutputSpec) GetMaxBytesIsDefault() bool {
+	if x != nil {
+		return x.MaxBytesIsDefault
+	}
+	return false
 }
 
 // ProofSpec requires a proof in addition to the attestation.
@@ -1332,7 +1342,7 @@ type SegmentOf struct {
 	Index            uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                                 // The number of segments before this one.
 	Workers          []*Party               `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`                                              // The workers that should continue the chunk. The other slots are drawn.
 	AtLimit          bool                   `protobuf:"varint,4,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"`                              // The fuel limit is all that the chunk has left, and not a multiple of the segment's length.
-	SaveIntervalFuel uint64                 `protobuf:"varint,5,opt,name=save_interval_fuel,json=saveIntervalFuel,proto3" json:"save_interval_fuel,omitempty"` // The chunk's segment_fuel, if this segment runs to the chunk's end.
+	SaveIntervalFuel uint64                 `protobuf:"varint,5,opt,name=save_interval_fuel,json=saveIntervalFuel,proto3" json:"save_interval_fuel,omitempty"` // The chunk's segment_fuel, if this segment has a large state or runs to the chunk's end.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3996,13 +4006,14 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x19shardy/event/v1/job.proto\x12\x0fshardy.event.v1\"5\n" +
 	"\aBlobRef\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\x9d\x01\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xce\x01\n" +
 	"\n" +
 	"OutputSpec\x122\n" +
 	"\x05dtype\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.ElementTypeR\x05dtype\x12\x14\n" +
 	"\x05shape\x18\x02 \x03(\x04R\x05shape\x12(\n" +
 	"\x10allow_non_finite\x18\x03 \x01(\bR\x0eallowNonFinite\x12\x1b\n" +
-	"\tmax_bytes\x18\x04 \x01(\x04R\bmaxBytes\"\x86\x01\n" +
+	"\tmax_bytes\x18\x04 \x01(\x04R\bmaxBytes\x12/\n" +
+	"\x14max_bytes_is_default\x18\x05 \x01(\bR\x11maxBytesIsDefault\"\x86\x01\n" +
 	"\tProofSpec\x124\n" +
 	"\x06system\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.ProofSystemR\x06system\x12C\n" +
 	"\x10verification_key\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x0fverificationKey\"/\n" +

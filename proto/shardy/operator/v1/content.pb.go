@@ -22,6 +22,338 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type FindBlocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Content       *v1.BlobRef            `protobuf:"bytes,1,opt,name=content,proto3" json:"content,omitempty"`
+	Pipeline      string                 `protobuf:"bytes,2,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // See PutBlobRequest.pipeline.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindBlocksRequest) Reset() {
+	*x = FindBlocksRequest{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindBlocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindBlocksRequest) ProtoMessage() {}
+
+func (x *FindBlocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindBlocksRequest.ProtoReflect.Descriptor instead.
+func (*FindBlocksRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *FindBlocksRequest) GetContent() *v1.BlobRef {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *FindBlocksRequest) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
+}
+
+type FindBlocksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Missing       []uint32               `protobuf:"varint,1,rep,packed,name=missing,proto3" json:"missing,omitempty"` // Indices in ascending order.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindBlocksResponse) Reset() {
+	*x = FindBlocksResponse{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindBlocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindBlocksResponse) ProtoMessage() {}
+
+func (x *FindBlocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindBlocksResponse.ProtoReflect.Descriptor instead.
+func (*FindBlocksResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *FindBlocksResponse) GetMissing() []uint32 {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+type Block struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // The number of blocks before this one.
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`    // The block itself if this has the block's length, and otherwise a shorter Zstandard frame.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Block) Reset() {
+	*x = Block{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Block) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Block) ProtoMessage() {}
+
+func (x *Block) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Block.ProtoReflect.Descriptor instead.
+func (*Block) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Block) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Block) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+type PutBlocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Content       *v1.BlobRef            `protobuf:"bytes,1,opt,name=content,proto3" json:"content,omitempty"`
+	Blocks        []*Block               `protobuf:"bytes,2,rep,name=blocks,proto3" json:"blocks,omitempty"` // At most 16.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutBlocksRequest) Reset() {
+	*x = PutBlocksRequest{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutBlocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutBlocksRequest) ProtoMessage() {}
+
+func (x *PutBlocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutBlocksRequest.ProtoReflect.Descriptor instead.
+func (*PutBlocksRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PutBlocksRequest) GetContent() *v1.BlobRef {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *PutBlocksRequest) GetBlocks() []*Block {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+type PutBlocksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutBlocksResponse) Reset() {
+	*x = PutBlocksResponse{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutBlocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutBlocksResponse) ProtoMessage() {}
+
+func (x *PutBlocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutBlocksResponse.ProtoReflect.Descriptor instead.
+func (*PutBlocksResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{4}
+}
+
+type JoinBlocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Content       *v1.BlobRef            `protobuf:"bytes,1,opt,name=content,proto3" json:"content,omitempty"`
+	Pipeline      string                 `protobuf:"bytes,2,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // See PutBlobRequest.pipeline.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinBlocksRequest) Reset() {
+	*x = JoinBlocksRequest{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinBlocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinBlocksRequest) ProtoMessage() {}
+
+func (x *JoinBlocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinBlocksRequest.ProtoReflect.Descriptor instead.
+func (*JoinBlocksRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *JoinBlocksRequest) GetContent() *v1.BlobRef {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *JoinBlocksRequest) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
+}
+
+type JoinBlocksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Missing       []uint32               `protobuf:"varint,1,rep,packed,name=missing,proto3" json:"missing,omitempty"` // If this is empty, the content is stored. Otherwise put these blocks and call again.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinBlocksResponse) Reset() {
+	*x = JoinBlocksResponse{}
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinBlocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinBlocksResponse) ProtoMessage() {}
+
+func (x *JoinBlocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinBlocksResponse.ProtoReflect.Descriptor instead.
+func (*JoinBlocksResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JoinBlocksResponse) GetMissing() []uint32 {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
 type FindBlobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sha256        [][]byte               `protobuf:"bytes,1,rep,name=sha256,proto3" json:"sha256,omitempty"` // At most 4,096 hashes.
@@ -31,7 +363,7 @@ type FindBlobsRequest struct {
 
 func (x *FindBlobsRequest) Reset() {
 	*x = FindBlobsRequest{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[0]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -43,7 +375,7 @@ func (x *FindBlobsRequest) String() string {
 func (*FindBlobsRequest) ProtoMessage() {}
 
 func (x *FindBlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[0]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -56,7 +388,7 @@ func (x *FindBlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindBlobsRequest.ProtoReflect.Descriptor instead.
 func (*FindBlobsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{0}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FindBlobsRequest) GetSha256() [][]byte {
@@ -75,7 +407,7 @@ type FindBlobsResponse struct {
 
 func (x *FindBlobsResponse) Reset() {
 	*x = FindBlobsResponse{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[1]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -87,7 +419,7 @@ func (x *FindBlobsResponse) String() string {
 func (*FindBlobsResponse) ProtoMessage() {}
 
 func (x *FindBlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[1]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -100,7 +432,7 @@ func (x *FindBlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindBlobsResponse.ProtoReflect.Descriptor instead.
 func (*FindBlobsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{1}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FindBlobsResponse) GetFound() []bool {
@@ -120,7 +452,7 @@ type PutBlobsRequest struct {
 
 func (x *PutBlobsRequest) Reset() {
 	*x = PutBlobsRequest{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[2]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -132,7 +464,7 @@ func (x *PutBlobsRequest) String() string {
 func (*PutBlobsRequest) ProtoMessage() {}
 
 func (x *PutBlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[2]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -145,7 +477,7 @@ func (x *PutBlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobsRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{2}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PutBlobsRequest) GetData() [][]byte {
@@ -171,7 +503,7 @@ type PutBlobsResponse struct {
 
 func (x *PutBlobsResponse) Reset() {
 	*x = PutBlobsResponse{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[3]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -183,7 +515,7 @@ func (x *PutBlobsResponse) String() string {
 func (*PutBlobsResponse) ProtoMessage() {}
 
 func (x *PutBlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[3]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -196,7 +528,7 @@ func (x *PutBlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobsResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{3}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PutBlobsResponse) GetRefs() []*v1.BlobRef {
@@ -217,7 +549,7 @@ type BlobPart struct {
 
 func (x *BlobPart) Reset() {
 	*x = BlobPart{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[4]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -229,7 +561,7 @@ func (x *BlobPart) String() string {
 func (*BlobPart) ProtoMessage() {}
 
 func (x *BlobPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[4]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -242,7 +574,7 @@ func (x *BlobPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPart.ProtoReflect.Descriptor instead.
 func (*BlobPart) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{4}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BlobPart) GetRef() *v1.BlobRef {
@@ -269,7 +601,7 @@ type JoinBlobsRequest struct {
 
 func (x *JoinBlobsRequest) Reset() {
 	*x = JoinBlobsRequest{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[5]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -281,7 +613,7 @@ func (x *JoinBlobsRequest) String() string {
 func (*JoinBlobsRequest) ProtoMessage() {}
 
 func (x *JoinBlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[5]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -294,7 +626,7 @@ func (x *JoinBlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinBlobsRequest.ProtoReflect.Descriptor instead.
 func (*JoinBlobsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{5}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinBlobsRequest) GetParts() []*BlobPart {
@@ -320,7 +652,7 @@ type JoinBlobsResponse struct {
 
 func (x *JoinBlobsResponse) Reset() {
 	*x = JoinBlobsResponse{}
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[6]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -332,7 +664,7 @@ func (x *JoinBlobsResponse) String() string {
 func (*JoinBlobsResponse) ProtoMessage() {}
 
 func (x *JoinBlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_content_proto_msgTypes[6]
+	mi := &file_shardy_operator_v1_content_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -345,7 +677,7 @@ func (x *JoinBlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinBlobsResponse.ProtoReflect.Descriptor instead.
 func (*JoinBlobsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{6}
+	return file_shardy_operator_v1_content_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinBlobsResponse) GetRef() *v1.BlobRef {
@@ -359,7 +691,24 @@ var File_shardy_operator_v1_content_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_content_proto_rawDesc = "" +
 	"\n" +
-	" shardy/operator/v1/content.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\"*\n" +
+	" shardy/operator/v1/content.proto\x12\x12shardy.operator.v1\x1a\x19shardy/event/v1/job.proto\"c\n" +
+	"\x11FindBlocksRequest\x122\n" +
+	"\acontent\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\acontent\x12\x1a\n" +
+	"\bpipeline\x18\x02 \x01(\tR\bpipeline\".\n" +
+	"\x12FindBlocksResponse\x12\x18\n" +
+	"\amissing\x18\x01 \x03(\rR\amissing\"1\n" +
+	"\x05Block\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"y\n" +
+	"\x10PutBlocksRequest\x122\n" +
+	"\acontent\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\acontent\x121\n" +
+	"\x06blocks\x18\x02 \x03(\v2\x19.shardy.operator.v1.BlockR\x06blocks\"\x13\n" +
+	"\x11PutBlocksResponse\"c\n" +
+	"\x11JoinBlocksRequest\x122\n" +
+	"\acontent\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\acontent\x12\x1a\n" +
+	"\bpipeline\x18\x02 \x01(\tR\bpipeline\".\n" +
+	"\x12JoinBlocksResponse\x12\x18\n" +
+	"\amissing\x18\x01 \x03(\rR\amissing\"*\n" +
 	"\x10FindBlobsRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x03(\fR\x06sha256\")\n" +
 	"\x11FindBlobsResponse\x12\x14\n" +
@@ -381,7 +730,13 @@ const file_shardy_operator_v1_content_proto_rawDesc = "" +
 	"\tFindBlobs\x12$.shardy.operator.v1.FindBlobsRequest\x1a%.shardy.operator.v1.FindBlobsResponse\"\x03\x90\x02\x02\x12Z\n" +
 	"\bPutBlobs\x12#.shardy.operator.v1.PutBlobsRequest\x1a$.shardy.operator.v1.PutBlobsResponse\"\x03\x90\x02\x022p\n" +
 	"\x0fBlobJoinService\x12]\n" +
-	"\tJoinBlobs\x12$.shardy.operator.v1.JoinBlobsRequest\x1a%.shardy.operator.v1.JoinBlobsResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
+	"\tJoinBlobs\x12$.shardy.operator.v1.JoinBlobsRequest\x1a%.shardy.operator.v1.JoinBlobsResponse\"\x03\x90\x02\x022\xb1\x02\n" +
+	"\fBlockService\x12`\n" +
+	"\n" +
+	"FindBlocks\x12%.shardy.operator.v1.FindBlocksRequest\x1a&.shardy.operator.v1.FindBlocksResponse\"\x03\x90\x02\x02\x12]\n" +
+	"\tPutBlocks\x12$.shardy.operator.v1.PutBlocksRequest\x1a%.shardy.operator.v1.PutBlocksResponse\"\x03\x90\x02\x02\x12`\n" +
+	"\n" +
+	"JoinBlocks\x12%.shardy.operator.v1.JoinBlocksRequest\x1a&.shardy.operator.v1.JoinBlocksResponse\"\x03\x90\x02\x02BLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
 	file_shardy_operator_v1_content_proto_rawDescOnce sync.Once
@@ -395,33 +750,50 @@ func file_shardy_operator_v1_content_proto_rawDescGZIP() []byte {
 	return file_shardy_operator_v1_content_proto_rawDescData
 }
 
-var file_shardy_operator_v1_content_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_shardy_operator_v1_content_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_shardy_operator_v1_content_proto_goTypes = []any{
-	(*FindBlobsRequest)(nil),  // 0: shardy.operator.v1.FindBlobsRequest
-	(*FindBlobsResponse)(nil), // 1: shardy.operator.v1.FindBlobsResponse
-	(*PutBlobsRequest)(nil),   // 2: shardy.operator.v1.PutBlobsRequest
-	(*PutBlobsResponse)(nil),  // 3: shardy.operator.v1.PutBlobsResponse
-	(*BlobPart)(nil),          // 4: shardy.operator.v1.BlobPart
-	(*JoinBlobsRequest)(nil),  // 5: shardy.operator.v1.JoinBlobsRequest
-	(*JoinBlobsResponse)(nil), // 6: shardy.operator.v1.JoinBlobsResponse
-	(*v1.BlobRef)(nil),        // 7: shardy.event.v1.BlobRef
+	(*FindBlocksRequest)(nil),  // 0: shardy.operator.v1.FindBlocksRequest
+	(*FindBlocksResponse)(nil), // 1: shardy.operator.v1.FindBlocksResponse
+	(*Block)(nil),              // 2: shardy.operator.v1.Block
+	(*PutBlocksRequest)(nil),   // 3: shardy.operator.v1.PutBlocksRequest
+	(*PutBlocksResponse)(nil),  // 4: shardy.operator.v1.PutBlocksResponse
+	(*JoinBlocksRequest)(nil),  // 5: shardy.operator.v1.JoinBlocksRequest
+	(*JoinBlocksResponse)(nil), // 6: shardy.operator.v1.JoinBlocksResponse
+	(*FindBlobsRequest)(nil),   // 7: shardy.operator.v1.FindBlobsRequest
+	(*FindBlobsResponse)(nil),  // 8: shardy.operator.v1.FindBlobsResponse
+	(*PutBlobsRequest)(nil),    // 9: shardy.operator.v1.PutBlobsRequest
+	(*PutBlobsResponse)(nil),   // 10: shardy.operator.v1.PutBlobsResponse
+	(*BlobPart)(nil),           // 11: shardy.operator.v1.BlobPart
+	(*JoinBlobsRequest)(nil),   // 12: shardy.operator.v1.JoinBlobsRequest
+	(*JoinBlobsResponse)(nil),  // 13: shardy.operator.v1.JoinBlobsResponse
+	(*v1.BlobRef)(nil),         // 14: shardy.event.v1.BlobRef
 }
 var file_shardy_operator_v1_content_proto_depIdxs = []int32{
-	7, // 0: shardy.operator.v1.PutBlobsResponse.refs:type_name -> shardy.event.v1.BlobRef
-	7, // 1: shardy.operator.v1.BlobPart.ref:type_name -> shardy.event.v1.BlobRef
-	4, // 2: shardy.operator.v1.JoinBlobsRequest.parts:type_name -> shardy.operator.v1.BlobPart
-	7, // 3: shardy.operator.v1.JoinBlobsResponse.ref:type_name -> shardy.event.v1.BlobRef
-	0, // 4: shardy.operator.v1.ContentService.FindBlobs:input_type -> shardy.operator.v1.FindBlobsRequest
-	2, // 5: shardy.operator.v1.ContentService.PutBlobs:input_type -> shardy.operator.v1.PutBlobsRequest
-	5, // 6: shardy.operator.v1.BlobJoinService.JoinBlobs:input_type -> shardy.operator.v1.JoinBlobsRequest
-	1, // 7: shardy.operator.v1.ContentService.FindBlobs:output_type -> shardy.operator.v1.FindBlobsResponse
-	3, // 8: shardy.operator.v1.ContentService.PutBlobs:output_type -> shardy.operator.v1.PutBlobsResponse
-	6, // 9: shardy.operator.v1.BlobJoinService.JoinBlobs:output_type -> shardy.operator.v1.JoinBlobsResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	14, // 0: shardy.operator.v1.FindBlocksRequest.content:type_name -> shardy.event.v1.BlobRef
+	14, // 1: shardy.operator.v1.PutBlocksRequest.content:type_name -> shardy.event.v1.BlobRef
+	2,  // 2: shardy.operator.v1.PutBlocksRequest.blocks:type_name -> shardy.operator.v1.Block
+	14, // 3: shardy.operator.v1.JoinBlocksRequest.content:type_name -> shardy.event.v1.BlobRef
+	14, // 4: shardy.operator.v1.PutBlobsResponse.refs:type_name -> shardy.event.v1.BlobRef
+	14, // 5: shardy.operator.v1.BlobPart.ref:type_name -> shardy.event.v1.BlobRef
+	11, // 6: shardy.operator.v1.JoinBlobsRequest.parts:type_name -> shardy.operator.v1.BlobPart
+	14, // 7: shardy.operator.v1.JoinBlobsResponse.ref:type_name -> shardy.event.v1.BlobRef
+	7,  // 8: shardy.operator.v1.ContentService.FindBlobs:input_type -> shardy.operator.v1.FindBlobsRequest
+	9,  // 9: shardy.operator.v1.ContentService.PutBlobs:input_type -> shardy.operator.v1.PutBlobsRequest
+	12, // 10: shardy.operator.v1.BlobJoinService.JoinBlobs:input_type -> shardy.operator.v1.JoinBlobsRequest
+	0,  // 11: shardy.operator.v1.BlockService.FindBlocks:input_type -> shardy.operator.v1.FindBlocksRequest
+	3,  // 12: shardy.operator.v1.BlockService.PutBlocks:input_type -> shardy.operator.v1.PutBlocksRequest
+	5,  // 13: shardy.operator.v1.BlockService.JoinBlocks:input_type -> shardy.operator.v1.JoinBlocksRequest
+	8,  // 14: shardy.operator.v1.ContentService.FindBlobs:output_type -> shardy.operator.v1.FindBlobsResponse
+	10, // 15: shardy.operator.v1.ContentService.PutBlobs:output_type -> shardy.operator.v1.PutBlobsResponse
+	13, // 16: shardy.operator.v1.BlobJoinService.JoinBlobs:output_type -> shardy.operator.v1.JoinBlobsResponse
+	1,  // 17: shardy.operator.v1.BlockService.FindBlocks:output_type -> shardy.operator.v1.FindBlocksResponse
+	4,  // 18: shardy.operator.v1.BlockService.PutBlocks:output_type -> shardy.operator.v1.PutBlocksResponse
+	6,  // 19: shardy.operator.v1.BlockService.JoinBlocks:output_type -> shardy.operator.v1.JoinBlocksResponse
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_content_proto_init() }
@@ -435,9 +807,9 @@ func file_shardy_operator_v1_content_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_content_proto_rawDesc), len(file_shardy_operator_v1_content_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   14,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_shardy_operator_v1_content_proto_goTypes,
 		DependencyIndexes: file_shardy_operator_v1_content_proto_depIdxs,

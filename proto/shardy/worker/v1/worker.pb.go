@@ -9,7 +9,7 @@
 //
 // Every message is an encoded FromWorker or FromOrchestrator, with one exception: each TaskAssign
 // and each TaskResult is followed by exactly one raw message, the payload, whose length and SHA-256
-// it specifies. An empty payload is sent as an empty message.
+// it specifies. An empty payload is sent as an empty message. A ResultBlock has a payload too.
 
 package workerv1
 
@@ -188,6 +188,7 @@ type FromWorker struct {
 	//	*FromWorker_TaskFailed
 	//	*FromWorker_Drain
 	//	*FromWorker_ReceiptRequest
+	//	*FromWorker_ResultBlock
 	Kind          isFromWorker_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -329,6 +330,15 @@ func (x *FromWorker) GetReceiptRequest() *ReceiptRequest {
 	return nil
 }
 
+func (x *FromWorker) GetResultBlock() *ResultBlock {
+	if x != nil {
+		if x, ok := x.Kind.(*FromWorker_ResultBlock); ok {
+			return x.ResultBlock
+		}
+	}
+	return nil
+}
+
 type isFromWorker_Kind interface {
 	isFromWorker_Kind()
 }
@@ -377,6 +387,10 @@ type FromWorker_ReceiptRequest struct {
 	ReceiptRequest *ReceiptRequest `protobuf:"bytes,11,opt,name=receipt_request,json=receiptRequest,proto3,oneof"` // See Limits.receipt_requests.
 }
 
+type FromWorker_ResultBlock struct {
+	ResultBlock *ResultBlock `protobuf:"bytes,12,opt,name=result_block,json=resultBlock,proto3,oneof"` // The reply to BlockRequest. Followed by the payload.
+}
+
 func (*FromWorker_Hello) isFromWorker_Kind() {}
 
 func (*FromWorker_Proof) isFromWorker_Kind() {}
@@ -399,6 +413,8 @@ func (*FromWorker_Drain) isFromWorker_Kind() {}
 
 func (*FromWorker_ReceiptRequest) isFromWorker_Kind() {}
 
+func (*FromWorker_ResultBlock) isFromWorker_Kind() {}
+
 // FromOrchestrator is a message from the orchestrator to a worker.
 type FromOrchestrator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -416,6 +432,7 @@ type FromOrchestrator struct {
 	//	*FromOrchestrator_Error
 	//	*FromOrchestrator_Receipts
 	//	*FromOrchestrator_ReceiptAnswer
+	//	*FromOrchestrator_BlockRequest
 	Kind          isFromOrchestrator_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -566,6 +583,15 @@ func (x *FromOrchestrator) GetReceiptAnswer() *ReceiptAnswer {
 	return nil
 }
 
+func (x *FromOrchestrator) GetBlockRequest() *BlockRequest {
+	if x != nil {
+		if x, ok := x.Kind.(*FromOrchestrator_BlockRequest); ok {
+			return x.BlockRequest
+		}
+	}
+	return nil
+}
+
 type isFromOrchestrator_Kind interface {
 	isFromOrchestrator_Kind()
 }
@@ -619,6 +645,10 @@ type FromOrchestrator_ReceiptAnswer struct {
 	ReceiptAnswer *ReceiptAnswer `protobuf:"bytes,12,opt,name=receipt_answer,json=receiptAnswer,proto3,oneof"` // The reply to ReceiptRequest.
 }
 
+type FromOrchestrator_BlockRequest struct {
+	BlockRequest *BlockRequest `protobuf:"bytes,13,opt,name=block_request,json=blockRequest,proto3,oneof"` // Sent only after a TaskResult with block_sha256.
+}
+
 func (*FromOrchestrator_Challenge) isFromOrchestrator_Kind() {}
 
 func (*FromOrchestrator_Welcome) isFromOrchestrator_Kind() {}
@@ -642,6 +672,8 @@ func (*FromOrchestrator_Error) isFromOrchestrator_Kind() {}
 func (*FromOrchestrator_Receipts) isFromOrchestrator_Kind() {}
 
 func (*FromOrchestrator_ReceiptAnswer) isFromOrchestrator_Kind() {}
+
+func (*FromOrchestrator_BlockRequest) isFromOrchestrator_Kind() {}
 
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -774,6 +806,7 @@ type Proof struct {
 	// The worker supports TaskAssign.module_ticket. Otherwise it is not treated as a member of any pool.
 	Pools         bool   `protobuf:"varint,5,opt,name=pools,proto3" json:"pools,omitempty"`
 	Invitation    string `protobuf:"bytes,6,opt,name=invitation,proto3" json:"invitation,omitempty"` // Optional. An invitation to a pool, of at most 256 bytes.
+	Blocks        bool   `protobuf:"varint,7,opt,name=blocks,proto3" json:"blocks,omitempty"`        // The worker supports TaskAssign.input_ticket and TaskResult.block_sha256.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,6 +883,13 @@ func (x *Proof) GetInvitation() string {
 	return ""
 }
 
+func (x *Proof) GetBlocks() bool {
+	if x != nil {
+		return x.Blocks
+	}
+	return false
+}
+
 // Partial describes the start of a payload that arrived before a connection broke.
 type Partial struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -916,6 +956,7 @@ type Limits struct {
 	LongQueues      bool `protobuf:"varint,5,opt,name=long_queues,json=longQueues,proto3" json:"long_queues,omitempty"`
 	HandBack        bool `protobuf:"varint,6,opt,name=hand_back,json=handBack,proto3" json:"hand_back,omitempty"`                      // The orchestrator honours TaskFailed.handed_back.
 	ReceiptRequests bool `protobuf:"varint,7,opt,name=receipt_requests,json=receiptRequests,proto3" json:"receipt_requests,omitempty"` // The orchestrator answers ReceiptRequest. Otherwise a worker must not send one.
+	Blocks          bool `protobuf:"varint,8,opt,name=blocks,proto3" json:"blocks,omitempty"`                                          // The orchestrator accepts TaskResult.block_sha256.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -995,6 +1036,13 @@ func (x *Limits) GetHandBack() bool {
 func (x *Limits) GetReceiptRequests() bool {
 	if x != nil {
 		return x.ReceiptRequests
+	}
+	return false
+}
+
+func (x *Limits) GetBlocks() bool {
+	if x != nil {
+		return x.Blocks
 	}
 	return false
 }
@@ -1565,8 +1613,11 @@ type TaskAssign struct {
 	// If set, the client wants the task to be saved after so much fuel. It stands for the length in the trailer of a
 	// segment that runs to the end of its chunk.
 	SaveIntervalFuel uint64 `protobuf:"varint,20,opt,name=save_interval_fuel,json=saveIntervalFuel,proto3" json:"save_interval_fuel,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// If set, the payload is empty, and the worker downloads the input's blocks from
+	// GET /blob/{input_sha256}?ticket={input_ticket}&block={first}. Sent only if Proof.blocks is set.
+	InputTicket   string `protobuf:"bytes,21,opt,name=input_ticket,json=inputTicket,proto3" json:"input_ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskAssign) Reset() {
@@ -1737,6 +1788,13 @@ func (x *TaskAssign) GetSaveIntervalFuel() uint64 {
 		return x.SaveIntervalFuel
 	}
 	return 0
+}
+
+func (x *TaskAssign) GetInputTicket() string {
+	if x != nil {
+		return x.InputTicket
+	}
+	return ""
 }
 
 // SharedData is content that many tasks have in common.
@@ -1963,8 +2021,11 @@ type TaskResult struct {
 	QueuedMs     uint32                 `protobuf:"varint,10,opt,name=queued_ms,json=queuedMs,proto3" json:"queued_ms,omitempty"` // How long the task waited for earlier tasks. This time does not count as run time.
 	// The payload omits this many bytes at its start. It is 0 or, for at most one result of a session,
 	// the size of Welcome.partial_result. output_size and output_sha256 describe the whole output.
-	OutputOffset  uint64        `protobuf:"varint,11,opt,name=output_offset,json=outputOffset,proto3" json:"output_offset,omitempty"`
-	Diagnosis     *v1.Diagnosis `protobuf:"bytes,12,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // Optional, and only for a status other than OK.
+	OutputOffset uint64        `protobuf:"varint,11,opt,name=output_offset,json=outputOffset,proto3" json:"output_offset,omitempty"`
+	Diagnosis    *v1.Diagnosis `protobuf:"bytes,12,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // Optional, and only for a status other than OK.
+	// If set, the payload is empty, and the orchestrator requests the blocks of the output that it lacks. The field is
+	// the SHA-256 of each block of 1 MiB, in order. A worker has one such result at a time that is not settled.
+	BlockSha256   []byte `protobuf:"bytes,13,opt,name=block_sha256,json=blockSha256,proto3" json:"block_sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2083,6 +2144,128 @@ func (x *TaskResult) GetDiagnosis() *v1.Diagnosis {
 	return nil
 }
 
+func (x *TaskResult) GetBlockSha256() []byte {
+	if x != nil {
+		return x.BlockSha256
+	}
+	return nil
+}
+
+// BlockRequest asks for one block of a result. A few requests can be open at once.
+type BlockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // The number of blocks before this one.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlockRequest) Reset() {
+	*x = BlockRequest{}
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlockRequest) ProtoMessage() {}
+
+func (x *BlockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
+func (*BlockRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *BlockRequest) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *BlockRequest) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// ResultBlock announces a block. The payload is the block itself if it has the block's length, and otherwise a shorter
+// Zstandard frame.
+type ResultBlock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Size          uint32                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"` // Size in bytes of the payload that follows.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultBlock) Reset() {
+	*x = ResultBlock{}
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResultBlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResultBlock) ProtoMessage() {}
+
+func (x *ResultBlock) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResultBlock.ProtoReflect.Descriptor instead.
+func (*ResultBlock) Descriptor() ([]byte, []int) {
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ResultBlock) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *ResultBlock) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ResultBlock) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 // TaskFailed reports that this worker could not run the task, for example because it ran out of
 // memory or time, or is draining. It implies nothing about the module.
 type TaskFailed struct {
@@ -2098,7 +2281,7 @@ type TaskFailed struct {
 
 func (x *TaskFailed) Reset() {
 	*x = TaskFailed{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2293,7 @@ func (x *TaskFailed) String() string {
 func (*TaskFailed) ProtoMessage() {}
 
 func (x *TaskFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2306,7 @@ func (x *TaskFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFailed.ProtoReflect.Descriptor instead.
 func (*TaskFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskFailed) GetToken() uint64 {
@@ -2164,7 +2347,7 @@ type TaskCancel struct {
 
 func (x *TaskCancel) Reset() {
 	*x = TaskCancel{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2176,7 +2359,7 @@ func (x *TaskCancel) String() string {
 func (*TaskCancel) ProtoMessage() {}
 
 func (x *TaskCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2189,7 +2372,7 @@ func (x *TaskCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCancel.ProtoReflect.Descriptor instead.
 func (*TaskCancel) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskCancel) GetTokens() []uint64 {
@@ -2224,7 +2407,7 @@ type TaskSettled struct {
 
 func (x *TaskSettled) Reset() {
 	*x = TaskSettled{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2419,7 @@ func (x *TaskSettled) String() string {
 func (*TaskSettled) ProtoMessage() {}
 
 func (x *TaskSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2432,7 @@ func (x *TaskSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSettled.ProtoReflect.Descriptor instead.
 func (*TaskSettled) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TaskSettled) GetTokens() []uint64 {
@@ -2307,7 +2490,7 @@ type Receipts struct {
 
 func (x *Receipts) Reset() {
 	*x = Receipts{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2502,7 @@ func (x *Receipts) String() string {
 func (*Receipts) ProtoMessage() {}
 
 func (x *Receipts) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2515,7 @@ func (x *Receipts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipts.ProtoReflect.Descriptor instead.
 func (*Receipts) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Receipts) GetBody() []byte {
@@ -2363,7 +2546,7 @@ type ReceiptsBody struct {
 
 func (x *ReceiptsBody) Reset() {
 	*x = ReceiptsBody{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2375,7 +2558,7 @@ func (x *ReceiptsBody) String() string {
 func (*ReceiptsBody) ProtoMessage() {}
 
 func (x *ReceiptsBody) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2388,7 +2571,7 @@ func (x *ReceiptsBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsBody.ProtoReflect.Descriptor instead.
 func (*ReceiptsBody) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReceiptsBody) GetWorker() []byte {
@@ -2434,7 +2617,7 @@ type RecordedResult struct {
 
 func (x *RecordedResult) Reset() {
 	*x = RecordedResult{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2629,7 @@ func (x *RecordedResult) String() string {
 func (*RecordedResult) ProtoMessage() {}
 
 func (x *RecordedResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2642,7 @@ func (x *RecordedResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordedResult.ProtoReflect.Descriptor instead.
 func (*RecordedResult) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordedResult) GetJob() string {
@@ -2515,7 +2698,7 @@ type ReceiptRequest struct {
 
 func (x *ReceiptRequest) Reset() {
 	*x = ReceiptRequest{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2710,7 @@ func (x *ReceiptRequest) String() string {
 func (*ReceiptRequest) ProtoMessage() {}
 
 func (x *ReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2723,7 @@ func (x *ReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptRequest.ProtoReflect.Descriptor instead.
 func (*ReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReceiptRequest) GetResults() []*SentResult {
@@ -2562,7 +2745,7 @@ type SentResult struct {
 
 func (x *SentResult) Reset() {
 	*x = SentResult{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2757,7 @@ func (x *SentResult) String() string {
 func (*SentResult) ProtoMessage() {}
 
 func (x *SentResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2770,7 @@ func (x *SentResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentResult.ProtoReflect.Descriptor instead.
 func (*SentResult) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SentResult) GetJob() string {
@@ -2622,7 +2805,7 @@ type ReceiptAnswer struct {
 
 func (x *ReceiptAnswer) Reset() {
 	*x = ReceiptAnswer{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2634,7 +2817,7 @@ func (x *ReceiptAnswer) String() string {
 func (*ReceiptAnswer) ProtoMessage() {}
 
 func (x *ReceiptAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2647,7 +2830,7 @@ func (x *ReceiptAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptAnswer.ProtoReflect.Descriptor instead.
 func (*ReceiptAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReceiptAnswer) GetUnrecorded() []uint64 {
@@ -2669,7 +2852,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[28]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2681,7 +2864,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[28]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2694,7 +2877,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Drain) GetReason() string {
@@ -2721,7 +2904,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[29]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2733,7 +2916,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[29]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2746,7 +2929,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Error) GetCode() ErrorCode {
@@ -2767,7 +2950,7 @@ var File_shardy_worker_v1_worker_proto protoreflect.FileDescriptor
 
 const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/worker/v1/worker.proto\x12\x10shardy.worker.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xba\x05\n" +
+	"\x1dshardy/worker/v1/worker.proto\x12\x10shardy.worker.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xfe\x05\n" +
 	"\n" +
 	"FromWorker\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x17.shardy.worker.v1.HelloH\x00R\x05hello\x12/\n" +
@@ -2784,8 +2967,9 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"taskFailed\x12/\n" +
 	"\x05drain\x18\n" +
 	" \x01(\v2\x17.shardy.worker.v1.DrainH\x00R\x05drain\x12K\n" +
-	"\x0freceipt_request\x18\v \x01(\v2 .shardy.worker.v1.ReceiptRequestH\x00R\x0ereceiptRequestB\x06\n" +
-	"\x04kind\"\x87\x06\n" +
+	"\x0freceipt_request\x18\v \x01(\v2 .shardy.worker.v1.ReceiptRequestH\x00R\x0ereceiptRequest\x12B\n" +
+	"\fresult_block\x18\f \x01(\v2\x1d.shardy.worker.v1.ResultBlockH\x00R\vresultBlockB\x06\n" +
+	"\x04kind\"\xce\x06\n" +
 	"\x10FromOrchestrator\x12;\n" +
 	"\tchallenge\x18\x01 \x01(\v2\x1b.shardy.worker.v1.ChallengeH\x00R\tchallenge\x125\n" +
 	"\awelcome\x18\x02 \x01(\v2\x19.shardy.worker.v1.WelcomeH\x00R\awelcome\x12W\n" +
@@ -2801,7 +2985,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05error\x18\n" +
 	" \x01(\v2\x17.shardy.worker.v1.ErrorH\x00R\x05error\x128\n" +
 	"\breceipts\x18\v \x01(\v2\x1a.shardy.worker.v1.ReceiptsH\x00R\breceipts\x12H\n" +
-	"\x0ereceipt_answer\x18\f \x01(\v2\x1f.shardy.worker.v1.ReceiptAnswerH\x00R\rreceiptAnswerB\x06\n" +
+	"\x0ereceipt_answer\x18\f \x01(\v2\x1f.shardy.worker.v1.ReceiptAnswerH\x00R\rreceiptAnswer\x12E\n" +
+	"\rblock_request\x18\r \x01(\v2\x1e.shardy.worker.v1.BlockRequestH\x00R\fblockRequestB\x06\n" +
 	"\x04kind\"]\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
@@ -2812,7 +2997,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x1d\n" +
 	"\n" +
 	"server_key\x18\x02 \x01(\fR\tserverKey\x12\x14\n" +
-	"\x05pools\x18\x03 \x01(\bR\x05pools\"\xd8\x01\n" +
+	"\x05pools\x18\x03 \x01(\bR\x05pools\"\xf0\x01\n" +
 	"\x05Proof\x12\x1c\n" +
 	"\tsignature\x18\x01 \x01(\fR\tsignature\x12'\n" +
 	"\x0fowner_signature\x18\x02 \x01(\fR\x0eownerSignature\x12\x12\n" +
@@ -2821,10 +3006,11 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05pools\x18\x05 \x01(\bR\x05pools\x12\x1e\n" +
 	"\n" +
 	"invitation\x18\x06 \x01(\tR\n" +
-	"invitation\"5\n" +
+	"invitation\x12\x16\n" +
+	"\x06blocks\x18\a \x01(\bR\x06blocks\"5\n" +
 	"\aPartial\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\x93\x02\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xab\x02\n" +
 	"\x06Limits\x12&\n" +
 	"\x0fmax_frame_bytes\x18\x01 \x01(\x04R\rmaxFrameBytes\x12\x1f\n" +
 	"\vmax_credits\x18\x02 \x01(\rR\n" +
@@ -2834,7 +3020,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
 	"longQueues\x12\x1b\n" +
 	"\thand_back\x18\x06 \x01(\bR\bhandBack\x12)\n" +
-	"\x10receipt_requests\x18\a \x01(\bR\x0freceiptRequests\"\xda\x02\n" +
+	"\x10receipt_requests\x18\a \x01(\bR\x0freceiptRequests\x12\x16\n" +
+	"\x06blocks\x18\b \x01(\bR\x06blocks\"\xda\x02\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
@@ -2877,7 +3064,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"@\n" +
 	"\aCredits\x12\x18\n" +
 	"\acredits\x18\x01 \x01(\rR\acredits\x12\x1b\n" +
-	"\tcpu_share\x18\x02 \x01(\rR\bcpuShare\"\xd2\x05\n" +
+	"\tcpu_share\x18\x02 \x01(\rR\bcpuShare\"\xf5\x05\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2902,7 +3089,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\amirrors\x18\x11 \x03(\tR\amirrors\x120\n" +
 	"\x14module_mirror_ticket\x18\x12 \x01(\tR\x12moduleMirrorTicket\x12\x14\n" +
 	"\x05title\x18\x13 \x01(\tR\x05title\x12,\n" +
-	"\x12save_interval_fuel\x18\x14 \x01(\x04R\x10saveIntervalFuel\"u\n" +
+	"\x12save_interval_fuel\x18\x14 \x01(\x04R\x10saveIntervalFuel\x12!\n" +
+	"\finput_ticket\x18\x15 \x01(\tR\vinputTicket\"u\n" +
 	"\n" +
 	"SharedData\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
@@ -2918,7 +3106,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x04fuel\x18\x04 \x01(\x04R\x04fuel\x12\x16\n" +
 	"\x06stdout\x18\x05 \x01(\tR\x06stdout\x12\x16\n" +
 	"\x06stderr\x18\x06 \x01(\tR\x06stderr\x12\x14\n" +
-	"\x05saved\x18\a \x01(\bR\x05saved\"\xb1\x03\n" +
+	"\x05saved\x18\a \x01(\bR\x05saved\"\xd4\x03\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
@@ -2934,7 +3122,15 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\tqueued_ms\x18\n" +
 	" \x01(\rR\bqueuedMs\x12#\n" +
 	"\routput_offset\x18\v \x01(\x04R\foutputOffset\x128\n" +
-	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"|\n" +
+	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12!\n" +
+	"\fblock_sha256\x18\r \x01(\fR\vblockSha256\":\n" +
+	"\fBlockRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"M\n" +
+	"\vResultBlock\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\rR\x04size\"|\n" +
 	"\n" +
 	"TaskFailed\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x16\n" +
@@ -3025,7 +3221,7 @@ func file_shardy_worker_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(TaskOutcome)(0),           // 0: shardy.worker.v1.TaskOutcome
 	(ErrorCode)(0),             // 1: shardy.worker.v1.ErrorCode
@@ -3048,26 +3244,28 @@ var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(*TaskAck)(nil),            // 18: shardy.worker.v1.TaskAck
 	(*TaskProgress)(nil),       // 19: shardy.worker.v1.TaskProgress
 	(*TaskResult)(nil),         // 20: shardy.worker.v1.TaskResult
-	(*TaskFailed)(nil),         // 21: shardy.worker.v1.TaskFailed
-	(*TaskCancel)(nil),         // 22: shardy.worker.v1.TaskCancel
-	(*TaskSettled)(nil),        // 23: shardy.worker.v1.TaskSettled
-	(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
-	(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
-	(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
-	(*ReceiptRequest)(nil),     // 27: shardy.worker.v1.ReceiptRequest
-	(*SentResult)(nil),         // 28: shardy.worker.v1.SentResult
-	(*ReceiptAnswer)(nil),      // 29: shardy.worker.v1.ReceiptAnswer
-	(*Drain)(nil),              // 30: shardy.worker.v1.Drain
-	(*Error)(nil),              // 31: shardy.worker.v1.Error
-	(*v1.Profile)(nil),         // 32: shardy.event.v1.Profile
-	(v1.ChallengeKind)(0),      // 33: shardy.event.v1.ChallengeKind
-	(*v1.Proven)(nil),          // 34: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),    // 35: shardy.event.v1.RejectionReason
-	(*v1.OutputSpec)(nil),      // 36: shardy.event.v1.OutputSpec
-	(*v1.ProofSpec)(nil),       // 37: shardy.event.v1.ProofSpec
-	(v1.ResultStatus)(0),       // 38: shardy.event.v1.ResultStatus
-	(v1.ElementType)(0),        // 39: shardy.event.v1.ElementType
-	(*v1.Diagnosis)(nil),       // 40: shardy.event.v1.Diagnosis
+	(*BlockRequest)(nil),       // 21: shardy.worker.v1.BlockRequest
+	(*ResultBlock)(nil),        // 22: shardy.worker.v1.ResultBlock
+	(*TaskFailed)(nil),         // 23: shardy.worker.v1.TaskFailed
+	(*TaskCancel)(nil),         // 24: shardy.worker.v1.TaskCancel
+	(*TaskSettled)(nil),        // 25: shardy.worker.v1.TaskSettled
+	(*Receipts)(nil),           // 26: shardy.worker.v1.Receipts
+	(*ReceiptsBody)(nil),       // 27: shardy.worker.v1.ReceiptsBody
+	(*RecordedResult)(nil),     // 28: shardy.worker.v1.RecordedResult
+	(*ReceiptRequest)(nil),     // 29: shardy.worker.v1.ReceiptRequest
+	(*SentResult)(nil),         // 30: shardy.worker.v1.SentResult
+	(*ReceiptAnswer)(nil),      // 31: shardy.worker.v1.ReceiptAnswer
+	(*Drain)(nil),              // 32: shardy.worker.v1.Drain
+	(*Error)(nil),              // 33: shardy.worker.v1.Error
+	(*v1.Profile)(nil),         // 34: shardy.event.v1.Profile
+	(v1.ChallengeKind)(0),      // 35: shardy.event.v1.ChallengeKind
+	(*v1.Proven)(nil),          // 36: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),    // 37: shardy.event.v1.RejectionReason
+	(*v1.OutputSpec)(nil),      // 38: shardy.event.v1.OutputSpec
+	(*v1.ProofSpec)(nil),       // 39: shardy.event.v1.ProofSpec
+	(v1.ResultStatus)(0),       // 40: shardy.event.v1.ResultStatus
+	(v1.ElementType)(0),        // 41: shardy.event.v1.ElementType
+	(*v1.Diagnosis)(nil),       // 42: shardy.event.v1.Diagnosis
 }
 var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.worker.v1.FromWorker.hello:type_name -> shardy.worker.v1.Hello
@@ -3078,43 +3276,45 @@ var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	18, // 5: shardy.worker.v1.FromWorker.task_ack:type_name -> shardy.worker.v1.TaskAck
 	19, // 6: shardy.worker.v1.FromWorker.task_progress:type_name -> shardy.worker.v1.TaskProgress
 	20, // 7: shardy.worker.v1.FromWorker.task_result:type_name -> shardy.worker.v1.TaskResult
-	21, // 8: shardy.worker.v1.FromWorker.task_failed:type_name -> shardy.worker.v1.TaskFailed
-	30, // 9: shardy.worker.v1.FromWorker.drain:type_name -> shardy.worker.v1.Drain
-	27, // 10: shardy.worker.v1.FromWorker.receipt_request:type_name -> shardy.worker.v1.ReceiptRequest
-	5,  // 11: shardy.worker.v1.FromOrchestrator.challenge:type_name -> shardy.worker.v1.Challenge
-	9,  // 12: shardy.worker.v1.FromOrchestrator.welcome:type_name -> shardy.worker.v1.Welcome
-	11, // 13: shardy.worker.v1.FromOrchestrator.benchmark_challenge:type_name -> shardy.worker.v1.BenchmarkChallenge
-	13, // 14: shardy.worker.v1.FromOrchestrator.admitted:type_name -> shardy.worker.v1.Admitted
-	14, // 15: shardy.worker.v1.FromOrchestrator.rejected:type_name -> shardy.worker.v1.Rejected
-	16, // 16: shardy.worker.v1.FromOrchestrator.task_assign:type_name -> shardy.worker.v1.TaskAssign
-	22, // 17: shardy.worker.v1.FromOrchestrator.task_cancel:type_name -> shardy.worker.v1.TaskCancel
-	23, // 18: shardy.worker.v1.FromOrchestrator.task_settled:type_name -> shardy.worker.v1.TaskSettled
-	30, // 19: shardy.worker.v1.FromOrchestrator.drain:type_name -> shardy.worker.v1.Drain
-	31, // 20: shardy.worker.v1.FromOrchestrator.error:type_name -> shardy.worker.v1.Error
-	24, // 21: shardy.worker.v1.FromOrchestrator.receipts:type_name -> shardy.worker.v1.Receipts
-	29, // 22: shardy.worker.v1.FromOrchestrator.receipt_answer:type_name -> shardy.worker.v1.ReceiptAnswer
-	7,  // 23: shardy.worker.v1.Proof.partial_input:type_name -> shardy.worker.v1.Partial
-	8,  // 24: shardy.worker.v1.Welcome.limits:type_name -> shardy.worker.v1.Limits
-	7,  // 25: shardy.worker.v1.Welcome.partial_result:type_name -> shardy.worker.v1.Partial
-	32, // 26: shardy.worker.v1.ProfileV2.profile:type_name -> shardy.event.v1.Profile
-	33, // 27: shardy.worker.v1.BenchmarkChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
-	34, // 28: shardy.worker.v1.Admitted.proven:type_name -> shardy.event.v1.Proven
-	35, // 29: shardy.worker.v1.Rejected.reason:type_name -> shardy.event.v1.RejectionReason
-	36, // 30: shardy.worker.v1.TaskAssign.output:type_name -> shardy.event.v1.OutputSpec
-	37, // 31: shardy.worker.v1.TaskAssign.proof:type_name -> shardy.event.v1.ProofSpec
-	17, // 32: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
-	38, // 33: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
-	39, // 34: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
-	40, // 35: shardy.worker.v1.TaskResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	0,  // 36: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
-	26, // 37: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
-	28, // 38: shardy.worker.v1.ReceiptRequest.results:type_name -> shardy.worker.v1.SentResult
-	1,  // 39: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	23, // 8: shardy.worker.v1.FromWorker.task_failed:type_name -> shardy.worker.v1.TaskFailed
+	32, // 9: shardy.worker.v1.FromWorker.drain:type_name -> shardy.worker.v1.Drain
+	29, // 10: shardy.worker.v1.FromWorker.receipt_request:type_name -> shardy.worker.v1.ReceiptRequest
+	22, // 11: shardy.worker.v1.FromWorker.result_block:type_name -> shardy.worker.v1.ResultBlock
+	5,  // 12: shardy.worker.v1.FromOrchestrator.challenge:type_name -> shardy.worker.v1.Challenge
+	9,  // 13: shardy.worker.v1.FromOrchestrator.welcome:type_name -> shardy.worker.v1.Welcome
+	11, // 14: shardy.worker.v1.FromOrchestrator.benchmark_challenge:type_name -> shardy.worker.v1.BenchmarkChallenge
+	13, // 15: shardy.worker.v1.FromOrchestrator.admitted:type_name -> shardy.worker.v1.Admitted
+	14, // 16: shardy.worker.v1.FromOrchestrator.rejected:type_name -> shardy.worker.v1.Rejected
+	16, // 17: shardy.worker.v1.FromOrchestrator.task_assign:type_name -> shardy.worker.v1.TaskAssign
+	24, // 18: shardy.worker.v1.FromOrchestrator.task_cancel:type_name -> shardy.worker.v1.TaskCancel
+	25, // 19: shardy.worker.v1.FromOrchestrator.task_settled:type_name -> shardy.worker.v1.TaskSettled
+	32, // 20: shardy.worker.v1.FromOrchestrator.drain:type_name -> shardy.worker.v1.Drain
+	33, // 21: shardy.worker.v1.FromOrchestrator.error:type_name -> shardy.worker.v1.Error
+	26, // 22: shardy.worker.v1.FromOrchestrator.receipts:type_name -> shardy.worker.v1.Receipts
+	31, // 23: shardy.worker.v1.FromOrchestrator.receipt_answer:type_name -> shardy.worker.v1.ReceiptAnswer
+	21, // 24: shardy.worker.v1.FromOrchestrator.block_request:type_name -> shardy.worker.v1.BlockRequest
+	7,  // 25: shardy.worker.v1.Proof.partial_input:type_name -> shardy.worker.v1.Partial
+	8,  // 26: shardy.worker.v1.Welcome.limits:type_name -> shardy.worker.v1.Limits
+	7,  // 27: shardy.worker.v1.Welcome.partial_result:type_name -> shardy.worker.v1.Partial
+	34, // 28: shardy.worker.v1.ProfileV2.profile:type_name -> shardy.event.v1.Profile
+	35, // 29: shardy.worker.v1.BenchmarkChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
+	36, // 30: shardy.worker.v1.Admitted.proven:type_name -> shardy.event.v1.Proven
+	37, // 31: shardy.worker.v1.Rejected.reason:type_name -> shardy.event.v1.RejectionReason
+	38, // 32: shardy.worker.v1.TaskAssign.output:type_name -> shardy.event.v1.OutputSpec
+	39, // 33: shardy.worker.v1.TaskAssign.proof:type_name -> shardy.event.v1.ProofSpec
+	17, // 34: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
+	40, // 35: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
+	41, // 36: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
+	42, // 37: shardy.worker.v1.TaskResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	0,  // 38: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
+	28, // 39: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
+	30, // 40: shardy.worker.v1.ReceiptRequest.results:type_name -> shardy.worker.v1.SentResult
+	1,  // 41: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
+	42, // [42:42] is the sub-list for method output_type
+	42, // [42:42] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_shardy_worker_v1_worker_proto_init() }
@@ -3134,6 +3334,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 		(*FromWorker_TaskFailed)(nil),
 		(*FromWorker_Drain)(nil),
 		(*FromWorker_ReceiptRequest)(nil),
+		(*FromWorker_ResultBlock)(nil),
 	}
 	file_shardy_worker_v1_worker_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromOrchestrator_Challenge)(nil),
@@ -3148,6 +3349,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 		(*FromOrchestrator_Error)(nil),
 		(*FromOrchestrator_Receipts)(nil),
 		(*FromOrchestrator_ReceiptAnswer)(nil),
+		(*FromOrchestrator_BlockRequest)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3155,7 +3357,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_worker_v1_worker_proto_rawDesc), len(file_shardy_worker_v1_worker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -25,6 +25,8 @@ const (
 	ContentServiceName = "shardy.operator.v1.ContentService"
 	// BlobJoinServiceName is the fully-qualified name of the BlobJoinService service.
 	BlobJoinServiceName = "shardy.operator.v1.BlobJoinService"
+	// BlockServiceName is the fully-qualified name of the BlockService service.
+	BlockServiceName = "shardy.operator.v1.BlockService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -43,6 +45,12 @@ const (
 	// BlobJoinServiceJoinBlobsProcedure is the fully-qualified name of the BlobJoinService's JoinBlobs
 	// RPC.
 	BlobJoinServiceJoinBlobsProcedure = "/shardy.operator.v1.BlobJoinService/JoinBlobs"
+	// BlockServiceFindBlocksProcedure is the fully-qualified name of the BlockService's FindBlocks RPC.
+	BlockServiceFindBlocksProcedure = "/shardy.operator.v1.BlockService/FindBlocks"
+	// BlockServicePutBlocksProcedure is the fully-qualified name of the BlockService's PutBlocks RPC.
+	BlockServicePutBlocksProcedure = "/shardy.operator.v1.BlockService/PutBlocks"
+	// BlockServiceJoinBlocksProcedure is the fully-qualified name of the BlockService's JoinBlocks RPC.
+	BlockServiceJoinBlocksProcedure = "/shardy.operator.v1.BlockService/JoinBlocks"
 )
 
 // ContentServiceClient is a client for the shardy.operator.v1.ContentService service.
@@ -237,4 +245,152 @@ type UnimplementedBlobJoinServiceHandler struct{}
 
 func (UnimplementedBlobJoinServiceHandler) JoinBlobs(context.Context, *v1.JoinBlobsRequest) (*v1.JoinBlobsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.BlobJoinService.JoinBlobs is not implemented"))
+}
+
+// BlockServiceClient is a client for the shardy.operator.v1.BlockService service.
+type BlockServiceClient interface {
+	// FindBlocks lists the blocks that the caller has yet to put.
+	FindBlocks(context.Context, *v1.FindBlocksRequest) (*v1.FindBlocksResponse, error)
+	// PutBlocks stores some blocks.
+	PutBlocks(context.Context, *v1.PutBlocksRequest) (*v1.PutBlocksResponse, error)
+	// JoinBlocks stores the content like PutBlobs, unless blocks are missing. If they do not have the content's hash, it
+	// removes them and fails.
+	JoinBlocks(context.Context, *v1.JoinBlocksRequest) (*v1.JoinBlocksResponse, error)
+}
+
+// NewBlockServiceClient constructs a client for the shardy.operator.v1.BlockService service. By
+// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
+// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewBlockServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) BlockServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	blockServiceMethods := v1.File_shardy_operator_v1_content_proto.Services().ByName("BlockService").Methods()
+	return &blockServiceClient{
+		findBlocks: connect.NewClient[v1.FindBlocksRequest, v1.FindBlocksResponse](
+			httpClient,
+			baseURL+BlockServiceFindBlocksProcedure,
+			connect.WithSchema(blockServiceMethods.ByName("FindBlocks")),
+			connect.WithIdempotency(connect.IdempotencyIdempotent),
+			connect.WithClientOptions(opts...),
+		),
+		putBlocks: connect.NewClient[v1.PutBlocksRequest, v1.PutBlocksResponse](
+			httpClient,
+			baseURL+BlockServicePutBlocksProcedure,
+			connect.WithSchema(blockServiceMethods.ByName("PutBlocks")),
+			connect.WithIdempotency(connect.IdempotencyIdempotent),
+			connect.WithClientOptions(opts...),
+		),
+		joinBlocks: connect.NewClient[v1.JoinBlocksRequest, v1.JoinBlocksResponse](
+			httpClient,
+			baseURL+BlockServiceJoinBlocksProcedure,
+			connect.WithSchema(blockServiceMethods.ByName("JoinBlocks")),
+			connect.WithIdempotency(connect.IdempotencyIdempotent),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// blockServiceClient implements BlockServiceClient.
+type blockServiceClient struct {
+	findBlocks *connect.Client[v1.FindBlocksRequest, v1.FindBlocksResponse]
+	putBlocks  *connect.Client[v1.PutBlocksRequest, v1.PutBlocksResponse]
+	joinBlocks *connect.Client[v1.JoinBlocksRequest, v1.JoinBlocksResponse]
+}
+
+// FindBlocks calls shardy.operator.v1.BlockService.FindBlocks.
+func (c *blockServiceClient) FindBlocks(ctx context.Context, req *v1.FindBlocksRequest) (*v1.FindBlocksResponse, error) {
+	response, err := c.findBlocks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// PutBlocks calls shardy.operator.v1.BlockService.PutBlocks.
+func (c *blockServiceClient) PutBlocks(ctx context.Context, req *v1.PutBlocksRequest) (*v1.PutBlocksResponse, error) {
+	response, err := c.putBlocks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// JoinBlocks calls shardy.operator.v1.BlockService.JoinBlocks.
+func (c *blockServiceClient) JoinBlocks(ctx context.Context, req *v1.JoinBlocksRequest) (*v1.JoinBlocksResponse, error) {
+	response, err := c.joinBlocks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// BlockServiceHandler is an implementation of the shardy.operator.v1.BlockService service.
+type BlockServiceHandler interface {
+	// FindBlocks lists the blocks that the caller has yet to put.
+	FindBlocks(context.Context, *v1.FindBlocksRequest) (*v1.FindBlocksResponse, error)
+	// PutBlocks stores some blocks.
+	PutBlocks(context.Context, *v1.PutBlocksRequest) (*v1.PutBlocksResponse, error)
+	// JoinBlocks stores the content like PutBlobs, unless blocks are missing. If they do not have the content's hash, it
+	// removes them and fails.
+	JoinBlocks(context.Context, *v1.JoinBlocksRequest) (*v1.JoinBlocksResponse, error)
+}
+
+// NewBlockServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewBlockServiceHandler(svc BlockServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	blockServiceMethods := v1.File_shardy_operator_v1_content_proto.Services().ByName("BlockService").Methods()
+	blockServiceFindBlocksHandler := connect.NewUnaryHandlerSimple(
+		BlockServiceFindBlocksProcedure,
+		svc.FindBlocks,
+		connect.WithSchema(blockServiceMethods.ByName("FindBlocks")),
+		connect.WithIdempotency(connect.IdempotencyIdempotent),
+		connect.WithHandlerOptions(opts...),
+	)
+	blockServicePutBlocksHandler := connect.NewUnaryHandlerSimple(
+		BlockServicePutBlocksProcedure,
+		svc.PutBlocks,
+		connect.WithSchema(blockServiceMethods.ByName("PutBlocks")),
+		connect.WithIdempotency(connect.IdempotencyIdempotent),
+		connect.WithHandlerOptions(opts...),
+	)
+	blockServiceJoinBlocksHandler := connect.NewUnaryHandlerSimple(
+		BlockServiceJoinBlocksProcedure,
+		svc.JoinBlocks,
+		connect.WithSchema(blockServiceMethods.ByName("JoinBlocks")),
+		connect.WithIdempotency(connect.IdempotencyIdempotent),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/shardy.operator.v1.BlockService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case BlockServiceFindBlocksProcedure:
+			blockServiceFindBlocksHandler.ServeHTTP(w, r)
+		case BlockServicePutBlocksProcedure:
+			blockServicePutBlocksHandler.ServeHTTP(w, r)
+		case BlockServiceJoinBlocksProcedure:
+			blockServiceJoinBlocksHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedBlockServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedBlockServiceHandler struct{}
+
+func (UnimplementedBlockServiceHandler) FindBlocks(context.Context, *v1.FindBlocksRequest) (*v1.FindBlocksResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.BlockService.FindBlocks is not implemented"))
+}
+
+func (UnimplementedBlockServiceHandler) PutBlocks(context.Context, *v1.PutBlocksRequest) (*v1.PutBlocksResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.BlockService.PutBlocks is not implemented"))
+}
+
+func (UnimplementedBlockServiceHandler) JoinBlocks(context.Context, *v1.JoinBlocksRequest) (*v1.JoinBlocksResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.BlockService.JoinBlocks is not implemented"))
 }
