@@ -174,6 +174,14 @@ func (s *Store) DropBlocks(ctx context.Context, u Upload) error {
 	return unavailable(ctx, err)
 }
 
+// ForgetUpload is like DropBlocks, but the upload lacks its blocks afterwards even if it has been joined.
+func (s *Store) ForgetUpload(ctx context.Context, u Upload) error {
+	if err := ignoreNotFound(s.backend.bucket.Delete(ctx, u.dir()+joinedName)); err != nil {
+		return unavailable(ctx, err)
+	}
+	return s.DropBlocks(ctx, u)
+}
+
 // ExpireBlocks removes the uploads that have received no block for an hour. Every process that accepts uploads MUST
 // call it regularly.
 func (s *Store) ExpireBlocks(ctx context.Context, now time.Time) error {

@@ -153,16 +153,21 @@ func (cs *contentStore) findBlob(ctx context.Context, name []byte) (*eventv1.Blo
 // data loss. The last part is sent only after the store has verified the hash, because a client that
 // has all of a blob can resume its download after it and would never see the error.
 func (cs *contentStore) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(part []byte) error) error {
+	return cs.sendContentFrom(ctx, ref, 0, send)
+}
+
+// sendContentFrom is like sendContent, but skips offset bytes, which must not exceed the size.
+func (cs *contentStore) sendContentFrom(ctx context.Context, ref *eventv1.BlobRef, offset uint64, send func(part []byte) error) error {
 	if len(ref.GetSha256()) != 32 {
 		return fmt.Errorf("%w: an event has no valid content hash", events.ErrMalformed)
 	}
-	content, _, err := cs.blobs.Open(ctx, [32]byte(ref.Sha256))
+	content, _, err := openAt(ctx, cs.blobs, [32]byte(ref.Sha256), int64(offset))
 	if err != nil {
 		return openError(ref.Sha256, err)
 	}
 	defer content.Close()
 	buf := make([]byte, min(partBytes, ref.Size))
-	for left := ref.Size; ; {
+	for left := ref.Size - offset; ; {
 		part := buf[:min(partBytes, left)]
 		left -= uint64(len(part))
 		_, err := io.ReadFull(content, part)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/access"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
@@ -175,6 +176,33 @@ func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	writeBlob(w, r, fmt.Sprintf(`"%x"`, sum), content, size)
+}
+
+// seekingBlobs is an optional extension of Blobs, with the method of the same name in package blobs.
+type seekingBlobs interface {
+	OpenAt(ctx context.Context, sum [32]byte, offset int64) (io.ReadCloser, int64, error)
+}
+
+// openAt returns a reader of a blob from an offset on, and the size of the whole blob. The error is events.ErrInvalid if
+// the offset is beyond its end.
+func openAt(ctx context.Context, store Blobs, sum [32]byte, offset int64) (io.ReadCloser, int64, error) {
+	if s, ok := store.(seekingBlobs); ok {
+		return s.OpenAt(ctx, sum, offset)
+	}
+	content, size, err := store.Open(ctx, sum)
+	if err != nil {
+		return nil, 0, err
+	}
+	if offset < 0 || offset > size {
+		err = fmt.Errorf("%w: the offset is %d, but the content has %d bytes", events.ErrInvalid, offset, size)
+	} else {
+		_, err = io.CopyN(io.Discard, content, offset)
+	}
+	if err != nil {
+		content.Close()
+		return nil, 0, err
+	}
+	return content, size, nil
 }
 
 // compressedBlob returns the result of download.GzipCache.Get. Requests share the compression, so it does not

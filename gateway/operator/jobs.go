@@ -271,7 +271,11 @@ func (svc *jobService) DownloadResult(
 	if err != nil {
 		return err
 	}
-	err = svc.content.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
+	output := v.job.Verdict.GetOutput()
+	if req.Offset > output.GetSize() {
+		return invalidField("offset", fmt.Sprintf("must be at most the output's size of %d bytes, got %d", output.GetSize(), req.Offset))
+	}
+	err = svc.content.sendContentFrom(ctx, output, req.Offset, func(part []byte) error {
 		return out.Send(&operatorv1.DownloadResultResponse{Data: part})
 	})
 	return svc.entities.orDeleted(ctx, actors.JobAddress(req.Id), err)

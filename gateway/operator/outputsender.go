@@ -142,7 +142,9 @@ func (s *outputSender) sendReady(ctx context.Context) error {
 			s.at = end
 			continue
 		}
-		if err := s.content.sendContent(ctx, output, func(part []byte) error { return s.add(chunk, part) }); err != nil {
+		known := s.req.From - min(s.at, s.req.From)
+		s.at += known
+		if err := s.content.sendContentFrom(ctx, output, known, func(part []byte) error { return s.add(chunk, part) }); err != nil {
 			return fmt.Errorf("chunk %d: %w", chunk, err)
 		}
 	}
@@ -150,12 +152,6 @@ func (s *outputSender) sendReady(ctx context.Context) error {
 
 // add sends the next bytes of the output, or keeps a copy of them to be joined with the following ones.
 func (s *outputSender) add(chunk uint32, part []byte) error {
-	known := min(s.req.From-min(s.at, s.req.From), uint64(len(part)))
-	s.at += known
-	part = part[known:]
-	if len(part) == 0 && known > 0 {
-		return nil
-	}
 	if s.pending == nil {
 		s.pending = &operatorv1.DownloadOutputResponse{
 			Chunk:       chunk,

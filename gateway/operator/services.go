@@ -20,6 +20,7 @@ var services = []*service{
 	&tokenServiceDecl,
 	&contentServiceDecl,
 	&blobJoinServiceDecl,
+	&blockServiceDecl,
 	&moduleServiceDecl,
 	&runtimeServiceDecl,
 	&runtimeChoiceServiceDecl,

@@ -40,9 +40,11 @@ type systemService struct {
 	status       func(ctx context.Context) (*operatorv1.GetStatusResponse, error) // may be nil
 	rules        func() uint32                                                    // may be nil
 	policies     *policyCache
+	storesBlocks bool
 }
 
 func newSystemService(c *components) *systemService {
+	_, storesBlocks := c.deps.Blobs.(blockStore)
 	return &systemService{
 		orchestrator: c.deps.Orchestrator,
 		log:          c.deps.Log,
@@ -50,6 +52,7 @@ func newSystemService(c *components) *systemService {
 		status:       c.deps.Status,
 		rules:        c.deps.Rules,
 		policies:     c.policies,
+		storesBlocks: storesBlocks,
 	}
 }
 
@@ -72,7 +75,7 @@ func (svc *systemService) GetStatus(
 	if svc.rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
-	res.Blocks = svc.rules() >= 8
+	res.Blocks = svc.storesBlocks && svc.rules() >= blockRules
 	restrictHistory(res.History, callerOf(ctx))
 	if c := callerOf(ctx); c.Is(access.Client) {
 		return res, svc.restrictStatus(ctx, res, c.Tenants)

@@ -1681,8 +1681,11 @@ func (x *ExplainJobResponse) GetLines() []string {
 }
 
 type DownloadResultRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of bytes to skip, if GetStatusResponse.blocks is set. Earlier releases ignore it. The output can be
+	// corrected between two calls, so a client that resumes must compare the whole with the verdict's hash.
+	Offset        uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1722,6 +1725,13 @@ func (x *DownloadResultRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *DownloadResultRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
 }
 
 type DownloadResultResponse struct {
@@ -7267,9 +7277,10 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x11ExplainJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"*\n" +
 	"\x12ExplainJobResponse\x12\x14\n" +
-	"\x05lines\x18\x01 \x03(\tR\x05lines\"'\n" +
+	"\x05lines\x18\x01 \x03(\tR\x05lines\"?\n" +
 	"\x15DownloadResultRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"F\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"F\n" +
 	"\x16DownloadResultResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x18\n" +
 	"\awarning\x18\x02 \x01(\tR\awarning\"\xb4\x01\n" +
