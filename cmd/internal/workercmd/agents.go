@@ -289,6 +289,7 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	box.CacheDir = cfg.CacheDir
 	box.CacheBytes = cfg.DiskBytes
 	box.MaxModuleMemory = settings.SandboxMiB() * mebibyte
+	box.MaxPayload = box.MaxModuleMemory
 	s.trimCaches()
 	return cfg, box
 }

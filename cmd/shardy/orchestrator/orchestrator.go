@@ -159,6 +159,7 @@ func (o *Orchestrator) sandbox(engine string, nice int, cache referee.CodeCache)
 		cfg.Nice = nice
 	}
 	cfg.MaxModuleMemory = max(cfg.MaxModuleMemory, o.cfg.API.MaxModuleMemory)
+	cfg.MaxPayload = max(cfg.MaxPayload, cfg.MaxModuleMemory)
 	box, err := sandbox.New(cfg)
 	if err != nil {
 		return nil, err

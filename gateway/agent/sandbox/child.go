@@ -21,6 +21,8 @@ const (
 	// collectAfter is the size of Go heap above which a child runs the garbage collector between
 	// two requests.
 	collectAfter = 32 * mebibyte
+	// releaseAfter is the size above which it also returns the free memory to the system, if that may be a module's.
+	releaseAfter = 512 * mebibyte
 	// transferSeconds is the CPU time that a child may use to receive or send one frame.
 	transferSeconds = 60
 	// watchInterval is how often a busy child checks that its input is still open.
@@ -105,7 +107,7 @@ func (s *childServer) configure() error {
 	if err != nil {
 		return err
 	}
-	debug.SetMemoryLimit(int64(s.cfg.memoryLimit / 4 * 3))
+	debug.SetMemoryLimit(int64(s.cfg.heapLimit()))
 	s.engine, err = newEngine(s.cfg)
 	if err != nil {
 		return err
@@ -150,7 +152,7 @@ func (s *childServer) receive() (kind byte, payload []byte, err error) {
 		return 0, nil, err
 	}
 	payload, err = readPayload(s.in, s.buf, size,
-		max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32, entryPart+8))
+		max(maxInline+runHeaderSize+frameHeaderSize+BatchBytes, uint64(s.cfg.maxModuleBytes)+32))
 	s.buf = payload[:0]
 	return kind, payload, err
 }
@@ -230,7 +232,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 			return err
 		}
 		r.onPause = func(m memory, v Result) error { return s.servePause(r, m, v) }
-		return s.reportFailure(s.engine.run(r, func(v Result) error { return s.send(frameVerdict, s.verdict(r, v)...) }))
+		return s.reportFailure(s.engine.run(r, func(v Result) error { return s.sendVerdict(r, v) }))
 	case frameBatch:
 		return s.runBatch(payload)
 	}
@@ -243,6 +245,10 @@ func (s *childServer) decodeRun(payload []byte) (runRequest, error) {
 	if r.withShared {
 		r.shared = s.shared
 	}
+	if r.hasSource {
+		request := r
+		r.readSource = func(to []byte) error { return s.serveInput(request, to) }
+	}
 	return r, err
 }
 
@@ -252,6 +258,16 @@ func limitRun(seconds uint32) error { return limitCPU(uint64(seconds)*uint64(run
 // verdict returns the parts of a verdict frame.
 func (s *childServer) verdict(r runRequest, v Result) [][]byte {
 	return [][]byte{{byte(s.engine.fallbacks(r))}, encodeVerdict(v), v.Output}
+}
+
+// sendVerdict writes the output straight from the module's memory.
+func (s *childServer) sendVerdict(r runRequest, v Result) error {
+	if len(v.Output) > maxInline { // The run may have left too little CPU time.
+		if err := limitCPU(transferSeconds); err != nil {
+			return err
+		}
+	}
+	return s.send(frameVerdict, s.verdict(r, v)...)
 }
 
 // reportFailure sends the error of a run, if there is one and the parent can be reached.
@@ -291,7 +307,13 @@ func (s *childServer) send(kind byte, parts ...[]byte) error {
 func collectIfNeeded(kept int) {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(heap)
-	if heap[0].Value.Kind() == metrics.KindUint64 && heap[0].Value.Uint64() > collectAfter+uint64(kept) {
+	if heap[0].Value.Kind() != metrics.KindUint64 {
+		return
+	}
+	switch used := heap[0].Value.Uint64(); {
+	case memoryOnHeap && used > releaseAfter+uint64(kept):
+		debug.FreeOSMemory()
+	case used > collectAfter+uint64(kept):
 		runtime.GC()
 	}
 }

@@ -19,6 +19,8 @@ const (
 	MaxFuel = 1<<62 - 1
 
 	mebibyte = 1 << 20
+	// maxPayload leaves space for the rest of a frame, whose length has 32 bits.
+	maxPayload = 4095 * mebibyte
 	// engineReserve is the address space that the child needs in addition to a module's memory:
 	// compiled code, frames, the Go heap, and about 72 MiB that each thread reserves, but never
 	// uses, in a program linked with libc.
@@ -44,8 +46,8 @@ type Config struct {
 	// MaxModuleBytes is the size of the largest module, in bytes. The default and the maximum are
 	// 64 MiB.
 	MaxModuleBytes int
-	// MaxPayload is the size of the largest input or output, in bytes. Default 64 MiB, at most 1
-	// GiB.
+	// MaxPayload is the size of the largest input or output, in bytes. Default 64 MiB, at most 4
+	// GiB. It is only a limit, and reserves nothing.
 	MaxPayload uint64
 	// MaxModules is the number of compiled modules that the child keeps. Default 16.
 	MaxModules int
@@ -120,8 +122,8 @@ func (c Config) withDefaults() (Config, error) {
 	case c.MemoryLimit < c.MaxModuleMemory+engineReserve:
 		return c, fmt.Errorf("%w: MemoryLimit of %d bytes is less than MaxModuleMemory + %d",
 			ErrConfig, c.MemoryLimit, uint64(engineReserve))
-	case c.MaxPayload > 1024*mebibyte:
-		return c, fmt.Errorf("%w: MaxPayload of %d bytes exceeds 1 GiB", ErrConfig, c.MaxPayload)
+	case c.MaxPayload > 4096*mebibyte:
+		return c, fmt.Errorf("%w: MaxPayload of %d bytes exceeds 4 GiB", ErrConfig, c.MaxPayload)
 	case c.MaxModuleBytes < 0 || c.MaxModuleBytes > 64*mebibyte:
 		return c, fmt.Errorf("%w: MaxModuleBytes is %d, want 0 to 64 MiB", ErrConfig, c.MaxModuleBytes)
 	case c.MaxModules < 0 || c.MaxModules > 1024:
@@ -135,6 +137,7 @@ func (c Config) withDefaults() (Config, error) {
 	case c.CacheDir != "" && !filepath.IsAbs(c.CacheDir):
 		return c, fmt.Errorf("%w: cache directory %q is not an absolute path", ErrConfig, c.CacheDir)
 	}
+	c.MaxPayload = min(c.MaxPayload, maxPayload)
 	return c, nil
 }
 
@@ -163,7 +166,6 @@ type childConfig struct {
 	memoryLimit    uint64
 	maxPages       uint32
 	maxModuleBytes uint32
-	maxPayload     uint64
 	compileSeconds uint32
 	nice           uint32
 	caching        bool
@@ -171,14 +173,23 @@ type childConfig struct {
 	engine         string
 }
 
-const childConfigSize = 34
+// heapLimit returns the size of the Go heap at which the child collects garbage even during a request. Space that is
+// meant for a large linear memory outside the heap must not fill up with garbage.
+func (c childConfig) heapLimit() uint64 {
+	limit := c.memoryLimit
+	if memory := uint64(c.maxPages) * wasmPage; !memoryOnHeap && memory > engineReserve/2 {
+		limit -= memory - engineReserve/2
+	}
+	return limit / 4 * 3
+}
+
+const childConfigSize = 26
 
 func (c Config) encode() []byte {
 	b := make([]byte, 0, childConfigSize+len(c.Engine))
 	b = binary.LittleEndian.AppendUint64(b, c.MemoryLimit)
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.MaxModuleMemory/65536))
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.MaxModuleBytes))
-	b = binary.LittleEndian.AppendUint64(b, c.MaxPayload)
 	b = binary.LittleEndian.AppendUint32(b, wholeSeconds(c.CompileTimeout))
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.Nice))
 	b = append(b, byte(min(len(c.CacheDir), 1)), vectorLevel())
@@ -193,11 +204,10 @@ func decodeChildConfig(b []byte) (childConfig, error) {
 		memoryLimit:    binary.LittleEndian.Uint64(b),
 		maxPages:       min(binary.LittleEndian.Uint32(b[8:]), 65536),
 		maxModuleBytes: binary.LittleEndian.Uint32(b[12:]),
-		maxPayload:     binary.LittleEndian.Uint64(b[16:]),
-		compileSeconds: binary.LittleEndian.Uint32(b[24:]),
-		nice:           binary.LittleEndian.Uint32(b[28:]),
-		caching:        b[32] != 0,
-		vectorLevel:    b[33],
+		compileSeconds: binary.LittleEndian.Uint32(b[16:]),
+		nice:           binary.LittleEndian.Uint32(b[20:]),
+		caching:        b[24] != 0,
+		vectorLevel:    b[25],
 		engine:         string(b[childConfigSize:]),
 	}, nil
 }

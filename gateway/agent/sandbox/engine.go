@@ -3,6 +3,7 @@ package sandbox
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
@@ -296,7 +297,10 @@ func (j *job) execute(r runRequest) (Result, error) {
 		ret, err := j.runWithPauses(r, nil)
 		return j.conclude(ret, err, r)
 	}
-	size := uint64(len(r.shared) + len(r.input))
+	size := uint64(len(r.shared)+len(r.input)) + r.sourceSize
+	if size > math.MaxUint32 {
+		return j.result(BadOutput, r, fmt.Sprintf("an input of %d bytes cannot lie inside the memory", size)), nil
+	}
 	at, err := j.alloc(size)
 	if err != nil {
 		return j.trapped(err, r)
@@ -308,6 +312,11 @@ func (j *job) execute(r runRequest) (Result, error) {
 	}
 	j.copyShared(input, r.shared)
 	copy(input[len(r.shared):], r.input)
+	if r.hasSource {
+		if err := r.readSource(input[len(r.shared):]); err != nil {
+			return Result{}, err
+		}
+	}
 	var ret uint64
 	if r.pauses && j.begin != nil {
 		ret, err = j.runWithPauses(r, func() (uint64, error) { return j.begin(at, size) })

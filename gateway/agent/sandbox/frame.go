@@ -22,7 +22,8 @@ const (
 	frameBatch  byte = 'B' // a frame R for each task; see batch.go
 	noFrame     byte = 0   // stands for the wait for a batch's second response, and is never sent
 
-	// These are the only requests after a frame V with the status paused; see image.go.
+	// These are the only requests after a frame V with the status paused; see image.go and source.go.
+	frameInput      byte = 'i' // the next part of the input
 	frameSave       byte = 's' // empty; the response is a pageMap
 	frameReadPages  byte = 'r' // empty; the response has the next pages of that map
 	frameRestore    byte = 'm' // a pageMap; the response has one byte if it suits the memory
@@ -47,14 +48,17 @@ const (
 	functionIndexSize = 4
 	maxDetail         = 1024
 	maxErrorText      = 4096
+	// maxVerdictPrefix is the most that precedes the output in a frame V.
+	maxVerdictPrefix = 1 + verdictHeaderSize + maxDetail + link.StateBytes + MaxTrace*functionIndexSize
 
 	flagInterpreter = 1
 	flagUnmetered   = 2
 	flagShared      = 4
 	flagKeepErrors  = 8
 	flagTrace       = 16
-	flagPauses      = 32 // the child reports the pauses of a module that has any
-	flagRestores    = 64 // the run has no input, and begins with a pause
+	flagPauses      = 32  // the child reports the pauses of a module that has any
+	flagRestores    = 64  // the run has no input, and begins with a pause
+	flagSource      = 128 // the frame has the size of the input in its place
 
 	// paused is the status in a frame V that reports a pause.
 	paused = BadOutput + 1
@@ -151,6 +155,9 @@ func (t Task) header() []byte {
 	if t.restores {
 		flags |= flagRestores
 	}
+	if t.Source != nil {
+		flags |= flagSource
+	}
 	b = append(b, flags)
 	b = binary.LittleEndian.AppendUint64(b, t.FuelLimit)
 	b = binary.LittleEndian.AppendUint64(b, t.MaxOutput)
@@ -172,6 +179,10 @@ type runRequest struct {
 	seconds     uint32
 	shared      []byte // placed before the input; set by the child, not by the frame
 	input       []byte
+	hasSource   bool
+	sourceSize  uint64
+	// readSource fills its argument with the input, if hasSource is set. It is set by the child.
+	readSource func([]byte) error
 	// onPause returns when a paused task is to continue. It is set by the child, and may overwrite input.
 	onPause func(memory, Result) error
 }
@@ -194,6 +205,14 @@ func decodeRun(b []byte) (runRequest, error) {
 		input:       b[runHeaderSize:],
 	}
 	copy(r.module[:], b)
+	if b[32]&flagSource != 0 {
+		if len(r.input) != 8 {
+			return runRequest{}, fmt.Errorf("%w: run frame of %d bytes", ErrProtocol, len(b))
+		}
+		r.hasSource = true
+		r.sourceSize = binary.LittleEndian.Uint64(r.input)
+		r.input = nil
+	}
 	if r.fuel > MaxFuel {
 		return runRequest{}, fmt.Errorf("%w: fuel %d", ErrProtocol, r.fuel)
 	}

@@ -52,7 +52,7 @@ func TestConfig(t *testing.T) {
 	}
 	got, err := decodeChildConfig(full.encode())
 	want := childConfig{
-		memoryLimit: 2 << 30, maxPages: 8192, maxModuleBytes: 64 << 20, maxPayload: 64 << 20,
+		memoryLimit: 2 << 30, maxPages: 8192, maxModuleBytes: 64 << 20,
 		compileSeconds: 10, nice: 3, engine: Wazero, caching: true, vectorLevel: vectorLevel(),
 	}
 	if err != nil || got != want {
@@ -61,7 +61,7 @@ func TestConfig(t *testing.T) {
 	for name, bad := range map[string]Config{
 		"memory":  {MemoryLimit: 1 << 20},
 		"module":  {MaxModuleMemory: 5 << 30},
-		"payload": {MaxPayload: 2 << 30},
+		"payload": {MaxPayload: 5 << 30},
 		"bytes":   {MaxModuleBytes: -1},
 		"modules": {MaxModules: 5000},
 		"time":    {RunTimeout: -1},

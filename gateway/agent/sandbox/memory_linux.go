@@ -7,6 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// memoryOnHeap reports whether wazero's linear memories are part of the Go heap.
+const memoryOnHeap = false
+
 // regionAllocator allocates linear memories with mmap. The kernel zeroes their pages on first use
 // and reclaims them as soon as they are freed, and Go's garbage collector is not involved. One
 // freed region is kept for the next instance.

@@ -8,6 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
 
+const memoryOnHeap = true
+
 // newAllocator returns an allocator of linear memories on the Go heap.
 func newAllocator() experimental.MemoryAllocator {
 	return experimental.MemoryAllocatorFunc(func(_, limit uint64) experimental.LinearMemory {

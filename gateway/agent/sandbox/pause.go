@@ -86,6 +86,7 @@ func (r *imageReader) Read(b []byte) (int, error) {
 // restore runs a task from an image. The caller holds s.token.
 func (s *Sandbox) restore(ctx context.Context, t Task, module []byte, image io.Reader) (Result, error) {
 	t.Shared = nil // The image contains it.
+	t.Source = nil
 	t.restores = true
 	if err := s.prepareChild(ctx, t, module); err != nil {
 		return Result{}, err
@@ -146,6 +147,9 @@ func (p *Pause) abandon(cause error) error {
 // runToEnd sends a request that starts or continues a task, and serves the task's pauses. The caller holds s.token.
 func (s *Sandbox) runToEnd(ctx context.Context, t Task, kind byte, parts ...[]byte) (Result, error) {
 	defer s.group.endWake()
+	c := s.child
+	c.maxOutput = min(t.MaxOutput, s.cfg.MaxPayload)
+	defer func() { c.maxOutput = 0 }()
 	for {
 		reply, err := s.exchange(ctx, kind, parts...)
 		if err != nil {

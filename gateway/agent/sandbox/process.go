@@ -11,8 +11,6 @@ import (
 	"runtime"
 	"sync"
 	"time"
-
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
 // child is a child process and the pipes to it. Only the goroutine that holds Sandbox.token may
@@ -25,10 +23,10 @@ type child struct {
 	writer *bufio.Writer // joins the parts of a small request, so that the child wakes only once
 	reader *bufio.Reader
 	stderr *prefixBuffer
-	limit  uint64 // largest response, in bytes
 	loaded map[[32]byte]bool
 	shared [32]byte // name of the shared data that the child holds
 
+	maxOutput   uint64 // the output limit of the running task, in bytes, which bounds the next response
 	confinement Confinement
 	exposed     bool // the child has received a module; maintained only if there is a cache
 
@@ -55,7 +53,6 @@ func startChild(cfg Config, group *processGroup) (*child, error) {
 		writer: bufio.NewWriter(requestWriter(inWrite)),
 		reader: bufio.NewReaderSize(outRead, 64<<10),
 		stderr: &prefixBuffer{},
-		limit:  max(entryPart, cfg.MaxPayload+1+verdictHeaderSize+maxDetail+max(maxErrorText, link.StateBytes)),
 		loaded: map[[32]byte]bool{},
 		exited: make(chan struct{}),
 	}
@@ -137,7 +134,7 @@ func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	if err != nil {
 		return nil, c.exitError(err)
 	}
-	payload, err := readPayload(c.reader, nil, size, c.limit)
+	payload, err := readPayload(c.reader, nil, size, max(entryPart, c.maxOutput+maxVerdictPrefix))
 	if err != nil {
 		return nil, c.exitError(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,7 +79,7 @@ type Task struct {
 	Unmetered bool
 	// MaxOutput is the output limit in bytes. It affects the status (BadOutput), so all replicas of
 	// a job must use the same value. Zero means DefaultMaxOutput. It must not exceed
-	// Config.MaxPayload.
+	// Config.MaxPayload, unless that is as large as Config.MaxModuleMemory.
 	MaxOutput uint64
 	// Timeout limits the run itself, excluding the start of the child and compilation. Zero means
 	// Config.RunTimeout.
@@ -93,14 +94,6 @@ type Task struct {
 	Keeper Keeper
 
 	restores bool // the run begins with an image
-}
-
-// Source is an input that is read only when a task starts from it.
-type Source struct {
-	Size uint64 // total bytes in all parts, at most Config.MaxPayload
-	// Load yields the parts in order. It may be called again, and may reuse a part's buffer for the next part. The task
-	// starts only after Load has returned, and an error from it fails the run.
-	Load func(context.Context) iter.Seq2[[]byte, error]
 }
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
@@ -243,14 +236,11 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 			return s.restore(ctx, t, module, image)
 		}
 	}
+	if len(t.Input) > maxInline {
+		t.Source = sourceOf(t.Input)
+	}
 	if t.Source != nil {
 		b = nil
-		for part, err := range t.Source.Load(ctx) {
-			if err != nil {
-				return Result{}, fmt.Errorf("input: %w", err)
-			}
-			t.Input = append(t.Input, part...)
-		}
 	}
 	mayKeepWeights := t.Shared != nil && s.child != nil && s.child.shared == t.Shared.Name
 	if err := s.prepareChild(ctx, t, module); err != nil {
@@ -259,7 +249,7 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 	pausesBefore := s.pauses
 	var result Result
 	if tasks := s.takeBatch(t, b); len(tasks) == 0 {
-		result, err = s.awaitVerdict(ctx, t, frameRun, t.header(), t.Input)
+		result, err = s.runAlone(ctx, t)
 	} else {
 		results, failure := s.sendBatch(ctx, tasks)
 		b.End(results)
@@ -281,6 +271,14 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 func (s *Sandbox) run(ctx context.Context, t Task, module []byte) (Result, error) {
 	if err := s.prepareChild(ctx, t, module); err != nil {
 		return Result{}, err
+	}
+	return s.runAlone(ctx, t)
+}
+
+// runAlone runs a task from its input in a prepared child. The caller holds s.token.
+func (s *Sandbox) runAlone(ctx context.Context, t Task) (Result, error) {
+	if t.Source != nil {
+		return s.runFromSource(ctx, t)
 	}
 	return s.awaitVerdict(ctx, t, frameRun, t.header(), t.Input)
 }
@@ -339,12 +337,17 @@ func (s *Sandbox) checkTask(t Task) (Task, error) {
 	if t.Timeout == 0 {
 		t.Timeout = s.cfg.RunTimeout
 	}
+	size := uint64(len(t.Input))
+	if t.Source != nil {
+		t.Input = nil
+		size = t.Source.Size
+	}
 	switch {
-	case uint64(len(t.Input)) > s.cfg.MaxPayload:
-		return t, fmt.Errorf("%w: input of %d bytes, limit %d", ErrTooLarge, len(t.Input), s.cfg.MaxPayload)
+	case size > s.cfg.MaxPayload:
+		return t, fmt.Errorf("%w: input of %d bytes, limit %d", ErrTooLarge, size, s.cfg.MaxPayload)
 	case t.Shared != nil && t.Shared.Size > MaxShared:
 		return t, fmt.Errorf("%w: shared data of %d bytes, limit %d", ErrTooLarge, t.Shared.Size, uint64(MaxShared))
-	case t.MaxOutput > s.cfg.MaxPayload:
+	case min(t.MaxOutput, s.cfg.MaxModuleMemory, maxPayload) > s.cfg.MaxPayload: // An output lies in the module's memory.
 		return t, fmt.Errorf("%w: output limit %d exceeds %d", ErrTask, t.MaxOutput, s.cfg.MaxPayload)
 	case t.Timeout < 0:
 		return t, fmt.Errorf("%w: negative timeout", ErrTask)
@@ -426,8 +429,10 @@ func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 		if size > x.Size {
 			break
 		}
-		if _, err := s.exchange(ctx, framePart, part); err != nil {
-			return fmt.Errorf("shared data: %w", err)
+		for piece := range slices.Chunk(part, maxInline) {
+			if _, err := s.exchange(ctx, framePart, piece); err != nil {
+				return fmt.Errorf("shared data: %w", err)
+			}
 		}
 	}
 	if size != x.Size {

@@ -3,6 +3,7 @@ package saves
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -33,7 +34,7 @@ func (d *Dir) Run(ctx context.Context, box *sandbox.Sandbox, task Task) (sandbox
 	for _, sum := range task.Content {
 		names = append(names, sum[:]...)
 	}
-	k := &keeper{identity: sync.OnceValue(func() []byte { return identify(t) }), names: names, advances: task.Advances}
+	k := &keeper{identity: sync.OnceValue(func() []byte { return identify(ctx, t) }), names: names, advances: task.Advances}
 	if slices.Contains(d.Content(), t.Module) { // Only a module that may have been saved is worth the hash of its input.
 		identity := k.identity()
 		k.File = d.Take(func(label []byte) bool { return bytes.HasSuffix(label, identity) })
@@ -56,16 +57,32 @@ func (d *Dir) Run(ctx context.Context, box *sandbox.Sandbox, task Task) (sandbox
 }
 
 // identify returns a hash of all that determines a task's result.
-func identify(t sandbox.Task) []byte {
+func identify(ctx context.Context, t sandbox.Task) []byte {
 	var shared [32]byte
 	if t.Shared != nil {
 		shared = t.Shared.Name
 	}
-	input := sha256.Sum256(t.Input)
+	input := hashInput(ctx, t)
 	all := slices.Concat(t.Module[:], shared[:], input[:])
 	all = binary.LittleEndian.AppendUint64(all, t.FuelLimit)
 	sum := sha256.Sum256(binary.LittleEndian.AppendUint64(all, t.MaxOutput))
 	return sum[:]
+}
+
+// hashInput returns the SHA-256 of a task's input. If a source fails, the result is random, and so matches no save.
+func hashInput(ctx context.Context, t sandbox.Task) (sum [32]byte) {
+	if t.Source == nil {
+		return sha256.Sum256(t.Input)
+	}
+	h := sha256.New()
+	for part, err := range t.Source.Load(ctx) {
+		if err != nil {
+			rand.Read(sum[:])
+			return sum
+		}
+		h.Write(part)
+	}
+	return [32]byte(h.Sum(nil))
 }
 
 type keeper struct {

@@ -153,7 +153,7 @@ func (b *bench) interrupt(input string, content [32]byte) {
 	other.Input = []byte(input)
 	f := b.open().New(nil)
 	b.atFirstPause(other, func(p *sandbox.Pause) {
-		must(b, f.Write(p, bytes.Join([][]byte{b.task.Module[:], content[:], identify(b.task)}, nil)))
+		must(b, f.Write(p, bytes.Join([][]byte{b.task.Module[:], content[:], identify(b.Context(), b.task)}, nil)))
 	})
 }
 

@@ -81,18 +81,18 @@ func (m Machine) open(stages ...*Program) (pool, error) {
 		RunTimeout:      noTimeout,
 		CompileTimeout:  time.Minute,
 		MaxModuleMemory: 64 << 20,
-		MaxPayload:      2 * maxChunkBytes,
 		Nice:            -1, // A user waits for the result.
 	}
-	shared := uint64(0)
+	shared, payload := uint64(0), uint64(2*maxChunkBytes)
 	for _, p := range stages {
 		config.MaxModuleMemory = max(config.MaxModuleMemory, p.memory)
-		config.MaxPayload = max(config.MaxPayload, min(p.MaxOutput, maxOutputBytes))
+		payload = max(payload, min(p.MaxOutput, maxOutputBytes))
 		if p.Data != nil {
 			shared = max(shared, p.Data.Size)
 		}
 	}
-	need := config.MaxModuleMemory + shared + 2*config.MaxPayload
+	config.MaxPayload = config.MaxModuleMemory
+	need := config.MaxModuleMemory + shared + 2*payload
 	if need > m.Memory {
 		return pool{}, Uncheckedf("a chunk needs %d MiB of memory: raise --memory", need>>20+1)
 	}

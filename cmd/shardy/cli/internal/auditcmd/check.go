@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -38,7 +39,7 @@ func auditCheck(a *core.App) *cobra.Command {
 				}
 			}
 			if rerun {
-				box, err := sandbox.New(sandbox.Config{RunTimeout: limit})
+				box, err := sandbox.New(sandbox.Config{RunTimeout: limit, MaxModuleMemory: link.MaxMemory, MaxPayload: link.MaxMemory})
 				if err != nil {
 					return err
 				}

@@ -134,10 +134,10 @@ func addSandboxFlags(c *cobra.Command, engine, cacheDir *string, timeout *time.D
 	cmdline.GroupFlags(c, "Sandbox", "run-timeout", "engine", "cache-dir")
 }
 
-// The limits of a local sandbox, in bytes.
+// The limits of a local sandbox, in bytes. An input and an output lie in the module's memory.
 const (
-	maxInput  = 64 << 20
-	maxOutput = 1 << 30
+	maxInput  = link.MaxMemory
+	maxOutput = link.MaxMemory
 )
 
 // noTimeout stands for a --run-timeout of 0, because a sandbox always has a time limit.
@@ -155,7 +155,7 @@ func explainTimeout(err error) error {
 func (r *sandboxFlags) openSandbox(ctx context.Context, a *core.App, t *localTask) (*sandbox.Sandbox, error) {
 	box, err := sandbox.New(sandbox.Config{
 		Engine: r.engine, RunTimeout: cmp.Or(r.timeout, noTimeout), MaxModuleMemory: max(t.memory, 1<<26),
-		MaxPayload: max(uint64(len(t.Input)), t.MaxOutput, sandbox.DefaultMaxOutput),
+		MaxPayload: max(uint64(len(t.Input)), t.memory, 1<<26),
 		CacheDir:   cmdline.CacheDir(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
 	})
 	if err != nil {
