@@ -37,7 +37,7 @@ func checkResult(
 	violation := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
 	switch m.GetStatus() {
 	case eventv1.ResultStatus_RESULT_STATUS_OK:
-		if v := checkOutput(spec.GetOutput(), maxOutput, m, payload); v.reject != 0 {
+		if v := checkOutput(spec.GetOutput(), maxOutput, m, uint64(len(payload))); v.reject != 0 {
 			return v
 		}
 		violation = job.Misfit(spec.GetOutput(), payload)
@@ -50,33 +50,51 @@ func checkResult(
 	default:
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_STATUS, "unknown status %d", m.GetStatus())
 	}
-	if m.GetFuel() > spec.GetFuelLimit() {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_FUEL, "the run used %d fuel, but the limit is %d",
-			m.GetFuel(), spec.GetFuelLimit())
-	}
-	v := checkAttestation(t, worker, m, sum, attested)
+	v := checkStatement(t, worker, m, sum, attested)
 	if v.reject == 0 {
 		v.violation = violation
 	}
 	return v
 }
 
+// checkSigned is like checkResult for a result whose output has yet to arrive in blocks.
+func checkSigned(t *actors.Task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, attested proof.Attested) checkOutcome {
+	switch {
+	case m.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK:
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "only a successful run can have an output in blocks")
+	case t.Spec.GetProof().GetSystem() != eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED:
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_PROOF, "the output of a job with a proof must be sent whole")
+	}
+	if v := checkOutput(t.Spec.GetOutput(), maxOutput, m, m.GetOutputSize()); v.reject != 0 {
+		return v
+	}
+	return checkStatement(t, worker, m, [32]byte(m.GetOutputSha256()), attested)
+}
+
+// checkStatement checks a result's fuel and signature.
+func checkStatement(t *actors.Task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested) checkOutcome {
+	if limit := t.Spec.GetFuelLimit(); m.GetFuel() > limit {
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_FUEL, "the run used %d fuel, but the limit is %d", m.GetFuel(), limit)
+	}
+	return checkAttestation(t, worker, m, sum, attested)
+}
+
 // checkOutput rejects outputs that no honest worker sends: those above the size limit, and those
 // with a different element type or shape than the job specifies.
-func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskResult, payload []byte) checkOutcome {
+func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskResult, size uint64) checkOutcome {
 	limit := maxOutput
 	if want.GetMaxBytes() > 0 {
 		limit = want.GetMaxBytes()
 	}
-	if uint64(len(payload)) > limit {
+	if size > limit {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_TOO_LARGE, "the output has %d bytes, but the limit is %d",
-			len(payload), limit)
+			size, limit)
 	}
 	if m.GetDtype() != want.GetDtype() {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "element type %s, want %s",
 			m.GetDtype(), want.GetDtype())
 	}
-	return checkShape(want, m.GetShape(), uint64(len(payload)))
+	return checkShape(want, m.GetShape(), size)
 }
 
 // checkShape compares the reported shape with the job's. If the job leaves the shape to the worker,

@@ -27,7 +27,7 @@ func chunkLimit(admitted, rate uint64) uint64 {
 // input.
 func (ws *workState) updateChunkLimit() {
 	rate := ws.linkRate()
-	if rate == 0 {
+	if rate == 0 || ws.blocks { // A download in blocks neither delays other tasks' inputs nor starts again.
 		return
 	}
 	ws.updateStatus(func(w *workStatus) {

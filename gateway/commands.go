@@ -64,7 +64,11 @@ func retryPause(attempt int) time.Duration {
 // extendDeadline asks a task's slot to move its deadline to timeout from now.
 func (cs *commandSender) extendDeadline(t actors.Task, timeout time.Duration) {
 	cs.send(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
-		ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(timeout.Milliseconds())},
+		ExtendDeadline: &eventv1.ExtendDeadline{
+			Token:          t.Token,
+			TimeoutMs:      uint32(timeout.Milliseconds()),
+			LargeContentMs: uint32(largeContentTime(t.Spec).Milliseconds()),
+		},
 	}}, 0)
 }
 

@@ -50,6 +50,9 @@
 // discarded. Beyond the budget, a connection holds at most about 1 MiB, and its tasks with their tiny
 // inputs. The latest reports of running tasks have a limit of their own (reports.go).
 //
+// An input or an output above 16 MiB is never in memory as a whole, if the worker supports blocks. The worker downloads
+// such an input, and the gateway requests the blocks of such an output (collector.go), each of which is a payload.
+//
 // # Refusals
 //
 // A request that is refused before the WebSocket upgrade gets an HTTP error with a Shardy-Error

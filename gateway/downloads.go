@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/netip"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 )
@@ -63,7 +65,7 @@ func (d *blobResponse) join() bool {
 	if d.entry != nil {
 		return true
 	}
-	size, err := strconv.ParseUint(d.Header().Get("Content-Length"), 10, 32)
+	size, err := strconv.ParseUint(cmp.Or(d.Header().Get("Content-Length"), d.Header().Get(blocks.LengthHeader)), 10, 64)
 	if err != nil || tasktable.TransferTime(size) <= tasktable.Extension {
 		return false
 	}

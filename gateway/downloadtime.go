@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -21,14 +23,18 @@ func (d downloadDelay) merge(other downloadDelay) downloadDelay {
 // blobDelays holds downloads by the hash of their blob.
 type blobDelays map[[32]byte]downloadDelay
 
-// of returns the delay of a job's task. Its size includes all of the job's shared data.
+// of returns the delay of a job's task. Its size includes all of the job's shared data, and a large input.
 func (b blobDelays) of(spec *eventv1.JobSpec) downloadDelay {
 	var delay downloadDelay
 	var found bool
 	if module := spec.GetModule(); len(module) == 32 {
 		delay, found = b[[32]byte(module)]
 	}
-	for _, part := range spec.GetShared() {
+	parts := spec.GetShared()
+	if spec.GetInput().GetSize() > blocks.Threshold {
+		parts = append(slices.Clip(parts), spec.Input)
+	}
+	for _, part := range parts {
 		d, ok := b[[32]byte(part.GetSha256())]
 		found = found || ok
 		delay.queued = delay.queued || d.queued

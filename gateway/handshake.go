@@ -187,7 +187,7 @@ func (s *session) sendWelcome(resume []uint64) {
 		Limits: &workerv1.Limits{
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true, HandBack: true,
-			ReceiptRequests: s.gw.deps.Events != nil,
+			ReceiptRequests: s.gw.deps.Events != nil, Blocks: s.gw.blockStore() != nil,
 		},
 		Doors: s.peers, PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
 		OperatorName: cfg.OperatorName, OperatorDescription: cfg.OperatorDescription, OfferedRelease: cfg.OfferedRelease,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -41,7 +42,8 @@ func (g *Gateway) stripFailed(t actors.Task, detail string) {
 	})
 }
 
-// lostDownload names the job's module or a part of its shared data if the store has lost it, and otherwise returns "".
+// lostDownload names the job's module, its large input or a part of its shared data if the store has lost it, and
+// otherwise returns "".
 // The store knows of any damage that a worker has met, because it verifies what it serves.
 func (c *contentStore) lostDownload(store sizedBlobs, spec *eventv1.JobSpec) string {
 	lost := func(sum []byte) bool {
@@ -53,6 +55,9 @@ func (c *contentStore) lostDownload(store sizedBlobs, spec *eventv1.JobSpec) str
 	}
 	if lost(spec.GetModule()) {
 		return fmt.Sprintf("the module %x", spec.Module)
+	}
+	if input := spec.GetInput(); input.GetSize() > blocks.Threshold && lost(input.GetSha256()) {
+		return fmt.Sprintf("the input %x", input.Sha256)
 	}
 	for _, part := range spec.GetShared() {
 		if lost(part.GetSha256()) {

@@ -19,6 +19,7 @@ var errUninvited = invitationError("this orchestrator accepts only invited worke
 // connect.
 func (c *workerConn) join(p *workerv1.Proof) (err error) {
 	g := c.gw
+	c.blocks = p.GetBlocks() && g.blockStore() != nil
 	switch {
 	case p.GetInvitation() != "" && !p.GetPools():
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "a proof with an invitation must set pools")

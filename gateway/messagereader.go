@@ -39,6 +39,13 @@ func (r *messageReader) hash(payload []byte) [32]byte {
 	return r.hashed.Sum()
 }
 
+// takeUploadTime returns the upload time of the last payload, once.
+func (r *messageReader) takeUploadTime() time.Duration {
+	took := r.lastUpload
+	r.lastUpload = 0
+	return took
+}
+
 // allowOutput raises maxOutput to at least n. Calls must not be concurrent.
 func (r *messageReader) allowOutput(n uint64) {
 	if n > r.maxOutput.Load() {
@@ -64,7 +71,7 @@ func (r *messageReader) read(binary bool, body io.Reader) (in incoming, p payloa
 	switch {
 	case pending && !binary:
 		in, done, err = r.decoder.Feed(binary, nil)
-	case isSpooled(r.decoder.Announcement().GetTaskResult()):
+	case isSpooled(r.announced()):
 		in, done, err = r.readSpooled(body, &p)
 	default:
 		in, done, err = r.readDirect(binary, body, &p)
@@ -75,10 +82,15 @@ func (r *messageReader) read(binary bool, body io.Reader) (in incoming, p payloa
 		return in, p, true, nil
 	}
 	if err == nil && !done {
-		r.upload.announce(r.decoder.Announcement().GetTaskResult())
+		r.upload.announce(r.announced())
 	}
 	p.release()
 	return in, payload{}, done, err
+}
+
+// announced describes the pending payload, or returns nil.
+func (r *messageReader) announced() *workerv1.TaskResult {
+	return wire.PayloadOf(r.decoder.Announcement())
 }
 
 // isSpooled reports whether the payload that m announces goes through the spool. m may be nil.

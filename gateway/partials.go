@@ -36,7 +36,8 @@ func (p *partialResults) keep(worker [32]byte, u *upload) {
 	if spooled == nil {
 		return
 	}
-	if n := spooled.Len(); n < minPartialResult || n > m.GetOutputSize() {
+	isBlock := m.GetOutputSha256() == nil
+	if n := spooled.Len(); isBlock || n < minPartialResult || n > m.GetOutputSize() {
 		spooled.Close()
 		return
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/internal/spool"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -26,6 +27,8 @@ type payload struct {
 
 	// spooled takes the place of blob for the large result of an unclaimed task, until a slot has claimed that.
 	spooled *spool.Payload
+	// stored takes the place of blob for an output that has arrived in blocks.
+	stored *eventv1.BlobRef
 }
 
 // charge waits until the payload's bytes fit into a budget, unless they are charged already.

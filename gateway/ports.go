@@ -84,6 +84,18 @@ type streamedBlobs interface {
 	Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error)
 }
 
+// blockBlobs is an optional extension of Blobs. Without it, no content is transferred in blocks. Its methods are those
+// of the same names in package blobs, for the upload with the given scope and content. They MUST return the errors of
+// package blocks.
+type blockBlobs interface {
+	streamedBlobs
+	MissingBlocks(ctx context.Context, scope string, content *eventv1.BlobRef) ([]uint32, error)
+	LacksBlock(ctx context.Context, scope string, content *eventv1.BlobRef, index uint32) (bool, error)
+	PutBlock(ctx context.Context, scope string, content *eventv1.BlobRef, index uint32, coded []byte) error
+	JoinBlocks(ctx context.Context, scope string, content *eventv1.BlobRef) error
+	DropBlocks(ctx context.Context, scope string, content *eventv1.BlobRef) error
+}
+
 // packedBlobs is an optional extension of Blobs for a store that writes small blobs in batches.
 type packedBlobs interface {
 	// Packs reports whether the store does so now. A Put of a small blob then takes milliseconds.

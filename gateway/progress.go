@@ -57,6 +57,7 @@ type transferWatch struct {
 	rate      uint64      // the linkRate that the dispatcher has
 	inputs    []sentInput // in the order of sending; includes all tasks that are in the state Sent
 	reports   downloadReports
+	collector *collector // of the latest result in blocks; may be nil, or have ended
 }
 
 // sentInput is the position of a task's input in the connection's data.
@@ -76,6 +77,30 @@ func (w *transferWatch) start() {
 func (w *transferWatch) watchUpload(m *workerv1.TaskResult) {
 	w.work.step(tasktable.Uploading{Token: m.GetToken(), Size: m.GetOutputSize()})
 	w.start()
+}
+
+// watchBlock watches the payload that m announces. Only a block that was requested can extend deadlines.
+func (w *transferWatch) watchBlock(m *workerv1.ResultBlock) {
+	var e tasktable.Uploading
+	if w.currentCollector().expect(m) {
+		e = tasktable.Uploading{Token: m.GetToken(), Size: uint64(m.GetSize())}
+	}
+	w.work.step(e)
+	w.start()
+}
+
+func (w *transferWatch) currentCollector() *collector {
+	w.work.lock()
+	defer w.work.unlock()
+	return w.collector
+}
+
+// stopCollectorLocked ends the session's collector, if there is one. The caller holds the session's lock.
+func (w *transferWatch) stopCollectorLocked() {
+	if w.collector != nil {
+		w.collector.stop()
+		w.collector = nil
+	}
 }
 
 // inputSentLocked watches an input that has just been passed to the connection. The caller holds the session's lock.
@@ -103,7 +128,7 @@ func (w *transferWatch) checkTransfers() {
 		e := w.measureLocked(&entry.table, time.Now())
 		entry.step(e)
 		w.in.upload.followTable(&entry.table)
-		uploading := e.Receiving && entry.table.UploadExpected()
+		uploading := e.Receiving && entry.table.UploadExpected() || e.Collecting != 0
 		transferring := w.busy || e.Sending || uploading || entry.table.Blocked()
 		// A pending upload also delays the tasks that are delivered or claimed before it ends.
 		if e.Pending || entry.table.InFlight() > 0 && transferring {
@@ -136,13 +161,14 @@ func (w *transferWatch) measureLocked(table *tasktable.Table, now time.Time) tas
 	w.busy = w.isSending(d)
 	pending, lag := w.in.upload.status(now)
 	e := tasktable.Transfers{Sending: w.download.lag(now) < 0, Receiving: lag < 0, Pending: pending}
+	e.Collecting = w.collector.progressing(e.Receiving, now)
 	for _, input := range w.inputs {
 		if d.Confirmed < input.end {
 			e.InTransit = append(e.InTransit, input.token)
 		}
 	}
 	slices.Sort(e.InTransit)
-	moving := e.Sending && w.busy || e.Receiving && pending && table.UploadExpected()
+	moving := e.Sending && w.busy || e.Receiving && pending && table.UploadExpected() || e.Collecting != 0
 	w.reportTransfersLocked(d.Rate, moving)
 	return e
 }

@@ -167,7 +167,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 		Group:       s.group,
 		Tier:        v.Tier,
 		MemoryBytes: v.Proven.GetMemoryBytes(),
-		ChunkBytes:  min(v.ChunkBytes, s.in.maxFrame.Load()),
+		ChunkBytes:  s.largestInput(v.ChunkBytes),
 		MFlops:      v.Proven.GetMflops(),
 		FuelPerMs:   v.Proven.GetFuelPerMs(),
 		SharedData:  s.profile.GetSharedData(),

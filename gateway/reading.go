@@ -55,8 +55,10 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 		s.rejectBadPayload(in, err)
 		return err
 	case !done:
-		m := s.in.decoder.Announcement().GetTaskResult()
-		if m.GetOutputSize() >= minWatchedUpload {
+		m := s.in.announced()
+		if block := s.in.decoder.Announcement().GetResultBlock(); block != nil {
+			s.watch.watchBlock(block)
+		} else if m.GetOutputSize() >= minWatchedUpload {
 			s.watch.watchUpload(m)
 		}
 		if isSpooled(m) {
@@ -78,7 +80,13 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 func (s *session) handle(in incoming, p payload) error {
 	switch m := in.Message.GetKind().(type) {
 	case *workerv1.FromWorker_TaskResult:
+		if len(m.TaskResult.GetBlockSha256()) > 0 {
+			p.release()
+			return s.collectResult(m.TaskResult)
+		}
 		return s.handleResult(m.TaskResult, p)
+	case *workerv1.FromWorker_ResultBlock:
+		s.watch.currentCollector().receive(m.ResultBlock, in.Payload, p)
 	case *workerv1.FromWorker_TaskAck:
 		s.work.step(tasktable.Acked{Tokens: m.TaskAck.GetTokens()})
 	case *workerv1.FromWorker_TaskProgress:

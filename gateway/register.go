@@ -53,6 +53,7 @@ func (s *session) register(p *workerv1.Proof) bool {
 func (s *session) endLocked(w *workerEntry) (wasCurrent bool) {
 	s.work.ended = true
 	s.parked.discardAll()
+	s.watch.stopCollectorLocked()
 	s.receipts.stop()
 	s.qualifier.rechecks.stop()
 	if s.weighed {

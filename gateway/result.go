@@ -23,6 +23,9 @@ import (
 // worker is not to blame.
 var errUnverifiable = errors.New("proof cannot be checked")
 
+// errOutgrown means that a result is no vote, because its worker had a lower output limit than the job.
+var errOutgrown = errors.New("the output is larger than the worker can return")
+
 // pendingResult is a result that has been received and is being checked, stored and submitted to
 // its slot.
 type pendingResult struct {
@@ -53,16 +56,11 @@ func (p *pendingResult) accept(t actors.Task, timing tasktable.Timing) {
 	p.timing = timing
 }
 
-// offerResult tells the table of a result. It returns an error if the worker does not read its replies.
-func (s *session) offerResult(p *pendingResult, malformed bool) (fate resultFate, err error) {
-	e := tasktable.Result{
-		Token:     p.meta.GetToken(),
-		Upload:    s.in.lastUpload,
-		Queued:    time.Duration(p.meta.GetQueuedMs()) * time.Millisecond,
-		Malformed: malformed,
-		MayRun:    s.mayRun,
-	}
-	s.in.lastUpload = 0
+// offerResult completes e, and tells the table of a result. It returns an error if the worker does not read its replies.
+func (s *session) offerResult(p *pendingResult, e tasktable.Result) (fate resultFate, err error) {
+	e.Token = p.meta.GetToken()
+	e.Queued = time.Duration(p.meta.GetQueuedMs()) * time.Millisecond
+	e.MayRun = s.mayRun
 	s.work.withTable(func(w *workerEntry) {
 		w.stepWith(e, attachment{result: p})
 		fate = p.fate
@@ -75,7 +73,7 @@ func (s *session) offerResult(p *pendingResult, malformed bool) (fate resultFate
 // leaves all I/O to the pool.
 func (s *session) handleResult(m *workerv1.TaskResult, output payload) error {
 	p := &pendingResult{session: s, meta: m, output: output, receivedAt: time.Now()}
-	fate, err := s.offerResult(p, false)
+	fate, err := s.offerResult(p, tasktable.Result{Upload: s.in.takeUploadTime()})
 	if fate == resultDropped {
 		p.output.release()
 	}
@@ -133,7 +131,8 @@ func (s *session) rejectBadPayload(in incoming, err error) {
 		why = eventv1.RejectReason_REJECT_REASON_LENGTH
 	}
 	p := &pendingResult{session: s, meta: m, outcome: refuseResult(why, "%s", err), receivedAt: time.Now()}
-	if fate, _ := s.offerResult(p, true); fate == resultAccepted { // The session ends with err in any case.
+	e := tasktable.Result{Upload: s.in.takeUploadTime(), Malformed: true}
+	if fate, _ := s.offerResult(p, e); fate == resultAccepted { // The session ends with err in any case.
 		s.gw.pool.Go(p.Run)
 	}
 }
@@ -194,6 +193,11 @@ func (p *pendingResult) giveBack(err error) bool {
 	case errors.Is(err, errUnverifiable):
 		g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
 		e.Detail = clip(err.Error())
+	case errors.Is(err, errOutgrown):
+		e.Reason = eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE
+		e.Detail = err.Error()
+	case errors.Is(err, errNoProgress):
+		e.Detail = err.Error()
 	case errors.Is(err, diskspace.ErrFull): // The dispatcher holds the slot back until there is space.
 		e.Detail = diskspace.ErrFull.Error()
 	case isLost(err):
@@ -214,6 +218,9 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 	if err := p.verifyProof(ctx, r); err != nil || p.outcome.reject != 0 {
 		return err
 	}
+	if p.meta.GetStatus() == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && p.session.lowersLimit(p.task.Spec.GetOutput()) {
+		return errOutgrown
+	}
 	if p.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
 		return nil
 	}
@@ -226,6 +233,9 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 }
 
 func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, error) {
+	if p.output.stored != nil {
+		return p.output.stored, nil
+	}
 	// The delay of a batch would be noticed for a single job, but a worker's credits cover it for the chunks of a
 	// pipeline.
 	if packer := p.session.gw.content.packer(); packer != nil && p.task.Spec.GetPipeline() != "" {

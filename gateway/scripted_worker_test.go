@@ -27,6 +27,7 @@ type scriptedWorker struct {
 	reader    *wire.Reader[*workerv1.FromOrchestrator]
 	serverKey []byte
 	nonce     []byte
+	blocks    bool                    // whether the worker announces that it supports blocks
 	settled   []*workerv1.TaskSettled // replies that await has skipped
 	receipts  []*workerv1.Receipts    // receipts that await has skipped
 }
@@ -124,7 +125,8 @@ func (w *scriptedWorker) hello() {
 }
 
 func (w *scriptedWorker) proof(held ...uint64) *workerv1.Proof {
-	return &workerv1.Proof{Signature: ed25519.Sign(w.key, wire.HelloText(w.nonce, w.serverKey, w.public(), nil)), Held: held}
+	signature := ed25519.Sign(w.key, wire.HelloText(w.nonce, w.serverKey, w.public(), nil))
+	return &workerv1.Proof{Signature: signature, Held: held, Blocks: w.blocks}
 }
 
 func (w *scriptedWorker) prove(held ...uint64) (resume []uint64) {
@@ -184,15 +186,21 @@ func (r *rig) introduce(t *testing.T, p *eventv1.Profile) *scriptedWorker {
 func (r *rig) join(t *testing.T, key ed25519.PrivateKey, held ...uint64) (*scriptedWorker, []uint64) {
 	t.Helper()
 	w := r.dial(t, key)
+	return w, w.join(held...)
+}
+
+func (w *scriptedWorker) join(held ...uint64) (resume []uint64) {
+	t, r := w.t, w.rig
+	t.Helper()
 	w.hello()
-	resume := w.prove(held...)
+	resume = w.prove(held...)
 	w.profile(honestProfile())
 	if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
 		t.Fatalf("not admitted: %v", m)
 	}
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
 	r.host.waitReady(t, w.public())
-	return w, resume
+	return resume
 }
 
 // assign dispatches a job's slot to the worker, and returns the task and input that the worker

@@ -39,7 +39,10 @@ const (
 	inputInMemory inputPlace = iota
 	inputReserved            // it is in memory, and has a reservation in the budget until it is queued
 	inputInStore             // it is read while it is sent
+	inputInBlocks            // it is not sent, because the worker downloads it
 )
+
+func (p inputPlace) inMemory() bool { return p == inputInMemory || p == inputReserved }
 
 // taskSender reads the inputs of a session's tasks, and passes the tasks to the connection. The caller of each method
 // holds the lock of w, which is the session's lock.
@@ -68,7 +71,7 @@ func (q *taskSender) sendQueued(w *workerEntry, now time.Time) {
 // load answers at once if a task's input is cached, and reads it in the background otherwise.
 func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
 	ref := t.Spec.GetInput()
-	if len(ref.GetSha256()) != 32 || ref.GetSize() > q.in.maxFrame.Load() {
+	if len(ref.GetSha256()) != 32 || ref.GetSize() > q.in.maxFrame.Load() && !q.downloadsInput(ref) {
 		w.apply(tasktable.Undeliverable{
 			Token:  t.Token,
 			Reason: eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
@@ -77,7 +80,7 @@ func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
 		return
 	}
 	place := q.placeInput(w, ref)
-	if data, ok := q.gw.content.inputs.get([32]byte(ref.GetSha256())); ok && place != inputInStore {
+	if data, ok := q.gw.content.inputs.get([32]byte(ref.GetSha256())); ok && place.inMemory() {
 		w.apply(tasktable.Loaded{Token: t.Token}, attachment{input: taskInput{data: data, place: place}}, now)
 		q.unreserve(place, ref)
 		return
@@ -93,6 +96,8 @@ func (q *taskSender) load(w *workerEntry, t actors.Task, now time.Time) {
 // placeInput decides from where an input is sent. The caller must call unreserve once it is queued.
 func (q *taskSender) placeInput(w *workerEntry, ref *eventv1.BlobRef) inputPlace {
 	switch size := ref.GetSize(); {
+	case q.downloadsInput(ref):
+		return inputInBlocks
 	case size <= maxTinyInput, !q.gw.content.streams(), uint64(q.conn.Queued())+w.table.LoadingBytes() <= minInputMemory:
 		return inputInMemory
 	case bytes.Equal(q.partial.GetSha256(), ref.GetSha256()): // The queue would count only the rest, and keep all of it.
@@ -117,10 +122,10 @@ func (ws *workState) readInput(t actors.Task, place inputPlace) (done bool) {
 	sum := [32]byte(t.Spec.GetInput().GetSha256())
 	input := taskInput{place: place}
 	var err error
-	if place == inputInStore {
-		err = ws.gw.content.findBlob(sum)
-	} else {
+	if place.inMemory() {
 		input.data, err = ws.gw.content.readBlob(sum)
+	} else {
+		err = ws.gw.content.findBlob(sum)
 	}
 	failure := tasktable.Undeliverable{Token: t.Token}
 	if isLost(err) {
@@ -177,16 +182,20 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input taskInput, now 
 	m := workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskAssign{TaskAssign: &workerv1.TaskAssign{
 		Token: t.Token, Job: t.Job, Slot: t.Slot, Attempt: t.Attempt,
 		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: spec.GetInput().GetSize(),
-		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
+		FuelLimit: spec.GetFuelLimit(), Output: q.outputSpec(spec.GetOutput()), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
 		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset, Title: spec.GetTitle(),
 		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool), SaveIntervalFuel: spec.GetSegment().GetSaveIntervalFuel(),
 	}}}
+	if input.place == inputInBlocks {
+		m.GetTaskAssign().InputTicket = q.gw.tickets.ticket(blobTicket, spec.GetInput().GetSha256(), today())
+		m.GetTaskAssign().InputOffset = 0
+	}
 	q.gw.tickets.offerMirrors(m.GetTaskAssign(), spec, q.membership.Pool)
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
-	if err != nil || input.place != inputInStore && uint64(len(input.data)) != spec.GetInput().GetSize() {
+	if err != nil || input.place.inMemory() && uint64(len(input.data)) != spec.GetInput().GetSize() {
 		w.logTaskError("cannot encode the task", t.Job, t.Slot, err)
 		giveBack(eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the task cannot be encoded")
 		return
@@ -205,7 +214,7 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input taskInput, now 
 // sendInput queues a task's message, followed by its input from the given offset on.
 func (q *taskSender) sendInput(message []byte, t *actors.Task, input taskInput, offset uint64) error {
 	switch ref := t.Spec.GetInput(); {
-	case offset == ref.GetSize():
+	case offset == ref.GetSize(), input.place == inputInBlocks:
 		return q.conn.Send(message, nil)
 	case input.place == inputInStore:
 		return q.conn.SendStream(message, q.stream(t.Token, ref, offset))

@@ -44,6 +44,7 @@ type workerIdentity struct {
 	owner         []byte   // the owner's public key; empty if there is no owner
 	group         string   // see identityGroup
 	membership    pools.Membership
+	blocks        bool             // both sides can transfer content in blocks
 	exempt        bool             // the connection does not count against its address
 	id            []byte           // the session ID, 16 random bytes
 	hasValidProof bool             // the recorded results of an earlier benchmark are still valid

@@ -45,7 +45,7 @@ const (
 	// MaxTakeBacks is how often a slot may be taken back before the dispatcher stops doing so.
 	MaxTakeBacks = 3
 	// maxExtensionUs limits how far transfers can move one deadline. It allows for the largest
-	// payload on the slowest link that the gateway accepts.
+	// payload on the slowest link that the gateway accepts. A command adds the time for content in blocks.
 	maxExtensionUs = 2 * 3600 * 1_000_000
 )
 
@@ -100,6 +100,7 @@ type State struct {
 	Recalled   bool                // whether a worker held the slot when it was cancelled
 	Superseded bool                // whether it was cancelled while its job stayed open
 	suspect    suspect
+	outgrown   bool // see OutputOutgrewWorker
 	departures departures
 	absences   absences
 

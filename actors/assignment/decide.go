@@ -127,7 +127,7 @@ func (s State) extendDeadline(c *eventv1.ExtendDeadline, atUs int64) (actors.Dec
 	}
 	requestedUs := atUs + int64(c.TimeoutMs)*1000
 	originalUs := s.deadlineUs() - s.ExtendedUs
-	deadline := min(requestedUs, originalUs+maxExtensionUs)
+	deadline := min(requestedUs, originalUs+maxExtensionUs+int64(c.LargeContentMs)*1000)
 	if deadline <= s.deadlineUs() {
 		return actors.Decision{}, nil
 	}
@@ -284,9 +284,11 @@ func (s *State) loseAttempt(cause events.Fact, reason eventv1.StripReason, detai
 	}
 	facts = append(facts, stripped)
 	if stripped.Counts && s.Counted+1 >= s.MaxAttempts {
-		facts = append(facts, &eventv1.AssignmentDeadLettered{
-			Reason: eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED, Attempts: s.Attempt,
-		})
+		failure := eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED
+		if reason == eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE {
+			failure = eventv1.SlotFailure_SLOT_FAILURE_OUTPUT_TOO_LARGE
+		}
+		facts = append(facts, &eventv1.AssignmentDeadLettered{Reason: failure, Attempts: s.Attempt})
 	}
 	return actors.Decision{Facts: facts}
 }

@@ -48,6 +48,7 @@ func (e *LateError) Unwrap() error { return ErrStaleToken }
 // noteRevoked updates the lapsed attempts after the current one was revoked. A worker that has failed
 // in another way, for example with an invalid result, does not get a second try through an earlier token.
 func (s *State) noteRevoked(reason eventv1.StripReason) {
+	s.outgrown = s.outgrown || reason == eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE
 	switch {
 	case s.current == nil:
 	case reason == eventv1.StripReason_STRIP_REASON_LATE_RESULT:

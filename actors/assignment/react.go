@@ -95,11 +95,16 @@ func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 func needsRecall(reason eventv1.StripReason) bool {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
-		eventv1.StripReason_STRIP_REASON_UNDELIVERED, eventv1.StripReason_STRIP_REASON_CONTENT_LOST:
+		eventv1.StripReason_STRIP_REASON_UNDELIVERED, eventv1.StripReason_STRIP_REASON_CONTENT_LOST,
+		eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE:
 		return false
 	}
 	return true
 }
+
+// OutputOutgrewWorker reports whether a worker has lost the slot because the output was too large for it. It is meant
+// for the host, and is not offered to other programs.
+func (s *State) OutputOutgrewWorker() bool { return s.outgrown }
 
 // tallyFor returns the counts that a lost attempt adds to its worker's reliability record, or nil
 // if the reason is not one for which the worker is blamed.

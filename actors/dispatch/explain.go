@@ -23,6 +23,8 @@ type Stats struct {
 	InFlight     int    // slots held by connected workers, or by workers that may reconnect after a restart
 	Placed       uint64 // placements so far
 	Tiers        []TierStats
+	// LacksLargeContent is set if workers are connected that cannot transfer large content, and too few others for a vote.
+	LacksLargeContent bool
 	// TaskTarget is a run time for which most workers stay, and TaskTargetFuel is the work of the median core in that
 	// time. Both are 0 if few workers leave.
 	TaskTarget     time.Duration
@@ -48,6 +50,7 @@ func (m *Matcher) Stats() Stats {
 		Workers: m.roster.connected, Draining: m.roster.draining, Jobs: len(m.jobs),
 		WaitingSlots: m.backlog.waiting, InFlight: m.roster.inflight, Placed: m.placed,
 	}
+	s.LacksLargeContent = m.lacksLargeContent()
 	s.TaskTarget = m.stays.taskTarget()
 	s.TaskTargetFuel = uint64(s.TaskTarget.Milliseconds()) * m.fleet.medianSpeed
 	for _, q := range m.index.order {
@@ -216,7 +219,7 @@ func (m *Matcher) explainWait(j *job) string {
 		{n: t.referee, text: refereeMismatch},
 		{n: t.other, text: "not the worker that this check is addressed to"},
 		{n: t.memory, text: "with too little memory"},
-		{n: t.chunk, text: "with a chunk size limit below the input's size"},
+		{n: t.chunk, text: j.contentObstacle()},
 		{n: t.shared, text: "without support for shared data"},
 		{n: t.outdated, text: "in need of an upgrade (their release may compute this module wrongly)"},
 		{n: t.quarantined, text: "quarantined"},

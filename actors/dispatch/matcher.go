@@ -214,6 +214,7 @@ type job struct {
 	// similar ones.
 	longestMs uint32
 	anyWorker bool // it does not wait for a worker that is suited to its length; see openToAll
+	outgrown  bool // see ExpectLargeOutput
 	foreign   bool // see SeekForeign
 	hasSpec   bool // whether a Seek has supplied the spec
 	decided   bool // Forget was called while slots were held; the last Release deletes the job

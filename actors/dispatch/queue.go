@@ -28,7 +28,7 @@ func requirementOf(j *job) requirement {
 	return requirement{
 		tier:       uint8(min(max(j.terms.tier, 1), 255)),
 		memory:     sizeClassCeil(j.terms.memory),
-		chunk:      sizeClassCeil(j.input),
+		chunk:      sizeClassCeil(j.largestContent()),
 		foreign:    j.foreign,
 		shared:     len(j.terms.shared) > 0,
 		referee:    j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",

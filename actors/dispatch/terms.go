@@ -36,6 +36,7 @@ type termsKey struct {
 	continues        bool // it is a segment, but not the first
 	segment          bool
 	atLimit          bool // see SegmentOf
+	largeOutput      bool // its client expects an output that needs blocks
 
 	maxAttempts, ackTimeoutMs, minExecutionMs, maxExecutionMs, slack uint32
 	knownAlone, neverRefereed                                        bool
@@ -73,6 +74,7 @@ func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *term
 		bypass:         policy.BypassesStragglers(spec.GetKind(), p),
 		segment:        spec.GetSegment() != nil,
 		atLimit:        spec.GetSegment().GetAtLimit(),
+		largeOutput:    expectsLargeOutput(spec.GetOutput()),
 		continues:      spec.GetSegment().GetIndex() > 0,
 		memory:         spec.GetMinMemoryBytes(),
 		fuel:           spec.GetFuelLimit(),
@@ -104,7 +106,7 @@ func (j *job) spec() *eventv1.JobSpec {
 	return &eventv1.JobSpec{
 		Input: &eventv1.BlobRef{Size: j.input}, FuelLimit: j.terms.fuel, Kind: j.terms.kind, MinTier: j.terms.tier,
 		MinMemoryBytes: j.terms.memory, Priority: j.terms.priority, Tenant: j.terms.tenant, Shared: j.terms.shared,
-		Only: []byte(j.terms.only), Pool: j.terms.pool,
+		Only: []byte(j.terms.only), Pool: j.terms.pool, Output: j.outputSpec(),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/events/blocks"
 )
 
 // Each predicted time is capped at 2^32-1 ms (49 days), so that sums of them cannot overflow.
@@ -28,9 +29,10 @@ type timeouts struct {
 	dataCache  *dataCache
 }
 
-// transferMs returns the time to transfer the job's input over the slowest supported link.
+// transferMs returns the time to transfer the job's input over the slowest supported link. An input in blocks
+// extends its task's deadline while it arrives.
 func (t *timeouts) transferMs(j *job) uint64 {
-	return min(j.input/t.bytesPerMs, math.MaxUint32)
+	return min(j.input, blocks.MaxWhole) / t.bytesPerMs
 }
 
 // sharedMs returns the time that the worker needs to download the job's shared data, or 0 if it has

@@ -113,6 +113,9 @@ func (slotHooks) afterEffect(e *entityActor, effect actors.Effect) {
 		if s.OrdinaryDeparture() {
 			h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Excuse(x.Job, x.Holder.Worker) }))
 		}
+		if s.OutputOutgrewWorker() && !x.Returned {
+			h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.ExpectLargeOutput(x.Job) }))
+		}
 	}
 }
 

@@ -86,7 +86,7 @@ func checkSegments(segments []*eventv1.Segment) error {
 	}
 	for _, s := range segments {
 		switch end := s.GetEnd(); {
-		case end < segment.State || end > segment.Undecided || len(segments) > 1 && end != segment.State:
+		case end < segment.State || end > segment.Undecided || len(segments) > 1 && end != segment.State && end != segment.TooLarge:
 			return malformed("segments: the end %d is not allowed here", end)
 		case events.CheckEntityID(s.Job) != nil || !isText(s.Detail, MaxText):
 			return malformed("segments: each needs the id of its job, and at most %d bytes of detail", MaxText)

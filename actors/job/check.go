@@ -284,8 +284,6 @@ func checkChain(s *eventv1.JobSpec) error {
 	case !segment.Chained(s):
 	case kindOf(s) != eventv1.JobKind_JOB_KIND_STANDARD || s.Proof.GetSystem() != 0:
 		return invalidField("segment_fuel", "is allowed only in a standard job without a proof")
-	case s.MaxStateBytes > segment.MaxStateBytes:
-		return invalidField("max_state_bytes", "must be at most %d, got %d", segment.MaxStateBytes, s.MaxStateBytes)
 	case max(s.FuelLimit, s.SegmentFuel) > policy.MaxFuel/2: // A segment needs more than the program uses.
 		return invalidField("segment_fuel", "and fuel_limit must be at most %d", policy.MaxFuel/2)
 	case s.FuelLimit/s.SegmentFuel > segment.MaxSegments:

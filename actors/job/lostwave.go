@@ -44,6 +44,9 @@ func (rd round) whyWaveLost() string {
 	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
 		return "the job's input, module or shared data is damaged or missing in the blob store; " +
 			"submit the work again, which uploads it"
+	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_OUTPUT_TOO_LARGE):
+		return "the output is larger than the worker can return, which is 64 MiB for a browser tab or an earlier release; " +
+			"connect current native workers, or " + smallerChunks
 	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT):
 		return "no worker stayed connected long enough to finish the chunk; " + remedy
 	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED):

@@ -3,6 +3,7 @@ package job
 import (
 	"encoding/binary"
 	"fmt"
+	"io"
 	"math"
 	"math/bits"
 	"unsafe"
@@ -23,6 +24,27 @@ func Misfit(want *eventv1.OutputSpec, output []byte) eventv1.OutputMisfit {
 		return eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE
 	}
 	return eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
+}
+
+// ScanMisfit is like Misfit for an output of the given size that is not in memory. It reads all of it. It is meant for the
+// orchestrator, and is not offered to other programs.
+func ScanMisfit(want *eventv1.OutputSpec, output io.Reader, size uint64) (misfit eventv1.OutputMisfit, _ error) {
+	const pieceBytes = 256 << 10 // a multiple of every element's size
+	buf := make([]byte, min(size, pieceBytes))
+	for left := size; left > 0; {
+		piece := buf[:min(left, pieceBytes)]
+		if _, err := io.ReadFull(output, piece); err != nil {
+			return misfit, err
+		}
+		left -= uint64(len(piece))
+		if !want.GetAllowNonFinite() && !allFinite(want.GetDtype(), piece) {
+			misfit = eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE
+		}
+	}
+	if !FitsLength(want, size) {
+		misfit = eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH
+	}
+	return misfit, nil
 }
 
 // FitsLength reports whether an output's size matches the spec's shape and element type. Without a

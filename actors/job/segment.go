@@ -1,6 +1,7 @@
 package job
 
 import (
+	"bytes"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -10,9 +11,19 @@ import (
 
 // This file has the part of a job that is a segment of another. It reports to that job instead of its pipeline.
 
-// AsSegment returns the outcome of the job, which has ended, as the next segment of a chain. output is the content of
-// its verdict. The other result is that of [segment.Chain.Read].
+// AsSegment is like [State.ScannedSegment] for an output in memory. For the end Result it also returns the chunk's output.
 func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, result []byte) {
+	scanned, _ := c.Scan(bytes.NewReader(output), uint64(len(output)), ScanMisfit) // Reading from memory cannot fail.
+	x := s.ScannedSegment(c, scanned)
+	if x.End != segment.Result {
+		return x, nil
+	}
+	return x, output[:x.Result.Size]
+}
+
+// ScannedSegment returns the outcome of the job, which has ended, as the next segment of a chain. output describes the
+// content of its verdict. It is meant for the host, and is not offered to other programs.
+func (s *State) ScannedSegment(c segment.Chain, output segment.Output) *eventv1.Segment {
 	run := segment.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, FuelLimit: s.Spec.FuelLimit, Output: output}
 	var agreeing, contradicted []uint32
 	switch d := s.DeadLetter; {
@@ -26,11 +37,11 @@ func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, r
 		contradicted = d.Contradicted
 	case d != nil:
 		detail := strings.ReplaceAll(d.Detail, smallerChunks, "use shorter segments (--segment)")
-		return &eventv1.Segment{Job: s.ID, End: segment.Undecided, Reason: d.Reason, Detail: detail, Disputed: s.hadEnoughVotes()}, nil
+		return &eventv1.Segment{Job: s.ID, End: segment.Undecided, Reason: d.Reason, Detail: detail, Disputed: s.hadEnoughVotes()}
 	default:
-		return segment.Lost(s.ID, "its segment was cancelled"), nil
+		return segment.Lost(s.ID, "its segment was cancelled")
 	}
-	x, result := c.Read(run, Misfit)
+	x := c.Read(run)
 	x.Job = s.ID
 	x.Disputed = len(contradicted) > 0
 	x.Checked = s.Checked()
@@ -39,7 +50,7 @@ func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, r
 			x.Workers = append(x.Workers, &eventv1.Party{Worker: slot.Result.Worker, Group: slot.Result.Group})
 		}
 	}
-	return x, result
+	return x
 }
 
 // hadEnoughVotes reports whether the results would have decided the job if they had agreed.

@@ -36,7 +36,7 @@ type Chain struct {
 	Spec   *eventv1.JobSpec
 	Policy *eventv1.JobPolicy
 
-	// Segments ends in at most one TooLarge, and then at most one Result or Failure. All others are States. It grows in
+	// Segments ends in at most one Result or Failure. All others are States, or TooLarge as in length.go. It grows in
 	// place, so of two successors of one Chain only the later is valid.
 	Segments      []*eventv1.Segment
 	Confirmed     uint32 // the number of Segments that the referee has computed from the chunk's input
@@ -62,7 +62,7 @@ func (c Chain) At(i uint32) *eventv1.Segment {
 // Last returns the last segment, or nil.
 func (c Chain) Last() *eventv1.Segment { return c.At(c.Len() - 1) }
 
-// States returns the number of segments that have ended in a state.
+// States returns the number of segments up to the last that has ended in a state.
 func (c Chain) States() uint32 {
 	n := c.Len()
 	for n > 0 && c.Segments[n-1].GetEnd() != State {

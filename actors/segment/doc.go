@@ -23,8 +23,8 @@
 //
 // # Long segments
 //
-// A program may be unable to stop in time. A segment that runs out of fuel for that reason is repeated with more. After
-// a state that is too large, one segment runs to the chunk's end. A segment's timeout therefore follows from its fuel.
+// A program may be unable to stop in time. A segment that runs out of fuel for that reason is repeated with more. A
+// large state makes segments last for hours (length.go). A segment's timeout therefore follows from its fuel.
 // The policy's max_execution_timeout_ms limits it only while the chunk saves its states in time, and only if that
 // leaves a fast worker the usual slack.
 //

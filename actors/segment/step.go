@@ -1,8 +1,11 @@
 package segment
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
+	"io"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -12,11 +15,6 @@ import (
 // take the same steps.
 
 const (
-	// MaxStateBytes is the default and the highest value of JobSpec.max_state_bytes. Every worker can transfer that much.
-	MaxStateBytes = 16 << 20
-	// fuelPerStateByte keeps transfers below a tenth of the time. At 5 Mbit/s up and 20 down, a MiB takes 2.1 seconds,
-	// and this makes its segment last 27 at 1e10 fuel a second.
-	fuelPerStateByte = 1 << 18
 	// A program cannot stop everywhere, so a segment's fuel limit is lateFactor times its length. Each overrun
 	// multiplies that by overrunFactor.
 	lateFactor    = 4
@@ -25,54 +23,59 @@ const (
 	defaultOutputBytes = 16 << 20
 )
 
-func maxBytes(spec *eventv1.JobSpec) uint32 { return cmp.Or(spec.MaxStateBytes, MaxStateBytes) }
-
 func outputLimit(spec *eventv1.JobSpec) uint64 {
 	return cmp.Or(spec.Output.GetMaxBytes(), defaultOutputBytes)
-}
-
-// Fits reports whether a job's input leaves space for a trailer.
-func Fits(spec *eventv1.JobSpec) bool {
-	return spec.Input.GetSize()+uint64(framing.TrailerSize) <= uint64(maxBytes(spec))
 }
 
 // Source returns the content from which the next segment's input is made: the last state, or the chunk.
 func (c Chain) Source() *eventv1.BlobRef { return cmp.Or(c.At(c.States()-1).GetOutput(), c.Spec.Input) }
 
-// trailer returns the trailer of the next segment's input.
-func (c Chain) trailer() framing.Trailer {
-	t := framing.Trailer{
-		Kind:      framing.Chunk,
-		BodyBytes: uint32(c.Source().GetSize()),
-		Settings:  framing.Settings{MinLength: c.Spec.SegmentFuel, FuelPerByte: fuelPerStateByte, MaxBytes: maxBytes(c.Spec)},
+// bodyBytes returns the size of [Chain.Source] without a trailer.
+func (c Chain) bodyBytes() uint32 {
+	if c.States() > 0 { // Read has checked its trailer.
+		return uint32(c.Source().GetSize()) - uint32(framing.TrailerSize)
 	}
+	return uint32(c.Source().GetSize())
+}
+
+// Trailer returns the trailer of the next segment's input.
+func (c Chain) Trailer() framing.Trailer {
+	t := framing.Trailer{Kind: framing.Chunk, BodyBytes: c.bodyBytes(), Settings: c.settings()}
 	if last := c.At(c.States() - 1); last != nil {
 		t.Kind = framing.State
-		t.BodyBytes -= uint32(framing.TrailerSize)
 		t.Used = last.Used
-	}
-	if c.Last().GetEnd() == TooLarge {
-		t.MinLength = framing.Endless
 	}
 	return t
 }
 
+// SourceIsInput reports whether [Chain.Source] already has the trailer that the next segment needs.
+func (c Chain) SourceIsInput() bool {
+	if c.Last().GetEnd() != State {
+		return false
+	}
+	before := c
+	before.Segments = c.Segments[:c.Len()-1]
+	return before.settings() == c.settings()
+}
+
 // Input returns the next segment's input, given the content of [Chain.Source].
 func (c Chain) Input(source []byte) []byte {
-	if c.States() > 0 {
-		source, _, _ = framing.CutTrailer(source) // Read has checked it.
-	}
-	return c.trailer().After(source)
+	return c.Trailer().After(source[:min(uint64(len(source)), uint64(c.bodyBytes()))])
+}
+
+// InputFrom is like Input for content that is not in memory.
+func (c Chain) InputFrom(source io.Reader) io.Reader {
+	return io.MultiReader(io.LimitReader(source, int64(c.bodyBytes())), bytes.NewReader(c.Trailer().Encode()))
 }
 
 // RemainingFuel returns the fuel limit with which the next segment can reach the limit of the chunk.
 func (c Chain) RemainingFuel() uint64 {
-	return c.Spec.FuelLimit - min(c.trailer().Used, c.Spec.FuelLimit) + framing.MaxOverhead
+	return c.Spec.FuelLimit - min(c.Trailer().Used, c.Spec.FuelLimit) + framing.MaxOverhead
 }
 
 func (c Chain) fuelLimit() uint64 {
 	remaining := c.RemainingFuel()
-	limit := min(c.trailer().Length(), remaining)*lateFactor + framing.MaxOverhead
+	limit := min(c.Trailer().Length(), remaining)*lateFactor + framing.MaxOverhead
 	for range c.Overruns {
 		limit = min(limit, remaining) * overrunFactor
 	}
@@ -83,15 +86,20 @@ func (c Chain) fuelLimit() uint64 {
 func (c Chain) NextSpec(input *eventv1.BlobRef) *eventv1.JobSpec {
 	s := c.Spec
 	of := &eventv1.SegmentOf{Job: c.Job, Index: c.Len(), AtLimit: c.fuelLimit() == c.RemainingFuel()}
-	if c.trailer().MinLength == framing.Endless {
+	settings := c.settings()
+	if settings.MinLength != s.SegmentFuel {
 		of.SaveIntervalFuel = s.SegmentFuel
+	}
+	output := &eventv1.OutputSpec{
+		MaxBytes:          max(outputLimit(s), uint64(settings.MaxBytes)),
+		MaxBytesIsDefault: s.Output.GetMaxBytesIsDefault() && settings.MaxBytes <= SmallStateBytes,
 	}
 	return &eventv1.JobSpec{
 		Module:         s.Module,
 		Shared:         s.Shared,
 		Input:          input,
 		FuelLimit:      c.fuelLimit(),
-		Output:         &eventv1.OutputSpec{MaxBytes: max(outputLimit(s), uint64(maxBytes(s)))},
+		Output:         output,
 		Kind:           s.Kind,
 		MinTier:        s.MinTier,
 		MinMemoryBytes: s.MinMemoryBytes,
@@ -114,25 +122,24 @@ func (c Chain) NextSpec(input *eventv1.BlobRef) *eventv1.JobSpec {
 type Run struct {
 	Status          eventv1.ResultStatus
 	Fuel, FuelLimit uint64
-	Output          []byte
+	Output          Output
 }
 
-// Read interprets the run of the next segment. For the end Result it also returns the chunk's output, which misfit
-// compares with the chunk's output spec.
+// Read interprets the run of the next segment. For the end Result, the chunk's output is the body of the run's.
 //
 // Colluders can agree on any bytes. A trailer is accepted only if it keeps the settings, advances by a whole segment
 // and accounts for the fuel that is paid. The chunk's fuel limit thus bounds the number of segments and their price.
-func (c Chain) Read(r Run, misfit func(*eventv1.OutputSpec, []byte) eventv1.OutputMisfit) (s *eventv1.Segment, result []byte) {
-	in := c.trailer()
-	s = &eventv1.Segment{End: Failure, Status: r.Status, Fuel: r.Fuel, Used: in.Used}
+func (c Chain) Read(r Run) *eventv1.Segment {
+	in := c.Trailer()
+	s := &eventv1.Segment{End: Failure, Status: r.Status, Fuel: r.Fuel, Used: in.Used}
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL && r.FuelLimit < c.RemainingFuel() {
 		s.End = Overrun
 	}
 	if r.Status != eventv1.ResultStatus_RESULT_STATUS_OK {
-		return s, nil
+		return s
 	}
-	s.Output = RefOf(r.Output)
-	body, out, ok := framing.CutTrailer(r.Output)
+	s.Output = r.Output.Ref
+	out, ok := framing.TrailerOf(r.Output.Tail, s.Output.GetSize())
 	advance := out.Used - in.Used
 	ok = ok && out.Settings == in.Settings && out.Used >= in.Used && advance <= r.Fuel && r.Fuel-advance <= framing.MaxOverhead
 	stopped := ok && advance >= in.Length()
@@ -140,19 +147,20 @@ func (c Chain) Read(r Run, misfit func(*eventv1.OutputSpec, []byte) eventv1.Outp
 	case ok && out.Kind == framing.Result && out.StateBytes == 0:
 		s.End = Result
 		s.Used = out.Used
-		s.Result = RefOf(body)
-		s.Misfit = misfit(c.Spec.Output, body)
-		return s, body
-	case stopped && out.Kind == framing.State && out.StateBytes == 0 && len(r.Output) <= int(in.MaxBytes):
+		s.Result = r.Output.Body
+		s.Misfit = r.Output.Misfit
+	case stopped && out.Kind == framing.State && out.StateBytes == 0 && s.Output.Size <= uint64(in.MaxBytes):
 		s.End = State
 		s.Used = out.Used
 	case stopped && out.Kind == framing.TooLarge:
 		s.End = TooLarge
 		s.StateBytes = out.StateBytes
+		c.Segments = append(slices.Clip(c.Segments), s)
+		s.Grows = c.settings().MinLength != framing.Endless
 	default:
 		s.Status = eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT
 	}
-	return s, nil
+	return s
 }
 
 // Lost returns the outcome of a segment that has neither an output nor a dead letter.

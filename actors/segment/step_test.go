@@ -20,7 +20,11 @@ func FuzzAcceptedStateIsTheNextInput(f *testing.F) {
 	f.Add(next.After(body)[1:], fuel)
 	f.Add([]byte(framing.TrailerMagic), fuel)
 	f.Fuzz(func(t *testing.T, output []byte, fuel uint64) {
-		s, _ := start.Read(segment.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: output}, job.Misfit)
+		scanned, err := start.Scan(bytes.NewReader(output), uint64(len(output)), job.ScanMisfit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := start.Read(segment.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: scanned})
 		_, after := start.Record([]*eventv1.Segment{s}, nil)
 		if s.End == segment.State && (!bytes.Equal(after.Input(output), output) || s.Used < story.SegmentLength) {
 			t.Errorf("accepted %v", s)

@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blocks"
 )
 
 // This file writes and reads blobs that are too large to be in memory.
 
 // ErrMismatch means that content does not have the size and the SHA-256 under which it was to be stored.
-var ErrMismatch = errors.New("the content does not have the announced size and SHA-256")
+var ErrMismatch = blocks.ErrMismatch
 
 // A source is content that can be read from its start more than once.
 type source struct {

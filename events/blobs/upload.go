@@ -41,7 +41,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ErrIncomplete means that an upload lacks blocks.
-var ErrIncomplete = errors.New("blocks of the upload are missing")
+var ErrIncomplete = blocks.ErrIncomplete
 
 // An Upload is content that arrives in blocks.
 type Upload struct {
@@ -248,6 +248,9 @@ func (r *blockReader) load() error {
 		r.room = make([]byte, length)
 	}
 	coded, err := r.readCoded(r.upload.blockKey(r.next))
+	if errors.Is(err, errDamagedBlock) {
+		return r.dropDamaged()
+	}
 	if err != nil {
 		return err
 	}
@@ -257,6 +260,20 @@ func (r *blockReader) load() error {
 	}
 	r.next++
 	return nil
+}
+
+// errDamagedBlock means that a block has just been removed.
+var errDamagedBlock = errors.New("a block is damaged")
+
+// dropDamaged removes the further blocks that are damaged, because a power failure usually affects several. It returns
+// ErrIncomplete.
+func (r *blockReader) dropDamaged() error {
+	for i := r.next + 1; blocks.Len(r.upload.Content.Size, i) > 0; i++ {
+		if _, err := r.readCoded(r.upload.blockKey(i)); err != nil && !errors.Is(err, errDamagedBlock) {
+			return err
+		}
+	}
+	return ErrIncomplete
 }
 
 func (r *blockReader) readCoded(key string) ([]byte, error) {
@@ -278,7 +295,7 @@ func (r *blockReader) readCoded(key string) ([]byte, error) {
 	if err := ignoreNotFound(r.backend.bucket.Delete(r.ctx, key)); err != nil {
 		return nil, unavailable(r.ctx, err)
 	}
-	return nil, ErrIncomplete
+	return nil, errDamagedBlock
 }
 
 // writeUnsynced atomically writes an object that a power failure may lose or damage.

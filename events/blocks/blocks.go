@@ -12,6 +12,7 @@ package blocks
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"runtime"
@@ -32,10 +33,18 @@ const (
 
 	// minSaving is the inverse of the part of a block that compression must save, for the time that decoding takes.
 	minSaving = 16
+	// maxExpansion limits the bytes that a worker can make the orchestrator store for each byte that it sends.
+	maxExpansion = 16
 )
 
-// ErrInvalid means that a coded block cannot be decoded, or is not the expected one.
-var ErrInvalid = errors.New("invalid block")
+var (
+	// ErrInvalid means that a coded block cannot be decoded, or is not the expected one.
+	ErrInvalid = errors.New("invalid block")
+	// ErrIncomplete means that an upload lacks blocks.
+	ErrIncomplete = errors.New("blocks of the upload are missing")
+	// ErrMismatch means that content does not have the size and the SHA-256 under which it was to be stored.
+	ErrMismatch = errors.New("the content does not have the announced size and SHA-256")
+)
 
 // Count returns the number of blocks in content of the given size, which must not exceed MaxBytes.
 func Count(size uint64) int { return int((size + Size - 1) / Size) }
@@ -63,10 +72,15 @@ func HashesOf(content []byte) Hashes {
 }
 
 // Covers reports whether there is exactly one hash for each block in content of the given size.
-func (h Hashes) Covers(size uint64) bool { return size <= MaxBytes && len(h) == sha256.Size*Count(size) }
+func (h Hashes) Covers(size uint64) bool {
+	return size <= MaxBytes && len(h) == sha256.Size*Count(size)
+}
 
-// Check returns ErrInvalid unless coded is the block with the given index. h must cover size.
+// Check returns ErrInvalid unless coded is the block with the given index, and is long enough; see Pad. h must cover size.
 func (h Hashes) Check(size uint64, index uint32, coded []byte) error {
+	if least := Len(size, index) / maxExpansion; len(coded) < least {
+		return fmt.Errorf("%w: it has %d bytes, and must be padded to %d", ErrInvalid, len(coded), least)
+	}
 	buf := <-scratch()
 	defer func() { scratch() <- buf }()
 	if *buf == nil {
@@ -115,6 +129,18 @@ func Encode(buf, block []byte) []byte {
 		return block
 	}
 	return coded
+}
+
+// Pad appends a skippable frame to the coded form of a block of n bytes, if it is too short for [Hashes.Check].
+func Pad(coded []byte, n int) []byte {
+	const skippableMagic = 0x184d2a50
+	lacking := n/maxExpansion - len(coded)
+	if lacking <= 0 {
+		return coded
+	}
+	coded = binary.LittleEndian.AppendUint32(coded, skippableMagic)
+	coded = binary.LittleEndian.AppendUint32(coded, uint32(lacking))
+	return append(coded, make([]byte, lacking)...)
 }
 
 // Decode returns the block of a coded form. buf must have the block's length. The result is either coded itself or buf.

@@ -57,7 +57,7 @@ func TestCheckAcceptsOnlyTheListedBlock(t *testing.T) {
 		t.Fatal("the list covers the wrong sizes")
 	}
 	for i := range uint32(3) {
-		for _, coded := range [][]byte{At(content, i), Encode(nil, At(content, i))} {
+		for _, coded := range [][]byte{At(content, i), Pad(Encode(nil, At(content, i)), Len(size, i))} {
 			if err := list.Check(size, i, coded); err != nil {
 				t.Errorf("block %d: %v", i, err)
 			}
@@ -71,8 +71,9 @@ func TestCheckAcceptsOnlyTheListedBlock(t *testing.T) {
 		"no such block":   {3, nil},
 		"empty":           {0, nil},
 		"too long":        {2, At(content, 0)},
-		"truncated frame": {0, Encode(nil, At(content, 0))[:20]},
-		"shorter content": {0, Encode(nil, At(content, 0)[:Size-1])},
+		"no padding":      {0, Encode(nil, At(content, 0))},
+		"truncated frame": {0, Pad(Encode(nil, At(content, 0))[:20], Size)},
+		"shorter content": {0, Pad(Encode(nil, At(content, 0)[:Size-1]), Size)},
 		"a gibibyte":      {0, bytes.Repeat(Encode(nil, make([]byte, Size)), 1024)},
 	} {
 		if err := list.Check(size, c.index, c.coded); !errors.Is(err, ErrInvalid) {

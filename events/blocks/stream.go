@@ -12,6 +12,8 @@ import (
 const (
 	// MediaType is the Content-Type of such a body.
 	MediaType = "application/vnd.shardy.blocks"
+	// LengthHeader has the number of bytes in the body's blocks after decoding.
+	LengthHeader = "Shardy-Length"
 
 	prefixSize = 4
 )

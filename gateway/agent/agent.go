@@ -297,7 +297,9 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 	setDefault(&p.Mflops, 4_000)
 	setDefault(&p.MaxAllocationBytes, a.cfg.MaxAllocation)
 	setDefault(&p.ChunkBytes, 4*mebibyte)
-	setDefault(&p.MaxChunkBytes, a.cfg.MaxPayload)
+	if !a.cfg.Blocks {
+		setDefault(&p.MaxChunkBytes, a.cfg.MaxPayload)
+	}
 	setDefault(&p.Cores, uint32(a.cfg.Runners))
 	setDefault(&p.Arch, runtime.GOARCH)
 	setDefault(&p.Os, runtime.GOOS)

@@ -69,7 +69,7 @@ func (b *batch) Take() []sandbox.Task {
 	b.members = slices.Grow(b.members, n)
 	for _, it := range tt.queue[:n] {
 		size += len(it.input)
-		if it.cancelled || it.save != nil || size > sandbox.BatchBytes || !sameProgram(it.first, first.held.first) {
+		if it.cancelled || it.save != nil || it.first.GetInputTicket() != "" || size > sandbox.BatchBytes || !sameProgram(it.first, first.held.first) {
 			break
 		}
 		it.started = now

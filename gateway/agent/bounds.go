@@ -25,7 +25,11 @@ const (
 
 // taskBytes returns the memory that is charged for a held task.
 func taskBytes(m *workerv1.TaskAssign) uint64 {
-	return messageOverhead + uint64(proto.Size(m)) + m.GetInputSize()
+	size := messageOverhead + uint64(proto.Size(m))
+	if m.GetInputTicket() == "" {
+		size += m.GetInputSize()
+	}
+	return size
 }
 
 // reserveChallenge charges a challenge to a budget of maxChallengeBytes, until release is called.

@@ -89,7 +89,7 @@ func (g *gpuRunner) Run(ctx context.Context, t Task) (Result, error) {
 	k := g.kernels[t.Module]
 	enabled := g.disabledReason == "" && !g.benchmarkFailed
 	g.mu.Unlock()
-	if !enabled || k == nil || !k.Suits() || !canComplete(k, t) {
+	if !enabled || k == nil || !k.Suits() || t.source != nil || !canComplete(k, t) {
 		return g.Runner.Run(ctx, t)
 	}
 	output, err := g.compute(ctx, k, t)

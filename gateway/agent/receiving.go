@@ -62,7 +62,7 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 // readInput reads a task's payload and returns the whole input. If the connection breaks, it keeps
 // the part that has arrived for the next session.
 func (s *session) readInput(m *workerv1.TaskAssign, body io.Reader) ([]byte, error) {
-	size := m.GetInputSize()
+	size, _ := s.reader.Pending()
 	offset := m.GetInputOffset()
 	partial := &s.agent.partial
 	var data []byte

@@ -23,7 +23,8 @@ type Task struct {
 	MaxOutput uint64        // in bytes; 0 selects the runner's default
 	Timeout   time.Duration // 0 selects the runner's default
 
-	wait *coreWait // nil for a benchmark
+	source *sandbox.Source // takes the place of Input if that is large; see Config.Blocks
+	wait   *coreWait       // nil for a benchmark
 	// batch may be nil. Otherwise a SandboxPool returns the result of the batch's last task.
 	batch  sandbox.Batch
 	keeper sandbox.Keeper // nil for a benchmark
@@ -34,6 +35,7 @@ func (t Task) forSandbox() sandbox.Task {
 		Module:    t.Module,
 		Shared:    t.Shared,
 		Input:     t.Input,
+		Source:    t.source,
 		FuelLimit: t.FuelLimit,
 		MaxOutput: t.MaxOutput,
 		Timeout:   t.Timeout,

@@ -43,6 +43,8 @@ func (s *session) queueResult(it *heldTask) {
 	switch {
 	case it.queued:
 		return
+	case it.blockHashes != nil && s.limits.GetBlocks():
+		s.large.add(it)
 	case s.canResume(it): // The orchestrator keeps its part only briefly.
 		s.results = slices.Insert(s.results, 0, it)
 	default:
@@ -74,6 +76,9 @@ func (s *session) gather() {
 	for _, r := range results { // If this fails, the next session sends the results again.
 		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: r.message}}, r.payload)
 	}
+	if s.agent.cfg.Blocks {
+		s.sendBlock()
+	}
 }
 
 // takeOutgoing returns the tokens to acknowledge, and the results that fit into resultWindow. A
@@ -104,6 +109,9 @@ func (s *session) takeOutgoing() (acks []uint64, results []outgoingResult) {
 		}
 		results = append(results, r)
 		queued += len(r.payload) + len(r.message.GetProof())
+	}
+	if m := s.large.next(time.Now()); m != nil {
+		results = append(results, outgoingResult{message: m})
 	}
 	if len(results) > 0 {
 		tt.outbox.journal.flush()

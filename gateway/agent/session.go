@@ -52,6 +52,7 @@ type session struct {
 	results []*heldTask         // tasks whose results wait for the connection, oldest first; guarded by taskTable.mu
 	// partialResult is the start of a result that the orchestrator already has; guarded by taskTable.mu.
 	partialResult *workerv1.Partial
+	large         largeResults // guarded by taskTable.mu
 }
 
 // serve runs the session and returns the error that ended it. When ctx ends, it drains the agent's
@@ -141,6 +142,7 @@ func (s *session) handshake() error {
 		Held:         a.tasks.heldTokens(),
 		PartialInput: a.partial.describe(),
 		Pools:        true,
+		Blocks:       a.cfg.Blocks,
 		Invitation:   a.cfg.Invitation,
 	}
 	if owner != nil {
@@ -214,6 +216,10 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 			s.agent.tasks.settle(k.TaskSettled, s.serverKey)
 		case *workerv1.FromOrchestrator_TaskCancel:
 			s.agent.tasks.cancel(k.TaskCancel.GetTokens())
+		case *workerv1.FromOrchestrator_BlockRequest:
+			if err := s.handleBlockRequest(k.BlockRequest); err != nil {
+				return err
+			}
 		case *workerv1.FromOrchestrator_BenchmarkChallenge:
 			release, err := reserveChallenge(challenges, k.BenchmarkChallenge)
 			if err != nil {
@@ -260,6 +266,10 @@ func (s *session) handleAdmitted(m *workerv1.Admitted) {
 }
 
 func (s *session) handleAssign(m *workerv1.TaskAssign, input []byte) {
+	if m.GetInputTicket() != "" && !s.agent.cfg.Blocks {
+		s.returnTasks("the worker does not accept inputs in blocks", m.GetToken())
+		return
+	}
 	if !s.agent.tasks.hasMemoryFor(m) {
 		s.returnTasks("the worker holds too many tasks", m.GetToken())
 		return

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/verification/attest"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -77,10 +79,12 @@ type heldTask struct {
 	stop      context.CancelFunc   // cancels the run; nil unless running; guarded by taskTable.mu
 	result    *workerv1.TaskResult // nil until there is one; guarded by taskTable.mu
 	output    []byte               // guarded by taskTable.mu
-	sentAt    time.Time            // when the result was last passed to a connection; guarded by taskTable.mu
-	queued    bool                 // the task is in the session's results; guarded by taskTable.mu
-	failure   error                // a failure that waits for a session to report it; guarded by taskTable.mu
-	save      *saveState           // nil unless the task has paused; only its runner sets it, with taskTable.mu held
+	// blockHashes is set if the output may be sent in blocks; guarded by taskTable.mu.
+	blockHashes blocks.Hashes
+	sentAt      time.Time  // when the result was last passed to a connection; guarded by taskTable.mu
+	queued      bool       // the task is in the session's results; guarded by taskTable.mu
+	failure     error      // a failure that waits for a session to report it; guarded by taskTable.mu
+	save        *saveState // nil unless the task has paused; only its runner sets it, with taskTable.mu held
 }
 
 func newTaskTable(a *Agent) *taskTable {
@@ -189,11 +193,16 @@ func (tt *taskTable) onHold() bool { return tt.outputs > maxSpareBytes || tt.pau
 
 // task returns the request to run a task. The caller holds taskTable.mu, unless the task is running.
 func (it *heldTask) task(shared *sandbox.Shared) Task {
-	m := it.first
+	m, a := it.first, it.table.agent
+	maxOutput := m.GetOutput().GetMaxBytes()
+	if a.cfg.Blocks { // No output is larger than its module's memory, so this changes no result.
+		maxOutput = min(cmp.Or(maxOutput, sandbox.DefaultMaxOutput), a.cfg.MaxAllocation)
+	}
 	return Task{
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: it.input,
-		Shared: shared, FuelLimit: m.GetFuelLimit(), MaxOutput: m.GetOutput().GetMaxBytes(),
+		Shared: shared, FuelLimit: m.GetFuelLimit(), MaxOutput: maxOutput,
 		Timeout: time.Duration(m.GetExecutionTimeoutMs()) * time.Millisecond,
+		source:  a.blobs.source(m),
 		wait:    &it.wait,
 		keeper:  (*taskKeeper)(it),
 	}
@@ -238,7 +247,8 @@ func (tt *taskTable) reportDownload(name [32]byte) {
 	}
 	for token, it := range tt.byToken {
 		m := it.assign
-		if it.result == nil && ([32]byte(m.GetModule()) == name || slices.Contains(sharedHashes(m.GetShared()), name)) {
+		needed := [32]byte(m.GetModule()) == name || [32]byte(m.GetInputSha256()) == name
+		if it.result == nil && (needed || slices.Contains(sharedHashes(m.GetShared()), name)) {
 			progress := &workerv1.TaskProgress{Token: token, Downloading: true}
 			tt.session.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskProgress{TaskProgress: progress}})
 			for _, held := range tt.byToken { // The report extends the deadlines of all tasks.
@@ -271,6 +281,7 @@ type outcome struct {
 	task    *heldTask
 	result  Result
 	message *workerv1.TaskResult
+	blocks  blocks.Hashes
 	sent    sentResult
 	err     error
 }
@@ -285,6 +296,7 @@ func (tt *taskTable) signOutcome(m batchMember, r Result, err error) outcome {
 		alter(m.task, &o.result)
 	}
 	o.message, o.sent, o.err = tt.signResult(m.held, m.held.first, o.result)
+	o.blocks = tt.agent.listBlocks(m.held.first, o.result.Output)
 	return o
 }
 
@@ -310,6 +322,7 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 	default:
 		it.result = o.message
 		it.output = o.result.Output
+		it.blockHashes = o.blocks
 		tt.outputs += len(it.output)
 		tt.outbox.put(it.assign.GetToken(), o.sent)
 		if payment := tt.agent.cfg.Payment; payment != nil {
@@ -455,6 +468,9 @@ func (tt *taskTable) remove(token uint64) {
 	}
 	if tt.session != nil {
 		tt.scheduleReview(tt.session)
+		if tt.session.large.current == it { // The next large result can be sent.
+			tt.session.writeNow()
+		}
 	}
 	tt.checkIdle()
 }

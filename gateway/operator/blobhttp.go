@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/download"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 )
@@ -27,6 +28,8 @@ const (
 	compressedBytes = 256 << 20
 	// compressTimeout limits the time for reading a blob that is to be compressed.
 	compressTimeout = 10 * time.Second
+	// blockBufferBytes limits the memory for compressing the downloads in blocks.
+	blockBufferBytes = 64 << 20
 )
 
 // A blobServer serves blobs by their hash over plain HTTP, to workers, mirrors and operators.
@@ -43,6 +46,7 @@ type blobServer struct {
 	modules      *moduleRegistry
 
 	compressed *download.GzipCache
+	blocks     *blocks.Sender
 	downloads  downloadCounts
 }
 
@@ -59,6 +63,7 @@ func newBlobServer(c *components) *blobServer {
 		content:      c.content,
 		modules:      c.modules,
 		compressed:   download.NewGzipCache(compressedBytes),
+		blocks:       blocks.NewSender(blockBufferBytes),
 	}
 }
 
@@ -148,18 +153,13 @@ func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer bs.downloads.release(address)
+	if r.URL.Query().Has("block") && r.Pattern != mirrorRoute {
+		bs.serveBlocks(w, r, sum)
+		return
+	}
 	content, size, err := bs.blobs.Open(r.Context(), sum)
-	if errors.Is(err, blobs.ErrCorrupt) {
-		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)
-		return
-	}
-	if errors.Is(err, blobs.ErrNotFound) {
-		http.Error(w, "no such content", http.StatusNotFound)
-		return
-	}
 	if err != nil {
-		_ = toConnect(err) // logs the error if it is internal
-		http.Error(w, "the blob store is unavailable", http.StatusServiceUnavailable)
+		refuseDownload(w, err)
 		return
 	}
 	defer content.Close()
@@ -176,6 +176,47 @@ func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	writeBlob(w, r, fmt.Sprintf(`"%x"`, sum), content, size)
+}
+
+// refuseDownload answers a request whose blob cannot be opened.
+func refuseDownload(w http.ResponseWriter, err error) {
+	switch {
+	case errors.Is(err, blobs.ErrCorrupt):
+		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)
+	case errors.Is(err, blobs.ErrNotFound):
+		http.Error(w, "no such content", http.StatusNotFound)
+	case errors.Is(err, events.ErrInvalid):
+		http.Error(w, "the content has no such block", http.StatusRequestedRangeNotSatisfiable)
+	default:
+		_ = toConnect(err) // logs the error if it is internal
+		http.Error(w, "the blob store is unavailable", http.StatusServiceUnavailable)
+	}
+}
+
+// serveBlocks sends a blob from the requested block on; see package blocks.
+func (bs *blobServer) serveBlocks(w http.ResponseWriter, r *http.Request, sum [32]byte) {
+	first, err := strconv.ParseUint(r.URL.Query().Get("block"), 10, 32)
+	if err != nil {
+		http.Error(w, "block must be the index of the first block to send", http.StatusBadRequest)
+		return
+	}
+	offset := int64(first) * blocks.Size
+	content, size, err := openAt(r.Context(), bs.blobs, sum, offset)
+	if err != nil {
+		refuseDownload(w, err)
+		return
+	}
+	defer content.Close()
+	w.Header().Set("Content-Type", blocks.MediaType)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set(blocks.LengthHeader, strconv.FormatInt(size-offset, 10))
+	if r.Method == http.MethodHead {
+		return
+	}
+	_ = http.NewResponseController(w).Flush() // The worker can then tell a withheld block from an outage.
+	if err := bs.blocks.Send(download.Stepwise(w), content, uint64(size-offset)); err != nil {
+		panic(http.ErrAbortHandler)
+	}
 }
 
 // seekingBlobs is an optional extension of Blobs, with the method of the same name in package blobs.

@@ -36,7 +36,7 @@ func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, ear
 		return err
 	}
 	m := mr.find(spec.Module)
-	if err := completeSegments(spec, earlier, m, p); err != nil {
+	if err := mr.completeSegments(ctx, spec, earlier, m, p); err != nil {
 		return err
 	}
 	// A program that an earlier release admitted has no source. Its specs stay as they are, so that they still match those

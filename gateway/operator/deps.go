@@ -118,6 +118,9 @@ type Deps struct {
 	// Rules returns the rules version that is in force, which is lower than actors.Rules while a
 	// cluster is being upgraded. Optional: the default is actors.Rules.
 	Rules func() uint32
+	// LargeStates reports whether the segments of new work may have states that need blocks. Optional: the default is that
+	// they may not.
+	LargeStates func(ctx context.Context) bool
 	// Referees is the number of trusted workers that may compute for the referee. Optional.
 	Referees int
 	// Caught is like host.Config.Caught. If it is nil, completed pipelines and verdicts are not marked.

@@ -26,6 +26,8 @@ type moduleRegistry struct {
 	content   *contentStore
 	legacy    *legacyModules
 
+	largeStates func(context.Context) bool // see Deps.LargeStates; may be nil
+
 	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
 }
 
@@ -38,6 +40,7 @@ func newModuleRegistry(c *components) *moduleRegistry {
 		content:       c.content,
 		storedModules: newLRU[[32]byte, uint64](maxStoredModules),
 		legacy:        newLegacyModules(c.content),
+		largeStates:   c.deps.LargeStates,
 	}
 }
 

@@ -2,8 +2,10 @@ package operator
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/bits"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
@@ -13,7 +15,9 @@ import (
 var errSegment = errors.New("the job is a segment")
 
 // completeSegments refuses segments that a job could not have, and sets max_state_bytes. See completeSpec for earlier.
-func completeSegments(spec, earlier *eventv1.JobSpec, m *eventv1.ModuleAdmitted, p *eventv1.Policy) error {
+func (mr *moduleRegistry) completeSegments(
+	ctx context.Context, spec, earlier *eventv1.JobSpec, m *eventv1.ModuleAdmitted, p *eventv1.Policy,
+) error {
 	switch {
 	case spec.MaxStateBytes != 0:
 		return invalidField("max_state_bytes", "must not be set: the orchestrator derives it from the policy")
@@ -24,16 +28,22 @@ func completeSegments(spec, earlier *eventv1.JobSpec, m *eventv1.ModuleAdmitted,
 	case earlier == nil && p.GetStandard().GetMaxWrongPerMillion() > 0:
 		return invalidField("segment_fuel", "must not be set, because the deployment's policy has an allowance (max_wrong_per_million)")
 	}
-	spec.MaxStateBytes = cmp.Or(earlier.GetMaxStateBytes(), maxStateBytes(p))
+	spec.MaxStateBytes = earlier.GetMaxStateBytes()
+	if spec.MaxStateBytes == 0 {
+		spec.MaxStateBytes = maxStateBytes(p, mr.largeStates != nil && mr.largeStates(ctx))
+	}
 	return nil
 }
 
 // maxStateBytes returns the size that fits both an output and an input. Workers are offered powers of two as their
-// largest input.
-func maxStateBytes(p *eventv1.Policy) uint32 {
-	chunk := cmp.Or(p.GetAdmission().GetMaxChunkBytes(), segment.MaxStateBytes)
-	offered := uint64(1) << (bits.Len64(chunk) - 1)
-	return uint32(min(segment.MaxStateBytes, p.GetMaxInputBytes(), p.GetMaxOutputBytes(), offered))
+// largest whole input. large tells whether they can transfer more in blocks.
+func maxStateBytes(p *eventv1.Policy, large bool) uint32 {
+	chunk := cmp.Or(p.GetAdmission().GetMaxChunkBytes(), segment.SmallStateBytes)
+	offered := min(uint64(1)<<(bits.Len64(chunk)-1), segment.SmallStateBytes)
+	if large && offered == segment.SmallStateBytes {
+		offered = math.MaxUint32
+	}
+	return uint32(min(p.GetMaxInputBytes(), p.GetMaxOutputBytes(), offered))
 }
 
 // refuseSegment returns an error if a job is a segment, which only its chunk's job controls. verb names the request.

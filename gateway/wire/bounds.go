@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -96,6 +97,10 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.atMost(len(k.TaskResult.GetAttestation()), 2*signatureSize, "attestation")
 		b.atMost(len(k.TaskResult.GetProof()), MaxProof, "proof")
 		b.check(k.TaskResult.GetOutputOffset() <= k.TaskResult.GetOutputSize(), "output_offset")
+		list := blocks.Hashes(k.TaskResult.GetBlockSha256())
+		b.check(len(list) == 0 || list.Covers(k.TaskResult.GetOutputSize()) && k.TaskResult.GetOutputOffset() == 0, "block_sha256")
+	case *workerv1.FromWorker_ResultBlock:
+		b.check(k.ResultBlock.GetSize() > 0 && k.ResultBlock.GetSize() <= blocks.Size, "size")
 	case *workerv1.FromWorker_TaskFailed:
 		b.atMost(len(k.TaskFailed.GetDetail()), MaxDetail, "detail")
 	case *workerv1.FromWorker_ReceiptRequest:
@@ -143,7 +148,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		b.atMost(len(k.BenchmarkChallenge.GetNonce()), maxNonce, "nonce")
 		b.size(len(k.BenchmarkChallenge.GetModule()), sumSize, "module")
 		b.atMost(len(k.BenchmarkChallenge.GetInput()), maxChallengeInput, "input")
-	case *workerv1.FromOrchestrator_Admitted:
+	case *workerv1.FromOrchestrator_Admitted, *workerv1.FromOrchestrator_BlockRequest:
 	case *workerv1.FromOrchestrator_Rejected:
 		b.atMost(len(k.Rejected.GetDetail()), MaxDetail, "detail")
 		b.optional(len(k.Rejected.GetReceipt()), signatureSize, "receipt")
@@ -154,6 +159,10 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		b.atMost(len(k.TaskAssign.GetModuleMirrorTicket()), maxName, "module_mirror_ticket")
 		b.size(len(k.TaskAssign.GetInputSha256()), sumSize, "input_sha256")
 		b.check(k.TaskAssign.GetInputOffset() <= k.TaskAssign.GetInputSize(), "input_offset")
+		b.atMost(len(k.TaskAssign.GetInputTicket()), maxName, "input_ticket")
+		if k.TaskAssign.GetInputTicket() != "" {
+			b.check(k.TaskAssign.GetInputSize() <= blocks.MaxBytes && k.TaskAssign.GetInputOffset() == 0, "input_size")
+		}
 		b.atMost(len(k.TaskAssign.GetOutput().GetShape()), maxShape, "shape")
 		b.atMost(len(k.TaskAssign.GetShared()), maxShared, "shared")
 		for _, x := range k.TaskAssign.GetShared() {

@@ -38,7 +38,7 @@ func (p Phase) Check(m *workerv1.FromWorker) error {
 		ok = p == PhaseProfile
 	case *workerv1.FromWorker_BenchmarkAnswer, *workerv1.FromWorker_Credits, *workerv1.FromWorker_TaskAck,
 		*workerv1.FromWorker_TaskProgress, *workerv1.FromWorker_TaskResult, *workerv1.FromWorker_TaskFailed,
-		*workerv1.FromWorker_Drain, *workerv1.FromWorker_ReceiptRequest:
+		*workerv1.FromWorker_Drain, *workerv1.FromWorker_ReceiptRequest, *workerv1.FromWorker_ResultBlock:
 		ok = p >= PhaseProfile
 	}
 	if ok {

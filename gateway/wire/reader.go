@@ -12,7 +12,7 @@ type Incoming[M any] struct {
 	Message M
 	Carries bool     // this kind of message has a payload, which may be empty
 	Payload []byte   // the slice that was passed to Feed, still owned by Feed's caller
-	Sum     [32]byte // SHA-256 of the payload
+	Sum     [32]byte // SHA-256 of the payload, unless that is a block
 }
 
 // Reader decodes the messages in one direction of one connection. It enforces that a message that
@@ -43,12 +43,31 @@ func NewOrchestratorReader(maxPayload uint64) *Reader[*workerv1.FromOrchestrator
 }
 
 func resultPayload(m *workerv1.FromWorker) (uint64, []byte, bool) {
-	r := m.GetTaskResult()
+	r := PayloadOf(m)
 	return r.GetOutputSize(), r.GetOutputSha256(), r != nil
+}
+
+// emptySum is the SHA-256 of the payload that stands for content in blocks.
+var emptySum = sha256.Sum256(nil)
+
+// PayloadOf describes the payload that a message announces as if that were a whole output, or returns nil if there is
+// none. A block has no hash there, because its result has listed that of its content.
+func PayloadOf(m *workerv1.FromWorker) *workerv1.TaskResult {
+	if b := m.GetResultBlock(); b != nil {
+		return &workerv1.TaskResult{Token: b.Token, OutputSize: uint64(b.Size)}
+	}
+	r := m.GetTaskResult()
+	if len(r.GetBlockSha256()) > 0 {
+		return &workerv1.TaskResult{Token: r.Token, OutputSha256: emptySum[:]}
+	}
+	return r
 }
 
 func assignPayload(m *workerv1.FromOrchestrator) (uint64, []byte, bool) {
 	a := m.GetTaskAssign()
+	if a.GetInputTicket() != "" {
+		return 0, emptySum[:], true
+	}
 	return a.GetInputSize(), a.GetInputSha256(), a != nil
 }
 
@@ -131,6 +150,9 @@ func (r *Reader[M]) payload(data []byte) (in Incoming[M], done bool, err error) 
 	size, sum := r.endPayload()
 	if uint64(len(data)) != size {
 		return in, false, r.lengthError(data, size)
+	}
+	if sum == nil {
+		return in, true, nil
 	}
 	in.Sum = r.hash(data)
 	if !bytes.Equal(in.Sum[:], sum) {

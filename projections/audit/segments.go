@@ -132,7 +132,7 @@ func (x *evidenceVerifier) readOutcomes(ctx context.Context, id string) (outcome
 
 // nextInput returns the input of a chain's next segment, or nil if that derives from content which is gone.
 func (x *evidenceVerifier) nextInput(ctx context.Context, c segment.Chain) (*eventv1.BlobRef, error) {
-	if c.Last().GetEnd() == segment.State {
+	if c.SourceIsInput() {
 		return c.Source(), nil
 	}
 	source, stored, err := x.content(ctx, c.Source())
@@ -151,7 +151,7 @@ func (x *evidenceVerifier) segmentOutput(
 		return x.content(ctx, s.Output)
 	}
 	result, known, err := x.content(ctx, s.Result)
-	_, t, _ := framing.CutTrailer(c.Input(nil))
+	t := c.Trailer()
 	t.Kind = framing.Result
 	t.Used = s.Used
 	return t.After(result), known, err
@@ -189,6 +189,7 @@ func hasOutcome(j *job.State, c segment.Chain, recorded *eventv1.Segment, output
 		want.Result = recorded.Result
 		want.Misfit = recorded.Misfit
 		want.StateBytes = recorded.StateBytes
+		want.Grows = recorded.Grows
 	}
 	return proto.Equal(want, recorded)
 }

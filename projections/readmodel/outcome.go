@@ -79,7 +79,8 @@ func outcomeOf(r eventv1.StripReason) Outcome {
 		return OutcomeNotResumed
 	case eventv1.StripReason_STRIP_REASON_UNDELIVERED, eventv1.StripReason_STRIP_REASON_CONTENT_LOST:
 		return OutcomeUndelivered
-	case eventv1.StripReason_STRIP_REASON_TAKEN_BACK, eventv1.StripReason_STRIP_REASON_LATE_RESULT:
+	case eventv1.StripReason_STRIP_REASON_TAKEN_BACK, eventv1.StripReason_STRIP_REASON_LATE_RESULT,
+		eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE:
 		return OutcomeCancelled // The worker did not fail.
 	}
 	return OutcomeStripped

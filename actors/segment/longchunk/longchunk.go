@@ -74,9 +74,12 @@ func add(p *operatorv1.ChunkProgress, s *eventv1.Segment) {
 			"which starts again if its worker leaves: divide its work into shorter calls, or into more chunks"
 	case segment.TooLarge:
 		p.StateBytes = s.StateBytes
+		if s.Grows {
+			return
+		}
 		p.Warning = fmt.Sprintf("a state of %s is too large to move to another worker, so the rest of the chunk %s: "+
 			"let the program change less memory, or divide its work into more chunks", mebibytes(s.StateBytes), unprotected)
-		if s.StateBytes <= segment.MaxStateBytes {
+		if s.StateBytes <= segment.SmallStateBytes {
 			p.Warning += "; a higher --memory may also make space for the state"
 		}
 	}

@@ -275,6 +275,7 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	cfg.SaveBytes = settings.SaveBytes()
 	s.mu.Unlock()
 	cfg.MaxAllocation = settings.Memory * mebibyte
+	cfg.Blocks = true
 	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
 	proto.Merge(cfg.Profile, s.template.Profile)
 	cfg.Server = o.Servers[0]

@@ -11,13 +11,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // check validates the flags that need no key. It also normalises the addresses and reads the invitation.
 func (f *workerFlags) check(cmd *cobra.Command) (err error) {
-	if f.maxChunkMiB > 64 {
-		return cmdline.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
+	if f.maxChunkMiB > blocks.MaxBytes/mebibyte {
+		return cmdline.Usage(fmt.Errorf("--max-chunk %d: must be 0 to %d MiB", f.maxChunkMiB, blocks.MaxBytes/mebibyte))
 	}
 	f.servers, err = cleanServers("--server", f.servers)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -316,20 +317,32 @@ func (d clusterGateway) held(worker []byte) uint32 {
 // bucket may take time to make it visible.
 const blobVisibilityTimeout = 5 * time.Second
 
-// retryingStore is a blob store whose Get retries a missing blob for up to blobVisibilityTimeout.
+// retryingStore is a blob store whose reads retry a missing blob for up to blobVisibilityTimeout.
 // It is used in a cluster by components that must not fail because a blob is not visible yet.
-type retryingStore struct{ blobStore }
+type retryingStore struct{ streamingStore }
 
-func (s retryingStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
+func (s retryingStore) Get(ctx context.Context, sum [32]byte) (data []byte, err error) {
+	err = untilVisible(ctx, func() error {
+		data, err = s.blobStore.Get(ctx, sum)
+		return err
+	})
+	return data, err
+}
+
+func (s retryingStore) Open(ctx context.Context, sum [32]byte) (content io.ReadCloser, size int64, err error) {
+	err = untilVisible(ctx, func() error {
+		content, size, err = s.blobStore.Open(ctx, sum)
+		return err
+	})
+	return content, size, err
+}
+
+func untilVisible(ctx context.Context, read func() error) error {
 	deadline, cancel := context.WithTimeout(ctx, blobVisibilityTimeout)
 	defer cancel()
 	for wait := 50 * time.Millisecond; ; wait *= 2 {
-		data, err := s.blobStore.Get(ctx, sum)
-		if !errors.Is(err, blobs.ErrNotFound) {
-			return data, err
-		}
-		if ctxtime.Sleep(deadline, wait) != nil {
-			return data, err
+		if err := read(); !errors.Is(err, blobs.ErrNotFound) || ctxtime.Sleep(deadline, wait) != nil {
+			return err
 		}
 	}
 }

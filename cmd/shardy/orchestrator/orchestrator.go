@@ -184,9 +184,9 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		return err
 	}
 	p := o.policy.Load()
-	var content host.Blobs = blobStore{o.gate.Store()}
+	var content host.Blobs = newStreamingStore(o.gate.Store())
 	if o.cluster != nil {
-		content = retryingStore{blobStore{o.gate.Store()}}
+		content = retryingStore{newStreamingStore(o.gate.Store())}
 	}
 	ref, err := o.newReferee(content, ringerKey)
 	if err != nil {
@@ -279,7 +279,7 @@ func (o *Orchestrator) buildGateway(ctx context.Context) error {
 	cfg.Node = o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
 	deps := gateway.Deps{
-		Orchestrator: o.host, Blobs: blobStore{o.gate.Store()}, Challenges: o.challenges,
+		Orchestrator: o.host, Blobs: newStreamingStore(o.gate.Store()), Challenges: o.challenges,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
 		Paused: o.host.Paused, Attested: new(keyring).Verify, Pools: o.pools, RequireInvitation: o.policy.requiresInvitation,
 		MinWorkerVersion: func() string { return o.policy.Load().GetMinWorkerVersion() },
@@ -335,6 +335,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Address:      o.gateway.AddressOf,
 		Expect:       o.gateway.Expect,
 		Rules:        o.host.Rules,
+		LargeStates:  o.allowsLargeStates,
 		Tenants:      o.views.tenants,
 		Quotas:       o.views.quotas,
 		Pools:        o.pools,
@@ -452,6 +453,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	var working sync.WaitGroup
 	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
 	working.Go(func() { trimMemory(work) })
+	working.Go(func() { o.expireBlocks(work) })
 	working.Go(func() { o.views.quotas.Govern(work, o.host) })
 	if o.ledger.node != nil {
 		working.Go(func() { o.ledger.countCapacity(work, o.host) })

@@ -164,6 +164,14 @@ type Uploading struct {
 	Token, Size uint64
 }
 
+// Signed tells that a result has arrived without its output, whose blocks must be requested. It may be repeated. A Result
+// follows once the output is stored.
+type Signed struct {
+	event
+	Token    uint64
+	Checksum [32]byte
+}
+
 // Result tells that a result has arrived.
 type Result struct {
 	event
@@ -216,6 +224,8 @@ type Transfers struct {
 	InTransit []uint64 // the sent tasks whose inputs have not arrived completely, in ascending order
 	Receiving bool     // the worker's results keep the minimum rate
 	Pending   bool     // a result is arriving now
+	// Collecting is the token of a task whose blocks keep the minimum rate or are being stored, or 0.
+	Collecting uint64
 }
 
 // Downloading tells that the worker waits for modules or shared data.

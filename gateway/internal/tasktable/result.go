@@ -26,17 +26,42 @@ func (tb *Table) result(e Result) {
 		t.parked = true
 		t.failure = nil
 		tb.emit(Action{Kind: Park, Task: token, Timing: Timing{NotRunning: tb.uploadTime - t.uploadAtAck}})
+	case (state == Suspended || state == Lapsed || state == Awaited) && e.MayRun(t.Spec.GetPool()):
+		tb.record(t, e)
+	default:
+		tb.decline(e.Token)
+	}
+}
+
+// decline answers a result that is of no use.
+func (tb *Table) decline(token uint64) {
+	switch t, state := tb.lookUp(token); {
 	case state == Recording && t.copyExpected:
 		// A reply would make the worker drop the result, which is needed if the first copy is postponed. The worker
 		// gets the reply to the first copy instead.
 		t.copyExpected = false
 		tb.emit(Action{Kind: CountStale})
 	case state == Recording:
-		tb.emit(Action{Kind: ReplyDuplicate, Task: token})
-	case (state == Suspended || state == Lapsed || state == Awaited) && e.MayRun(t.Spec.GetPool()):
-		tb.record(t, e)
+		tb.emit(Action{Kind: ReplyDuplicate, Task: actors.Task{Token: token}})
 	default:
-		tb.emit(Action{Kind: ReplyStale, Task: token})
+		tb.emit(Action{Kind: ReplyStale, Task: actors.Task{Token: token}})
+	}
+}
+
+// signed binds a worker to its result, and leaves the task in flight. The requests for blocks show whether another replica
+// has the same output, so a worker that could sign again could try out its guesses.
+func (tb *Table) signed(e Signed) {
+	switch t, state := tb.lookUp(e.Token); {
+	case state == Unclaimed:
+	case !state.InFlight():
+		tb.decline(e.Token)
+	case t.signedAt.IsZero():
+		t.checksum = e.Checksum
+		t.signedAt = tb.now
+		tb.acked(Acked{Tokens: []uint64{e.Token}})
+	case t.checksum != e.Checksum:
+		tb.fail(t, Failed{Detail: "the worker has signed two different results"}, nil)
+		tb.decline(e.Token)
 	}
 }
 
@@ -47,6 +72,9 @@ func (s State) AwaitsResult() bool {
 
 func (tb *Table) record(t *task, e Result) {
 	timing := Timing{NotRunning: tb.uploadTime - t.uploadAtAck}
+	if !t.signedAt.IsZero() {
+		timing.NotRunning += tb.now.Sub(t.signedAt)
+	}
 	if !t.ackedAt.IsZero() {
 		// The slot may lack the acknowledgement even if it was forwarded: after an outage of the log, the result can
 		// overtake it.

@@ -140,6 +140,10 @@ type task struct {
 
 	savedAt time.Time // when its slot was last told of a save on this connection
 
+	// The checksum and the arrival of the first result whose output comes in blocks; see Table.signed.
+	checksum [32]byte
+	signedAt time.Time
+
 	deadline deadline
 	limit    timeLimit
 	notKept  int    // the number of its results that the gateway had no space for

@@ -128,6 +128,8 @@ func (tb *Table) apply(e Event) {
 		tb.failed(e)
 	case Uploading:
 		tb.uploading(e)
+	case Signed:
+		tb.signed(e)
 	case Result:
 		tb.result(e)
 	case Settled:

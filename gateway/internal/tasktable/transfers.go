@@ -88,7 +88,7 @@ func (tb *Table) expectUpload(token, maxSize uint64) bool {
 // transfers extends the deadlines that are near if their tasks wait for a transfer which makes progress. It gives back
 // the tasks that can no longer be sent in time.
 func (tb *Table) transfers(e Transfers) {
-	receiving := e.Receiving && tb.link.upload.expected
+	receiving := e.Receiving && tb.link.upload.expected || e.Collecting != 0 && tb.State(e.Collecting).InFlight()
 	uploads := tb.results
 	if e.Pending {
 		uploads++
@@ -98,6 +98,7 @@ func (tb *Table) transfers(e Transfers) {
 		switch {
 		case tb.now.Before(t.deadline.extendAt):
 			continue
+		case t.Token == e.Collecting: // Its blocks are requested once each, so their number limits the time.
 		// A worker cannot acknowledge a task until its input has arrived.
 		case e.Sending && t.ack == unacked && inputOnItsWay:
 		// The task's acknowledgement or result may be queued behind the results of the tasks that the worker holds now.

@@ -49,6 +49,7 @@ var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "the worker was slow and had not started the task",
 	eventv1.StripReason_STRIP_REASON_CONTENT_LOST:      "the blob store has lost content that the task needs",
 	eventv1.StripReason_STRIP_REASON_LATE_RESULT:       "an earlier attempt returned a result after all",
+	eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE:  "the output was larger than the worker can return",
 }
 
 // Revoked describes an attempt that was taken from its worker. If counts is false, the text adds
@@ -79,6 +80,8 @@ func Abandoned(reason eventv1.SlotFailure) string {
 		return "abandoned: no connected worker was eligible"
 	case eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED:
 		return "abandoned: the task seems to crash its workers"
+	case eventv1.SlotFailure_SLOT_FAILURE_OUTPUT_TOO_LARGE:
+		return "abandoned: the output was larger than its workers can return"
 	case eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT:
 		return "abandoned: no worker stayed connected long enough"
 	case eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED:

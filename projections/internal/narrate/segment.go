@@ -36,6 +36,9 @@ func segmentEnd(s *eventv1.Segment) string {
 	case segment.Result:
 		return fmt.Sprintf("reached the program's end at %s fuel", Thousands(s.Used))
 	case segment.TooLarge:
+		if s.Grows {
+			return fmt.Sprintf("found a state of %s, and is repeated as a long segment", Size(s.StateBytes))
+		}
 		return fmt.Sprintf("could not save a state of %s, so the rest runs as one task", Size(s.StateBytes))
 	case segment.Failure:
 		return "failed: " + phrase.Of(s.Status)

@@ -37,26 +37,19 @@ func (r *Runner) advance(ctx context.Context, c segment.Chain) error {
 
 // submit submits the next segment. If its state is gone, the chain returns to the latest one that is stored.
 func (r *Runner) submit(ctx context.Context, c segment.Chain) error {
-	source, stored, err := r.get(ctx, c.Source())
+	input, err := r.storeInput(ctx, c)
 	switch {
 	case err != nil:
 		return err
-	case !stored && c.States() == 0:
+	case input == nil && c.States() == 0:
 		lost := segment.Lost(c.NextJob(), "the job's input is damaged or missing in the blob store; submit the work again")
 		return r.report(ctx, c.Job, &eventv1.RecordSegments{Serial: c.Serial, Index: c.Len(), Segments: []*eventv1.Segment{lost}})
-	case !stored:
+	case input == nil:
 		n, err := r.upToStored(ctx, c.Segments[:c.States()-1])
 		if err != nil {
 			return err
 		}
 		return r.drop(ctx, c.Job, uint32(n), c.Segments[n])
-	}
-	input := c.Source()
-	if c.Last().GetEnd() != segment.State {
-		input, err = r.cfg.Blobs.Put(ctx, c.Input(source))
-		if err != nil {
-			return err
-		}
 	}
 	submit := &eventv1.SubmitJob{Spec: c.NextSpec(input)}
 	submit.Spec.Segment.Workers, submit.Policy = c.Place()
@@ -78,11 +71,11 @@ func fitsMaxTimeout(c segment.Chain, fuelLimit uint64) bool {
 
 // record reports a segment that has ended.
 func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) error {
-	output, stored, err := r.get(ctx, ended.Verdict.GetOutput())
+	output, stored, err := r.scan(ctx, c, ended.Verdict.GetOutput())
 	if err != nil {
 		return err
 	}
-	s, result := ended.AsSegment(c, output)
+	s := ended.ScannedSegment(c, output)
 	if !stored {
 		s = segment.Lost(ended.ID, "a state is damaged or missing in the blob store")
 	}
@@ -90,7 +83,7 @@ func (r *Runner) record(ctx context.Context, c segment.Chain, ended *job.State) 
 		if dropped, err := r.dropCorrected(ctx, c); dropped || err != nil {
 			return err
 		}
-		if _, err := r.cfg.Blobs.Put(ctx, result); err != nil {
+		if err := r.storeResult(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -145,25 +138,11 @@ func (r *Runner) cancel(ctx context.Context, id string) error {
 // upToStored returns the length of the longest beginning of some segments whose last state is stored.
 func (r *Runner) upToStored(ctx context.Context, states []*eventv1.Segment) (int, error) {
 	for i, s := range slices.Backward(states) {
-		if _, stored, err := r.get(ctx, s.Output); stored || err != nil {
+		if stored, err := r.hasState(ctx, s); stored || err != nil {
 			return i + 1, err
 		}
 	}
 	return 0, nil
-}
-
-func (r *Runner) get(ctx context.Context, ref *eventv1.BlobRef) (content []byte, stored bool, err error) {
-	switch {
-	case r.cfg.Blobs == nil:
-		return nil, false, nil
-	case ref.GetSize() == 0:
-		return nil, true, nil
-	}
-	content, err = r.cfg.Blobs.Get(ctx, [32]byte(ref.Sha256))
-	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob) {
-		return nil, false, nil
-	}
-	return content, err == nil, err
 }
 
 // inspect returns the zero state for a job that does not exist.

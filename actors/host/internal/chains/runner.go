@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// maxSteps is the number of chains that advance at once. Each holds a state in memory.
+	// maxSteps is the number of chains that advance at once. Each holds the end of a state in memory.
 	maxSteps = 16
 	// retryPause follows a step that has failed.
 	retryPause = time.Second

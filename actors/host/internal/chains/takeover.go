@@ -115,7 +115,7 @@ func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*event
 		if err != nil || !trusted || s.Used > c.Spec.FuelLimit {
 			return segments[:n], err
 		}
-		_, stored, err := r.get(ctx, s.Output)
+		stored, err := r.hasState(ctx, s)
 		if err != nil {
 			return nil, err
 		}

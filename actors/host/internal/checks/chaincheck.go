@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -185,13 +186,13 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 
 // add extends the referee's chain, and returns the chunk's output if the segment has it.
 func (c *chainCheck) add(a sample.Answer) (result []byte) {
-	run := segment.Run{Status: a.Ruling.Status, Fuel: a.Ruling.Fuel, FuelLimit: c.own.RemainingFuel(), Output: a.Output}
-	s, result := c.own.Read(run, job.Misfit)
-	_, c.own = c.own.Record([]*eventv1.Segment{s}, longchunk.Diagnosis(c.own, s, a.Output, a.Ruling.Diagnosis))
+	output, _ := c.own.Scan(bytes.NewReader(a.Output), uint64(len(a.Output)), job.ScanMisfit) // Reading from memory cannot fail.
+	s := c.own.Read(segment.Run{Status: a.Ruling.Status, Fuel: a.Ruling.Fuel, FuelLimit: c.own.RemainingFuel(), Output: output})
+	_, c.own = c.own.Record([]*eventv1.Segment{s}, longchunk.Diagnosis(c.own, s, output, a.Ruling.Diagnosis))
 	if s.End == segment.State {
 		c.state = a.Output
 	}
-	return result
+	return a.Output[:s.Result.GetSize()]
 }
 
 // compare records how far the workers agree with the referee, whose latest segment has the answer a.

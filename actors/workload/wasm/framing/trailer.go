@@ -50,16 +50,36 @@ func (t Trailer) Length() uint64 { return max(t.MinLength, uint64(t.BodyBytes)*u
 // After returns a copy of body with the trailer at its end. It sets BodyBytes.
 func (t Trailer) After(body []byte) []byte {
 	t.BodyBytes = uint32(len(body))
+	return slices.Concat(body, t.Encode())
+}
+
+// Encode returns the bytes of the trailer.
+func (t Trailer) Encode() []byte {
 	fields, _ := binary.Append(nil, binary.LittleEndian, t) // It fails only for a type without a fixed size.
-	return slices.Concat(body, fields, []byte(TrailerMagic))
+	return append(fields, TrailerMagic...)
 }
 
 // CutTrailer splits an input or an output. ok is false unless it ends in a trailer that describes all the rest.
 func CutTrailer(data []byte) (body []byte, t Trailer, ok bool) {
-	end := len(data) - TrailerSize
-	if end < 0 || string(data[len(data)-len(TrailerMagic):]) != TrailerMagic {
+	t, ok = decodeTrailer(data)
+	if !ok {
 		return nil, t, false
 	}
+	end := len(data) - TrailerSize
+	return data[:end], t, uint64(t.BodyBytes) == uint64(end)
+}
+
+// TrailerOf is like CutTrailer for content of the given size, of which only the end is at hand.
+func TrailerOf(tail []byte, size uint64) (t Trailer, ok bool) {
+	t, ok = decodeTrailer(tail)
+	return t, ok && uint64(t.BodyBytes)+uint64(TrailerSize) == size
+}
+
+func decodeTrailer(data []byte) (t Trailer, ok bool) {
+	end := len(data) - TrailerSize
+	if end < 0 || string(data[len(data)-len(TrailerMagic):]) != TrailerMagic {
+		return t, false
+	}
 	_, err := binary.Decode(data[end:], binary.LittleEndian, &t)
-	return data[:end], t, err == nil && uint64(t.BodyBytes) == uint64(end)
+	return t, err == nil
 }

@@ -1335,11 +1335,12 @@ func (x *RecordSave) GetToken() uint64 {
 
 // ExtendDeadline reports that an attempt waits for a transfer which makes progress.
 type ExtendDeadline struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`                          // The attempt's fencing token.
-	TimeoutMs     uint32                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The time from this command to the new deadline.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Token          uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`                                           // The attempt's fencing token.
+	TimeoutMs      uint32                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                  // The time from this command to the new deadline.
+	LargeContentMs uint32                 `protobuf:"varint,3,opt,name=large_content_ms,json=largeContentMs,proto3" json:"large_content_ms,omitempty"` // Time for the task's large input and output, by which the limit on extensions rises.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ExtendDeadline) Reset() {
@@ -1382,6 +1383,13 @@ func (x *ExtendDeadline) GetToken() uint64 {
 func (x *ExtendDeadline) GetTimeoutMs() uint32 {
 	if x != nil {
 		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *ExtendDeadline) GetLargeContentMs() uint32 {
+	if x != nil {
+		return x.LargeContentMs
 	}
 	return 0
 }
@@ -1989,11 +1997,12 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\"\"\n" +
 	"\n" +
 	"RecordSave\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\x04R\x05token\"E\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\"o\n" +
 	"\x0eExtendDeadline\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\x8f\x04\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12(\n" +
+	"\x10large_content_ms\x18\x03 \x01(\rR\x0elargeContentMs\"\x8f\x04\n" +
 	"\fReturnResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +

@@ -470,6 +470,7 @@ const (
 	SlotFailure_SLOT_FAILURE_CONTENT_LOST       SlotFailure = 4 // Content that the job needs is damaged or missing in the blob store.
 	SlotFailure_SLOT_FAILURE_WORKERS_CRASHED    SlotFailure = 5 // Many workers in a row lost their connections in a way that points to the task.
 	SlotFailure_SLOT_FAILURE_WORKERS_LEFT       SlotFailure = 6 // No worker stayed connected for long enough.
+	SlotFailure_SLOT_FAILURE_OUTPUT_TOO_LARGE   SlotFailure = 7 // The last attempt has ended with STRIP_REASON_OUTPUT_TOO_LARGE.
 )
 
 // Enum value maps for SlotFailure.
@@ -482,6 +483,7 @@ var (
 		4: "SLOT_FAILURE_CONTENT_LOST",
 		5: "SLOT_FAILURE_WORKERS_CRASHED",
 		6: "SLOT_FAILURE_WORKERS_LEFT",
+		7: "SLOT_FAILURE_OUTPUT_TOO_LARGE",
 	}
 	SlotFailure_value = map[string]int32{
 		"SLOT_FAILURE_UNSPECIFIED":        0,
@@ -491,6 +493,7 @@ var (
 		"SLOT_FAILURE_CONTENT_LOST":       4,
 		"SLOT_FAILURE_WORKERS_CRASHED":    5,
 		"SLOT_FAILURE_WORKERS_LEFT":       6,
+		"SLOT_FAILURE_OUTPUT_TOO_LARGE":   7,
 	}
 )
 
@@ -4341,7 +4344,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\aBacking\x12\x17\n" +
 	"\x13BACKING_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rBACKING_KNOWN\x10\x01\x12\x14\n" +
-	"\x10BACKING_DISPUTED\x10\x02*\xf2\x01\n" +
+	"\x10BACKING_DISPUTED\x10\x02*\x95\x02\n" +
 	"\vSlotFailure\x12\x1c\n" +
 	"\x18SLOT_FAILURE_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fSLOT_FAILURE_ATTEMPTS_EXHAUSTED\x10\x01\x12#\n" +
@@ -4349,7 +4352,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x17SLOT_FAILURE_SUPERSEDED\x10\x03\x12\x1d\n" +
 	"\x19SLOT_FAILURE_CONTENT_LOST\x10\x04\x12 \n" +
 	"\x1cSLOT_FAILURE_WORKERS_CRASHED\x10\x05\x12\x1d\n" +
-	"\x19SLOT_FAILURE_WORKERS_LEFT\x10\x06*\xe2\x01\n" +
+	"\x19SLOT_FAILURE_WORKERS_LEFT\x10\x06\x12!\n" +
+	"\x1dSLOT_FAILURE_OUTPUT_TOO_LARGE\x10\a*\xe2\x01\n" +
 	"\x0eRefereeOutcome\x12\x1f\n" +
 	"\x1bREFEREE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REFEREE_OUTCOME_DECIDED\x10\x01\x12\x1d\n" +

@@ -28,7 +28,7 @@ const (
 	SegmentEnd_SEGMENT_END_UNSPECIFIED SegmentEnd = 0
 	SegmentEnd_SEGMENT_END_STATE       SegmentEnd = 1 // The output is the next segment's input.
 	SegmentEnd_SEGMENT_END_RESULT      SegmentEnd = 2 // The program has ended.
-	SegmentEnd_SEGMENT_END_TOO_LARGE   SegmentEnd = 3 // The state did not fit. The next segment runs from the same state to the program's end.
+	SegmentEnd_SEGMENT_END_TOO_LARGE   SegmentEnd = 3 // The state did not fit. The next segment runs from the same state; see Segment.grows.
 	SegmentEnd_SEGMENT_END_FAILURE     SegmentEnd = 4 // The module has failed, or has returned something that cannot follow from its input.
 	// The remaining ends add nothing to the chain, and the segment is repeated.
 	SegmentEnd_SEGMENT_END_OVERRUN   SegmentEnd = 5 // The program has not stopped within the segment's own fuel limit.
@@ -86,22 +86,24 @@ func (SegmentEnd) EnumDescriptor() ([]byte, []int) {
 
 // Segment is the outcome of one job of a chain.
 type Segment struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	End           SegmentEnd             `protobuf:"varint,2,opt,name=end,proto3,enum=shardy.event.v1.SegmentEnd" json:"end,omitempty"`
-	Status        ResultStatus           `protobuf:"varint,3,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`                                         // The output of the job's verdict, if it has one.
-	Fuel          uint64                 `protobuf:"varint,5,opt,name=fuel,proto3" json:"fuel,omitempty"`                                            // The job's fuel, which includes saving and restoring the state.
-	Used          uint64                 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`                                            // The fuel that the program has used since the start of the chunk.
-	Workers       []*Party               `protobuf:"bytes,7,rep,name=workers,proto3" json:"workers,omitempty"`                                       // The workers that returned this outcome.
-	Disputed      bool                   `protobuf:"varint,8,opt,name=disputed,proto3" json:"disputed,omitempty"`                                    // Another worker returned another outcome.
-	Checked       bool                   `protobuf:"varint,9,opt,name=checked,proto3" json:"checked,omitempty"`                                      // The referee has computed the outcome from the segment's input.
-	Result        *BlobRef               `protobuf:"bytes,10,opt,name=result,proto3" json:"result,omitempty"`                                        // For RESULT, the output of the whole chunk.
-	Misfit        OutputMisfit           `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`     // How that violates the chunk's OutputSpec, if it does.
-	StateBytes    uint64                 `protobuf:"varint,12,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`             // For TOO_LARGE, the size that the state would have had.
-	Reason        DeadLetterReason       `protobuf:"varint,13,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For UNDECIDED.
-	Detail        string                 `protobuf:"bytes,14,opt,name=detail,proto3" json:"detail,omitempty"`                                        // For UNDECIDED.
-	Released      bool                   `protobuf:"varint,15,opt,name=released,proto3" json:"released,omitempty"`                                   // The segment is taken over from an earlier job, which had already released its state.
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Job        string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	End        SegmentEnd             `protobuf:"varint,2,opt,name=end,proto3,enum=shardy.event.v1.SegmentEnd" json:"end,omitempty"`
+	Status     ResultStatus           `protobuf:"varint,3,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Output     *BlobRef               `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`                                         // The output of the job's verdict, if it has one.
+	Fuel       uint64                 `protobuf:"varint,5,opt,name=fuel,proto3" json:"fuel,omitempty"`                                            // The job's fuel, which includes saving and restoring the state.
+	Used       uint64                 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`                                            // The fuel that the program has used since the start of the chunk.
+	Workers    []*Party               `protobuf:"bytes,7,rep,name=workers,proto3" json:"workers,omitempty"`                                       // The workers that returned this outcome.
+	Disputed   bool                   `protobuf:"varint,8,opt,name=disputed,proto3" json:"disputed,omitempty"`                                    // Another worker returned another outcome.
+	Checked    bool                   `protobuf:"varint,9,opt,name=checked,proto3" json:"checked,omitempty"`                                      // The referee has computed the outcome from the segment's input.
+	Result     *BlobRef               `protobuf:"bytes,10,opt,name=result,proto3" json:"result,omitempty"`                                        // For RESULT, the output of the whole chunk.
+	Misfit     OutputMisfit           `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`     // How that violates the chunk's OutputSpec, if it does.
+	StateBytes uint64                 `protobuf:"varint,12,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`             // For TOO_LARGE, the size that the state would have had.
+	Reason     DeadLetterReason       `protobuf:"varint,13,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For UNDECIDED.
+	Detail     string                 `protobuf:"bytes,14,opt,name=detail,proto3" json:"detail,omitempty"`                                        // For UNDECIDED.
+	Released   bool                   `protobuf:"varint,15,opt,name=released,proto3" json:"released,omitempty"`                                   // The segment is taken over from an earlier job, which had already released its state.
+	// For TOO_LARGE: the next segment is a long one, which may end in a large state. Otherwise it runs to the program's end.
+	Grows         bool `protobuf:"varint,16,opt,name=grows,proto3" json:"grows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *Segment) GetDetail() string {
 func (x *Segment) GetReleased() bool {
 	if x != nil {
 		return x.Released
+	}
+	return false
+}
+
+func (x *Segment) GetGrows() bool {
+	if x != nil {
+		return x.Grows
 	}
 	return false
 }
@@ -625,7 +634,7 @@ var File_shardy_event_v1_segment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/event/v1/segment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xbc\x04\n" +
+	"\x1dshardy/event/v1/segment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xd2\x04\n" +
 	"\aSegment\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12-\n" +
 	"\x03end\x18\x02 \x01(\x0e2\x1b.shardy.event.v1.SegmentEndR\x03end\x125\n" +
@@ -643,7 +652,8 @@ const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"stateBytes\x129\n" +
 	"\x06reason\x18\r \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x0e \x01(\tR\x06detail\x12\x1a\n" +
-	"\breleased\x18\x0f \x01(\bR\breleased\"\xfe\x01\n" +
+	"\breleased\x18\x0f \x01(\bR\breleased\x12\x14\n" +
+	"\x05grows\x18\x10 \x01(\bR\x05grows\"\xfe\x01\n" +
 	"\x10SegmentsRecorded\x124\n" +
 	"\bsegments\x18\x01 \x03(\v2\x18.shardy.event.v1.SegmentR\bsegments\x128\n" +
 	"\tdiagnosis\x18\x02 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12,\n" +

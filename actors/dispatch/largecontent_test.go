@@ -1,0 +1,59 @@
+package dispatch_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/blocks"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+func blockWorker(name string) dispatch.Worker {
+	w := worker(name)
+	w.ChunkBytes = blocks.MaxBytes
+	return w
+}
+
+func TestLargeContentWaitsForWorkersWithBlocks(t *testing.T) {
+	for name, edit := range map[string]func(*eventv1.JobSpec){
+		"input":  func(s *eventv1.JobSpec) { s.Input = &eventv1.BlobRef{Size: 500e6} },
+		"output": func(s *eventv1.JobSpec) { s.Output = &eventv1.OutputSpec{MaxBytes: 1e9} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := dispatch.New(dispatch.Config{})
+			s := seek("large", 0)
+			edit(s.Spec)
+			m.Seek(s)
+			m.Ready(worker("tab"))
+			expect(t, m, "")
+			if why := strings.Join(m.Explain("large"), "\n"); !strings.Contains(why, "1 unable to transfer so large") {
+				t.Error(why)
+			}
+			m.Ready(blockWorker("native"))
+			expect(t, m, "large/0>native")
+		})
+	}
+}
+
+func TestJobMovesToWorkersWithBlocksOnlyIfThereAreEnough(t *testing.T) {
+	for natives, want := range []bool{false, false, true} {
+		m := dispatch.New(dispatch.Config{})
+		s := seek("job", 0)
+		s.Spec.Output = &eventv1.OutputSpec{MaxBytes: 1e9, MaxBytesIsDefault: true}
+		m.Seek(s)
+		m.Ready(worker("tab"))
+		for _, name := range []string{"a", "b"}[:natives] {
+			w := blockWorker(name)
+			w.Credits = 0
+			m.Ready(w)
+		}
+		if lacks := m.Stats().LacksLargeContent; lacks == want {
+			t.Errorf("with %d native workers, LacksLargeContent is %t", natives, lacks)
+		}
+		m.ExpectLargeOutput("job")
+		if waits := len(m.Match(0, 0, 9)) == 0; waits != want {
+			t.Errorf("with %d busy native workers, the job waits: %t", natives, waits)
+		}
+	}
+}
