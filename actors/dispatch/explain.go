@@ -23,7 +23,7 @@ type Stats struct {
 	InFlight     int    // slots held by connected workers, or by workers that may reconnect after a restart
 	Placed       uint64 // placements so far
 	Tiers        []TierStats
-	// LacksLargeContent is set if workers are connected that cannot transfer large content, and too few others for a vote.
+	// LacksLargeContent is set if the workers that cannot transfer large content suffice for a vote, and the others do not.
 	LacksLargeContent bool
 	// TaskTarget is a run time for which most workers stay, and TaskTargetFuel is the work of the median core in that
 	// time. Both are 0 if few workers leave.

@@ -1,6 +1,9 @@
 package dispatch
 
 import (
+	"cmp"
+
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -51,48 +54,35 @@ func (m *Matcher) ExpectLargeOutput(id string) {
 	need := requirementOf(j)
 	need.chunk = max(need.chunk, sizeClassCeil(largeContent))
 	m.backlog.dequeue(j)
-	j.outgrown = m.index.networksFor(need) >= minVoters
+	j.outgrown = m.hasVoters(func(c capacity) bool { return c.meets(need) })
 	if j.outgrown {
 		m.backlog.unreserve(j)
 	}
 	m.backlog.enqueue(j)
 }
 
-// minVoters is the number of networks that a vote usually needs.
-const minVoters = 2
-
-// networksFor counts the groups of workers in the cluster that meet a requirement.
-func (x *classIndex) networksFor(need requirement) (n float64) {
-	for _, p := range x.buckets {
-		if p.cap.meets(need) && !p.cap.borrowed {
-			n += float64(len(p.all))
+// hasVoters reports whether the cluster has workers of at least two networks whose capacity suits, as a vote usually needs.
+func (m *Matcher) hasVoters(suits func(capacity) bool) bool {
+	var elsewhere float64
+	for _, c := range m.index.elsewhere {
+		if suits(capacityOf(c.Worker)) {
+			elsewhere += c.Networks
 		}
 	}
-	for _, c := range x.elsewhere {
-		if capacityOf(c.Worker).meets(need) {
-			n += c.Networks
+	here := make(map[string]bool)
+	for _, w := range m.roster.workers {
+		if w.connected && !w.cap.borrowed && suits(w.cap) {
+			here[cmp.Or(quorum.PrimaryPart(w.group), w.key)] = true
+		}
+		if len(here) == 2 {
+			break
 		}
 	}
-	return n
+	return elsewhere+float64(len(here)) >= 2
 }
 
 // lacksLargeContent returns Stats.LacksLargeContent.
 func (m *Matcher) lacksLargeContent() bool {
-	var able, unable float64
-	count := func(c capacity, networks float64) {
-		if c.chunk >= sizeClassCeil(largeContent) {
-			able += networks
-		} else {
-			unable += networks
-		}
-	}
-	for _, w := range m.roster.workers {
-		if w.connected && !w.cap.borrowed && !w.cap.referee {
-			count(w.cap, 1)
-		}
-	}
-	for _, c := range m.index.elsewhere {
-		count(capacityOf(c.Worker), c.Networks)
-	}
-	return unable > 0 && able < minVoters
+	isAble := func(c capacity) bool { return !c.referee && c.chunk >= sizeClassCeil(largeContent) }
+	return !m.hasVoters(isAble) && m.hasVoters(func(c capacity) bool { return !c.referee && !isAble(c) })
 }

@@ -43,6 +43,7 @@ func TestJobMovesToWorkersWithBlocksOnlyIfThereAreEnough(t *testing.T) {
 		s.Spec.Output = &eventv1.OutputSpec{MaxBytes: 1e9, MaxBytesIsDefault: true}
 		m.Seek(s)
 		m.Ready(worker("tab"))
+		m.Ready(worker("released"))
 		for _, name := range []string{"a", "b"}[:natives] {
 			w := blockWorker(name)
 			w.Credits = 0

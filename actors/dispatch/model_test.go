@@ -442,6 +442,7 @@ func (s *system) checkStats(t *rapid.T) {
 	want.Jobs = len(s.model.jobs)
 	got := s.a.Stats()
 	got.Placed, got.Tiers = 0, nil
+	got.LacksLargeContent = false
 	got.TaskTarget = 0
 	got.TaskTargetFuel = 0
 	if fmt.Sprint(got) != fmt.Sprint(want) {

@@ -15,7 +15,7 @@ const (
 	largeSize = 3 << 30
 )
 
-func newChain(inputBytes uint64, maxStateBytes uint32) segment.Chain {
+func sizedChain(inputBytes uint64, maxStateBytes uint32) segment.Chain {
 	return segment.Chain{Spec: &eventv1.JobSpec{
 		Input:         &eventv1.BlobRef{Size: inputBytes},
 		SegmentFuel:   story.SegmentLength,
@@ -67,7 +67,7 @@ func TestSegmentLengthFollowsTheState(t *testing.T) {
 		"job of an earlier release":    {states: []uint64{20 * mebibyte}, seconds: endless},
 	} {
 		t.Run(name, func(t *testing.T) {
-			chain := newChain(c.input, c.limit)
+			chain := sizedChain(c.input, c.limit)
 			for _, size := range c.states {
 				chain = stopWith(t, chain, size)
 			}
