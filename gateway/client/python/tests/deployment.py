@@ -103,6 +103,21 @@ class Deployment:
         with shardy.Client(self.address) as client:
             return client._channel.call(procedure, request)
 
+    @contextlib.contextmanager
+    def policy(self, **fields: object) -> Iterator[None]:
+        """Change some fields of the policy for the duration of a block."""
+
+        def apply(policy: object) -> None:
+            (self.directory / "policy.json").write_text(json.dumps(policy))
+            self.cli("policy", "set", str(self.directory / "policy.json"), "--reason", "a test", "--yes")
+
+        shown = json.loads(self.cli("policy", "show"))
+        apply(shown | fields)
+        try:
+            yield
+        finally:
+            apply(shown)
+
     def wait_for_workers(self, count: int) -> None:
         wait_for(lambda: sum(t.get("connected", 0) for t in self.call("SystemService/GetStatus").get("workers", ()) if t.get("tier")) >= count, "workers")
 

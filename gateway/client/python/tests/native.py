@@ -14,8 +14,8 @@ from shardy._values import _codec
 from . import deployment
 
 
-def prepare(function: Callable[..., Any], packages: Sequence[str] = (), **arguments: Any) -> _calls.Function:
-    provided = sys.stdlib_module_names
+def prepare(function: Callable[..., Any], packages: Sequence[str] = (), libraries: Sequence[str] = (), **arguments: Any) -> _calls.Function:
+    provided = sys.stdlib_module_names.union(libraries)
     installed = _installed.Installed(provided, _packages.read_packages(packages, provided))
     return _calls.Function(_calls.Preparer(provided, installed, **arguments), function)
 
@@ -42,7 +42,7 @@ def run_prepared(
     sent += chunk, *files.values()
     output = subprocess.check_output([sys.executable, "-B", _runtime.MAIN], cwd=root, input=chunk)
     results, notes, _ = _notices.split_notes(_pages.read_page(output)[0], len(arguments))
-    values, errors = _outcomes.split_output(results, len(arguments))
+    values, errors = _outcomes.split_outcomes(_pages.split_last(results)[1], len(arguments))
     for error in errors.values():
         raise _outcomes.remote_error(error, "a call", "", setup, ())
     return [_outcomes.decode_value(value, setup, ()) if type(value) is bytes else value for value in values], notes

@@ -70,7 +70,8 @@ def _main() -> bytes:
     read_right, no_rights = b"\x42\x02", b"\x42\x00"
     opening = _call("path_open", ROOT_DIRECTORY, 0, BUFFER + 1, _load(SIZE) + _const(1) + SUB, 0, read_right, no_rights, 0, COUNT)
     code += _if_input_begins("@", opening + _transfer("fd_read", _load(COUNT), _const(BUFFER_BYTES)))
-    return code + _transfer("fd_write", 1, _load(SIZE)) + END
+    copy = _transfer("fd_write", 1, _load(SIZE)) + _transfer("fd_read", 0, _const(BUFFER_BYTES))
+    return code + b"\x03\x40" + copy + _load(SIZE) + b"\x0d\x00" + END + END
 
 
 def echo(padding: int = 0) -> bytes:

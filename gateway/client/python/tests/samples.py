@@ -28,3 +28,7 @@ def start_executor(_: shardy.Client | None = None) -> None:
 
 def square(n: int) -> int:
     return n * n
+
+
+def pattern(size: int) -> bytes:
+    return bytes(range(251)) * (size // 251)

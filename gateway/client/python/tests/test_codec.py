@@ -9,7 +9,7 @@ import sys
 import unittest
 from typing import Any
 
-from shardy._execution._outcomes import _CATCHABLE, decode_value, remote_error, split_output
+from shardy._execution._outcomes import _CATCHABLE, decode_value, remote_error, split_outcomes
 from shardy._functions._calls import Code, Setup
 from shardy._job._results import Describer
 from shardy._values._codec import DecodeError, EncodeError, decode, encode
@@ -29,6 +29,12 @@ class Pair:
 
 def setup_with(*classes: type) -> Setup:
     return Setup(Code("f", (), (), (), frozenset()), (), b"", dict(enumerate(classes)))
+
+
+def as_result(value: object) -> bytes:
+    """Encode a value as a job does that has received Pair."""
+    encoded = Describer({id(Pair): 0}).result(value)
+    return encoded if isinstance(encoded, bytes) else b"".join(encoded)
 
 
 def forge(described: object) -> bytes:
@@ -76,9 +82,8 @@ class CodecTest(unittest.TestCase):
             encode(cycle)
 
     def test_wrong_number_of_results_is_refused(self) -> None:
-        data = encode(([1, 2], {}))
         with self.assertRaisesRegex(DecodeError, "2 results for 3 calls"):
-            split_output(data + len(data).to_bytes(4, "little"), 3)
+            split_outcomes(encode(([1, 2], {})), 3)
 
     def test_result_cannot_name_a_class_that_was_not_sent(self) -> None:
         setup = Setup(Code("f", (), (), (), frozenset()), (), b"", {})
@@ -106,7 +111,7 @@ class CodecTest(unittest.TestCase):
         for _ in range(22):
             key = Pair(key, key)
         with self.assertRaisesRegex(DecodeError, "too much work"):
-            decode_value(b"s" + Describer({id(Pair): 0}).result([key])[1:], setup_with(Pair), ())
+            decode_value(b"s" + as_result([key])[1:], setup_with(Pair), ())
 
     def test_mutated_objects_raise_only_decode_error(self) -> None:
         shared = Pair(1, "a")
@@ -114,7 +119,7 @@ class CodecTest(unittest.TestCase):
         if importlib.util.find_spec("numpy"):
             np = importlib.import_module("numpy")
             samples += [np.zeros(1, "U1,M8[s],2f4"), np.array([shared]), np.ma.array([1]), np.random.Philox(1)]
-        encodings = list(map(Describer({id(Pair): 0}).result, samples))
+        encodings = list(map(as_result, samples))
         for seed in range(5000):
             rng = random.Random(seed)
             data = bytearray(rng.choice(encodings))

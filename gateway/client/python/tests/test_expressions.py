@@ -7,10 +7,9 @@ import unittest
 from typing import Any
 
 from shardy._execution._outcomes import decode_value
-from shardy._job._results import Describer
 from shardy._values._codec import DecodeError
 
-from .test_codec import forge, setup_with
+from .test_codec import as_result, forge, setup_with
 
 EXAMPLES = """x + 2*y**(1/3); -1.5*x; 0.0; pi.evalf(50); 7**99; I*oo; sin(x)/E; f(x).diff(x); Integral(x, (x, 0, 1));
 Eq(x, 1); Piecewise((x, x > 1), (0, True)); sin(x).series(x, 0, 3); FiniteSet(1, x); Poly(x**2/3); Matrix([1, x]);
@@ -31,12 +30,12 @@ class ExpressionTest(unittest.TestCase):
     def test_round_trip(self) -> None:
         for value in self.values:
             with self.subTest(str(value)):
-                result = read(Describer({}).result(value))
+                result = read(as_result(value))
                 self.assertEqual((result, self.sympy.srepr(result)), (value, self.sympy.srepr(value)))
 
     def test_power_is_not_evaluated(self) -> None:
         power = self.sympy.Pow(2, 3, evaluate=False)
-        self.assertEqual(read(Describer({}).result(power)).args, (2, 3))
+        self.assertEqual(read(as_result(power)).args, (2, 3))
 
     def test_result_cannot_contain_code(self) -> None:
         hostile = [
@@ -52,7 +51,7 @@ class ExpressionTest(unittest.TestCase):
                 read(forge(("expression", None, tree)))
 
     def test_mutated_expressions_raise_only_decode_error(self) -> None:
-        encodings = list(map(Describer({}).result, self.values))
+        encodings = list(map(as_result, self.values))
         for seed in range(2000):
             rng = random.Random(seed)
             data = bytearray(rng.choice(encodings))

@@ -9,10 +9,10 @@ import warnings
 from shardy._execution._notices import Notices, split_notes
 from shardy._job._pages import join_pages, read_page, with_lengths, write_page
 from shardy._job._text import MAX_PRINTED
-from shardy._values._codec import DecodeError, encode
+from shardy._values._codec import DecodeError, Pieces, encode
 
 
-def with_length(value: object) -> list[bytes]:
+def with_length(value: object) -> Pieces:
     return with_lengths(encode(value))
 
 

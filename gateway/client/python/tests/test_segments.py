@@ -48,17 +48,21 @@ class ProgramTest(unittest.TestCase):
 
 
 class FunctionTest(unittest.TestCase):
-    def test_call_runs_in_segments_and_warns_of_a_large_state(self) -> None:
+    def test_call_runs_in_segments_and_warns_of_a_state_above_the_limit(self) -> None:
         def work(size: int) -> int:
             held = b"x" * size
             return sum(i * i for i in range(1_000_000)) + len(held)
 
         site = deployment.with_runtime()
-        with shardy.Executor(site.client(), options=shardy.Options(time_limit=600, segment=0.1)) as pool:
+        options = shardy.Options(time_limit=600, segment=0.1)
+        with shardy.Executor(site.client(), options=options) as pool:
             small = pool.submit(work, 1)
             self.assertEqual(small.result(), work(1))
             self.assertGreater(job(site, small.job)["progress"]["segments"], 1)
-            with self.assertLogs("shardy", "WARNING") as logged:
+        with self.assertLogs("shardy", "WARNING") as logged:
+            with shardy.Executor(site.client(), options=options) as pool:
                 self.assertEqual(pool.submit(work, 20 << 20).result(), work(20 << 20))
-                pool.shutdown()
+            self.assertNotIn("too large to move", "".join(logged.output))
+            with site.policy(max_input_bytes=16 << 20), shardy.Executor(site.client(), options=options) as pool:
+                self.assertEqual(pool.submit(work, 21 << 20).result(), work(21 << 20))
         self.assertEqual("".join(logged.output).count("too large to move"), 1)

@@ -18,7 +18,7 @@ class FormatTest(unittest.TestCase):
         for v in json.loads((ROOT / "actors/workload/wasm/framing/testdata/vectors.json").read_bytes()):
             files = {f["path"]: f["text"].encode() for f in v["files"]}
             chunk = shardy.Chunk(v["input"].encode(), env=dict(e.split("=", 1) for e in v["env"]), args=v["args"], files=files)
-            self.assertEqual(next(_inputs.chunks_of([chunk], True)).data, v["chunk"].encode())
+            self.assertEqual(list(_inputs.chunks_of([chunk], True, str)), [shardy.Chunk(v["chunk"].encode())])
 
     def test_templates(self) -> None:
         values = {"rate": "0.10", "T (K)": "{rate}"}

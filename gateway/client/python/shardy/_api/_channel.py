@@ -16,10 +16,11 @@ from ._retry import Outage
 from ._settings import Settings
 from ._stop import Stop
 from ._waiting import Wait
-from ._wire import Message
+from ._wire import Message, Request
 
 FAILOVER_TIMEOUT = 5.0  # A frozen process accepts connections, so only a timeout leads to the next address.
 RESPONSE_TIMEOUT = 50.0
+JOIN_TIMEOUT = 900.0  # The orchestrator copies up to 4 GiB, possibly to another machine, before it answers.
 ADMISSION_TIMEOUT = 24 * 3600.0  # The orchestrator limits the CPU time of a trial, which a busy machine grants slowly.
 
 log = logging.getLogger("shardy")
@@ -31,6 +32,7 @@ class Kind(enum.Enum):
     READ = enum.auto()
     ADMISSION = enum.auto()  # It is idempotent, and may compile a module.
     UPLOAD = enum.auto()  # It is idempotent, and waits for an orchestrator that restarts.
+    JOIN = enum.auto()  # It is an upload that stores all blocks of large content.
     SUBMISSION = enum.auto()  # Its request ID makes it idempotent.
     COMMAND = enum.auto()  # It is repeated only if it certainly had no effect.
 
@@ -38,6 +40,7 @@ class Kind(enum.Enum):
 _ACTIONS = {
     Kind.ADMISSION: "compile and test the module",
     Kind.UPLOAD: "receive the upload",
+    Kind.JOIN: "store the upload",
     Kind.SUBMISSION: "accept the pipeline",
 }
 
@@ -84,10 +87,10 @@ class Channel:
         for endpoint in self._endpoints:
             endpoint.close()
 
-    def call(self, procedure: str, request: Message, kind: Kind = Kind.READ, stop: Stop | None = None, *, patient: bool = False) -> Message:
+    def call(self, procedure: str, request: Request, kind: Kind = Kind.READ, stop: Stop | None = None, *, patient: bool = False) -> Message:
         """Make a unary call. With patient, it waits for an orchestrator that restarts, as an upload does."""
         stop = stop or Stop()
-        outage = self._outage(kind is not Kind.COMMAND, patient or kind is Kind.UPLOAD)
+        outage = self._outage(kind is not Kind.COMMAND, patient or kind in (Kind.UPLOAD, Kind.JOIN))
         at = self._route.current
         history = self._history or History()
         with _call_wait(procedure, kind) as wait:
@@ -107,7 +110,7 @@ class Channel:
                     self._route.served = True
                     return response
 
-    def stream(self, procedure: str, request: Callable[[], Message], stop: Stop, wait: Wait | None = None) -> Generator[Message | None, None, None]:
+    def stream(self, procedure: str, request: Callable[[], Request], stop: Stop, wait: Wait | None = None) -> Generator[Message | None, None, None]:
         """Yield the messages of a streaming call. If its connection fails, yield None and call again with a new request."""
         wait = wait or _call_wait(procedure, Kind.READ)
         previous: Message = {}
@@ -145,6 +148,8 @@ class Channel:
     def _timeout(self, kind: Kind, outage: Outage) -> float:
         if kind is Kind.ADMISSION:
             return ADMISSION_TIMEOUT
+        if kind is Kind.JOIN:
+            return JOIN_TIMEOUT
         others_remain = len(outage.errors) < len(self._endpoints) - 1
         return FAILOVER_TIMEOUT if kind is Kind.READ and others_remain else RESPONSE_TIMEOUT
 

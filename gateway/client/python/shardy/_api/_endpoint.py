@@ -16,7 +16,7 @@ from .._errors import APIError, api_error
 from .._process import PerProcess
 from .._text import escape
 from ._stop import Stop
-from ._wire import Message, parse_error, parse_json
+from ._wire import Message, Request, parse_binary, parse_error, parse_json
 
 CONNECT_TIMEOUT = 5.0
 STREAM_IDLE_TIMEOUT = 50.0  # An orchestrator sends a message at least every 15 seconds.
@@ -93,25 +93,25 @@ class Endpoint:
     def close(self) -> None:
         self._idle.get().close()
 
-    def unary(self, procedure: str, request: Message, timeout: float, stop: Stop, idempotent: bool, history: History) -> Message:
-        body = json.dumps(request).encode()
-        with self._exchange(procedure, "application/json", body, timeout, stop, idempotent, history) as (response, _):
+    def unary(self, procedure: str, request: Request, timeout: float, stop: Stop, idempotent: bool, history: History) -> Message:
+        codec, body = _encode(request)
+        with self._exchange(procedure, f"application/{codec}", body, timeout, stop, idempotent, history) as (response, _):
             body = response.read(MAX_MESSAGE_BYTES)
             if response.length or response.read(1):
                 raise ConnectionError("the response is incomplete or too large")
-            return self._parse(body)
+            return self._parse(codec, body)
 
-    def stream(self, procedure: str, request: Message, timeout: float, stop: Stop, history: History) -> Generator[Message, None, None]:
+    def stream(self, procedure: str, request: Request, timeout: float, stop: Stop, history: History) -> Generator[Message, None, None]:
         """Yield the messages of a streaming call. timeout applies until the response begins."""
-        body = json.dumps(request).encode()
+        codec, body = _encode(request)
         pid = os.getpid()
         body = _ENVELOPE.pack(0, len(body)) + body
-        with self._exchange(procedure, "application/connect+json", body, timeout, stop, True, history) as (response, sock):
+        with self._exchange(procedure, f"application/connect+{codec}", body, timeout, stop, True, history) as (response, sock):
             while True:
                 if not response.isclosed():
                     sock.settimeout(stop.limit(STREAM_IDLE_TIMEOUT))
                 flags, size = _ENVELOPE.unpack(_read_exactly(response, _ENVELOPE.size))
-                message = self._parse(_read_exactly(response, size))
+                message = self._parse("json" if flags & END_OF_STREAM else codec, _read_exactly(response, size))
                 if flags & END_OF_STREAM:
                     break
                 yield message
@@ -178,8 +178,8 @@ class Endpoint:
             raise api_error(message, "unavailable", UNREACHABLE, _NOT_EXECUTED) from None
         return connection
 
-    def _parse(self, body: bytes) -> Message:
-        message = parse_json(body)
+    def _parse(self, codec: str, body: bytes) -> Message:
+        message = parse_json(body) if codec == "json" else parse_binary(body)
         if message is None:
             raise self._refusal(200)
         return message
@@ -191,6 +191,11 @@ class Endpoint:
             return api_error(f"{answered}: check that the orchestrator behind the proxy is running", "unavailable", UNREACHABLE)
         code, remedy = _REMEDIES.get(status, ("failed_precondition", "check the address, and that any proxy passes POST requests on unchanged"))
         return api_error(f"{answered}: {remedy}", code, HTTP_STATUS, _NOT_EXECUTED)
+
+
+def _encode(request: Request) -> tuple[str, bytes]:
+    """Return the name of a request's codec, and its body."""
+    return ("proto", request) if isinstance(request, bytes) else ("json", json.dumps(request).encode())
 
 
 def _is_open(sock: socket.socket) -> bool:

@@ -1,4 +1,4 @@
-"""The encodings of the Connect protocol and of protobuf's JSON mapping."""
+"""The encodings of the Connect protocol and of protobuf."""
 
 import base64
 import hashlib
@@ -11,9 +11,12 @@ from .._errors import APIError, api_error
 from .._text import escape
 
 Message = dict[str, Any]
+# A request is JSON, or bytes in protobuf's binary form. The response to the latter is read with parse_binary.
+Request = Message | bytes
+Buffer = bytes | bytearray | memoryview
 
 
-def to_base64(data: bytes) -> str:
+def to_base64(data: Buffer) -> str:
     return base64.b64encode(data).decode()
 
 
@@ -27,7 +30,7 @@ class BlobRef:
     size: int
 
     @staticmethod
-    def of(*parts: bytes) -> "BlobRef":
+    def of(*parts: Buffer) -> "BlobRef":
         digest = hashlib.sha256()
         for part in parts:
             digest.update(part)
@@ -40,11 +43,23 @@ class BlobRef:
     def message(self) -> Message:
         return {"sha256": to_base64(self.sha256), "size": self.size}
 
+    def encode(self) -> bytes:
+        return bytes_field(1, self.sha256) + number_field(2, self.size)
+
+
+def bytes_field(number: int, data: bytes) -> bytes:
+    """Return a field in protobuf's binary form."""
+    return _varint(number << 3 | 2) + _varint(len(data)) + data
+
+
+def number_field(number: int, value: int) -> bytes:
+    """Return an unsigned field in protobuf's binary form, which omits a zero."""
+    return _varint(number << 3) + _varint(value) if value else b""
+
 
 def manifest_ref(chunks: Sequence[BlobRef]) -> BlobRef:
     """Return the reference of a ChunkManifest without origins, by which the orchestrator identifies a part of an input."""
-    refs = (b"\x0a\x20" + chunk.sha256 + (b"\x10" + _varint(chunk.size) if chunk.size else b"") for chunk in chunks)
-    return BlobRef.of(b"".join(b"\x0a" + _varint(len(ref)) + ref for ref in refs))
+    return BlobRef.of(b"".join(bytes_field(1, chunk.encode()) for chunk in chunks))
 
 
 def enum_name(value: object, prefix: str) -> str:
@@ -78,6 +93,14 @@ def parse_json(data: bytes) -> Message | None:
     return message if isinstance(message, dict) else None
 
 
+def parse_binary(data: bytes) -> Message | None:
+    """Return the length-delimited fields of a protobuf message. Their keys are their numbers as text."""
+    try:
+        return {str(number): value for number, value in _fields(data)}
+    except ValueError:
+        return None
+
+
 def _error_info(data: bytes) -> tuple[str, dict[str, str]]:
     reason, metadata = "", {}
     for number, value in _fields(data):
@@ -90,15 +113,16 @@ def _error_info(data: bytes) -> tuple[str, dict[str, str]]:
 
 
 def _fields(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the fields of a protobuf message that has only length-delimited ones."""
+    """Yield the length-delimited fields of a protobuf message, and skip its varints."""
     at = 0
     while at < len(data):
         key, at = _read_varint(data, at)
-        if key & 7 != 2:
+        if key & 7 not in (0, 2):
             raise ValueError("unexpected wire type")
-        size, at = _read_varint(data, at)
-        yield key >> 3, data[at : at + size]
-        at += size
+        value, at = _read_varint(data, at)
+        if key & 7 == 2:
+            yield key >> 3, data[at : at + value]
+            at += value
 
 
 def _read_varint(data: bytes, at: int) -> tuple[int, int]:

@@ -1,9 +1,9 @@
 """Runs an executor's calls as pipelines, and delivers their outcomes to futures.
 
 Executor encodes each call with _functions, and passes it to _scheduler. That groups calls into batches, which are chunks,
-into waves, which are parts of an input, and into runs, which are pipelines. _batching chooses the sizes, _runtime makes the
-job template, _wave sends the batches, and _run reads their results. _outcomes and _instances decode those, and _notices
-shows the text and the warnings that come with them.
+into waves, which are parts of an input, and into runs, which are pipelines. _batching chooses the sizes, _runtime and
+_memory make the job template, _wave sends the batches, and _run reads their results. _outcomes and _instances decode
+those, and _notices shows the text and the warnings that come with them.
 
 Files travel on request. _declared reads them, _file_plan and _path_patterns guess which ones a call needs, _file_reports
 decodes what the calls have requested and changed, and _outputs applies the changes.
@@ -90,7 +90,7 @@ pipeline begins in these cases:
   being computed, or if batches take longer than hold. Otherwise, and with a bound, each window is a pipeline.
 - A loop of submit may depend on earlier results, so no pipeline waits for it. Its batches depend on timing, which
   limits reuse.
-- A batch is divided after the input has ended, or a result exceeds 16 MiB.
+- A batch is divided after the input has ended, or a result needs several pages.
 - A call needs more memory, a large or repeated argument, further code, files in common with other calls, or more than 8
   MiB of its own files. All jobs of a pipeline have the same memory and shared data.
 - The input reaches 65,536 batches or 256 MiB, counting 100 bytes more for each call, because the client keeps it in

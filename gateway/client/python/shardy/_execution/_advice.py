@@ -6,7 +6,7 @@ import re
 from .._api._wire import Message
 from .._errors import Failure
 from .._pipelines._options import FUEL_PER_SECOND
-from ._runtime import LARGE_MEMORY
+from ._memory import larger_sizes, memory_of
 
 MAX_FUEL = 10**14  # the most that a deployment allows by default
 
@@ -18,17 +18,27 @@ def lacked_memory(failure: Failure) -> bool:
     return failure.status in ("trap", "bad_output") and "--memory" in failure.cause + failure.stderr
 
 
+def exceeded_workers(failure: Failure) -> bool:
+    """Report whether the output was too large for all workers that were tried, which are tabs or of earlier releases."""
+    return not failure.status and "larger than the worker can return" in failure.cause
+
+
+def lacked_memory_for_output(failure: Failure) -> bool:
+    """Report whether the call has ended, but its memory had no space for a further copy of its result."""
+    return lacked_memory(failure) and "standard output does not fit" in failure.cause
+
+
 def without_flags(failure: Failure) -> Failure:
     cause = _FLAG_ADVICE.sub("", failure.cause)
     return dataclasses.replace(failure, cause=cause, stderr=_FLAG_ADVICE.sub("", failure.stderr))
 
 
 def memory_advice(template: Message) -> str:
-    memory = int(template["minMemoryBytes"])
+    memory = memory_of(template)
     advice = f"the job has {memory >> 20} MiB of memory: divide the work into smaller calls"
-    if memory < LARGE_MEMORY:
-        return f"{advice}, or pass Executor(memory_bytes={LARGE_MEMORY >> 20} << 20) if the workers have that much"
-    return f"{advice}; a larger Executor(memory_bytes=) works only if the operator has arranged for it"
+    if sizes := larger_sizes(memory):
+        return f"{advice}, or pass Executor(memory_bytes={sizes[0] >> 20} << 20) if the workers have that much"
+    return advice
 
 
 def failure_advice(failure: Failure, template: Message) -> str:

@@ -21,7 +21,10 @@ from .._values._codec import decode
 from ._declared import Declared, Item, check, located
 from ._path_patterns import Pattern, derive, fill, is_constant, whole, words_of
 
-MAX_CALL_BYTES = 160 << 20  # A job holds its files twice, and has at most 512 MiB by default.
+MAX_CALL_BYTES = 1000 << 20  # A job's shared data has at most 1 GiB, which includes its code.
+# A job holds its files twice. Guesses stop at this total, so that they never need more memory than any deployment allows.
+GUESSED_CALL_BYTES = 160 << 20
+SMALL_GUESSES_BYTES = 1 << 20  # for a call whose requests exceed that total
 MAX_GUESSED_BYTES = 32 << 20  # for one call
 MAX_COMMON_BYTES = 32 << 20
 CHUNK_BYTES = 8 << 20  # A call's further files are shared data.
@@ -135,12 +138,14 @@ class Planner:
         named = self._named(wishes)
         items = {need: item for need in wishes.needed if (item := self._look(need, need[0] in named))}
         guessed: dict[Need, Rule | None] = {}
-        space = min(MAX_GUESSED_BYTES, MAX_CALL_BYTES - _bytes(items.values()))
+        space = min(MAX_GUESSED_BYTES, GUESSED_CALL_BYTES - _bytes(items.values()))
+        if space < 0:
+            space = SMALL_GUESSES_BYTES
         for need, rule in itertools.islice(self._guesses(wishes), MAX_PATHS):
             if need in items or not (item := self._look(need, need[0] in named)):
                 continue
             # The first large file is allowed, because otherwise every call would have to request its own.
-            if item.size <= space or (space >= 0 and rule and _bytes(items.values()) + item.size <= MAX_CALL_BYTES):
+            if item.size <= space or (space >= 0 and rule and _bytes(items.values()) + item.size <= GUESSED_CALL_BYTES):
                 space -= item.size
                 items[need] = item
                 guessed[need] = rule

@@ -17,7 +17,7 @@ from ._outputs import Journal, Outputs, Writer
 MAX_PATH = 4096
 
 
-def read_requests(output: bytes, calls: int) -> tuple[dict[int, list[Need]], set[Need]]:
+def read_requests(output: bytes | memoryview, calls: int) -> tuple[dict[int, list[Need]], set[Need]]:
     """Return the requests in a batch's output by position, and the needs that the batch has used."""
     part = decode(split_last(output)[1])
     if not has_types(part, dict, list) or not _has_positions(part[0], calls):
@@ -28,7 +28,7 @@ def read_requests(output: bytes, calls: int) -> tuple[dict[int, list[Need]], set
     return requests, set(used)
 
 
-def split_reports(output: bytes, calls: int) -> tuple[bytes, dict[int, FileReport]]:
+def split_reports(output: bytes | memoryview, calls: int) -> tuple[memoryview, dict[int, FileReport]]:
     """Return a batch's output without its parts on files, and its reports by position."""
     rest, last = split_last(split_last(output)[0])
     reports = decode(last)
@@ -91,7 +91,7 @@ class Deliveries:
         self._writers: dict[int, list[Writer | None]] = {}  # by chunk; a correction also concerns the futures that are gone
         self._journals: dict[int, Journal] = {}
 
-    def grant(self, job: str, batch: Sequence[Future[Any]], read_output: Callable[[], bytes]) -> Grant:
+    def grant(self, job: str, batch: Sequence[Future[Any]], read_output: Callable[[], memoryview]) -> Grant:
         """Decide on the requests in a result that has just arrived.
 
         This need not wait for the referee, because a false request costs only work, and can name only declared files.

@@ -115,7 +115,7 @@ _MESSAGES = {
 }
 
 
-def split_notes(output: bytes, calls: int) -> tuple[bytes, Notes, dict[int, list[Piece]]]:
+def split_notes(output: bytes | memoryview, calls: int) -> tuple[memoryview, Notes, dict[int, list[Piece]]]:
     """Return a batch's encoded results, its notes, and the printed text by position."""
     results, last = split_last(output)
     report = decode(last)

@@ -11,7 +11,6 @@ from typing import Any
 from .._analysis._source import Source
 from .._errors import Error
 from .._functions._calls import Setup
-from .._job._pages import split_last
 from .._text import escape, escape_lines
 from .._values import _layout
 from .._values._codec import DecodeError, decode, has_types
@@ -79,9 +78,9 @@ def _nearest_class(names: list[Any], reader: ResultReader) -> Any:
     return None
 
 
-def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
+def split_outcomes(outcomes: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
     """Return a batch's values, which are numbers or encodings, and the descriptions of its exceptions by position."""
-    batch = decode(split_last(output)[1])
+    batch = decode(outcomes)
     if not has_types(batch, list, dict):
         raise DecodeError("the output is not a list of results")
     values, errors = batch

@@ -13,28 +13,30 @@ from typing import Any, Protocol
 from .._api._channel import Channel
 from .._api._stop import Stop, Stopped
 from .._api._wire import BlobRef, Message
-from .._errors import DataError, JobFailedError
+from .._errors import DataError, Failure, JobFailedError
 from .._functions._calls import Code, call_text
 from .._job._file_protocol import SETUP, FileReport
-from .._job._pages import MAX_PAGES, join_pages, read_page
+from .._job._pages import MAX_PAGES, join_pages, read_page, split_last
 from .._job._watch import MAX_DETAIL
 from .._pipelines import _submit
 from .._pipelines._hold import Hold
 from .._pipelines._inputs import Chunk
+from .._pipelines._limits import WHOLE_BYTES
 from .._pipelines._pipeline import Pipeline, abandon
 from .._pipelines._progress import Progress
 from .._pipelines._report import CAUGHT, NOT_COMPLETED, Totals
 from .._pipelines._results import Result, job_failure
 from .._pipelines._unchecked import Unchecked
 from .._values._codec import DecodeError, decode, encode
-from ._advice import failure_advice, lacked_memory, memory_advice, without_flags
+from ._advice import exceeded_workers, failure_advice, lacked_memory, lacked_memory_for_output, memory_advice, without_flags
 from ._batching import Sample, split
 from ._declared import Item, missing_file_advice
 from ._file_plan import Planner
 from ._file_reports import Deliveries, Grant, split_reports
 from ._future import Future
+from ._memory import COMMON_MEMORY, memory_of
 from ._notices import Notices, split_notes
-from ._outcomes import RemoteError, decode_value, remote_error, split_output
+from ._outcomes import RemoteError, decode_value, remote_error, split_outcomes
 from ._outputs import Outputs
 from ._wave import Batch, Input, Upload, Wave
 
@@ -56,6 +58,7 @@ class Owner(Protocol):
     probed: bool
 
     def grow(self, template: Message, stop: Stop) -> bool: ...
+    def use_small_pages(self, cause: str) -> None: ...
     def started(self, fuel: int) -> None: ...
     def measured(self, samples: list[Sample]) -> None: ...
     def retry(self, batches: list[Batch]) -> None: ...
@@ -218,7 +221,7 @@ class Run:
     def _note_arrival(self, result: Result) -> None:
         # Dividing a failed batch delivers nothing, so it need not be held. Its parts can then still join this pipeline.
         batch = self.open.get(result.chunk, [])
-        if not result.ok and len(batch) > 1 and self.input.more and job_failure(self._channel, result, self.stop).status:
+        if not result.ok and len(batch) > 1 and self.input.more and _depends_on_calls(job_failure(self._channel, result, self.stop)):
             self._split(batch)
             self._close_batch(result)
             self._send_retries()
@@ -351,11 +354,16 @@ class Run:
             return
         try:
             output = self._read_output(result, retry)
+            result._data = None
             reports: dict[int, FileReport] = {}
             if self._files:
                 output, reports = split_reports(output, len(calls))
             output, notes, printed = split_notes(output, len(calls))
-            values, errors = split_output(output, len(calls))
+            # Each form of a large output is dropped once the next exists, so that memory holds at most two.
+            encoded = split_last(output)[1]
+            del output
+            values, errors = split_outcomes(encoded, len(calls))
+            del encoded
         except DecodeError as error:
             if retry:
                 self._split(batch)
@@ -390,13 +398,29 @@ class Run:
         """Report whether a call will get more memory if it is sent again. One that is done cannot be."""
         return bool(self.open.get(result.chunk)) and self._owner.grow(self._template, self.stop)
 
-    def _read_output(self, result: Result, divisible: bool) -> bytes:
+    def _use_small_pages(self, result: Result, failure: Failure) -> bool:
+        """Report whether a call that has failed for the size of its output will return it in pages if it is sent again."""
+        if not self.open.get(result.chunk) or not self._template.get("output", {}).get("maxBytesIsDefault"):
+            return False
+        memory = memory_of(self._template)
+        if exceeded_workers(failure):
+            self._owner.use_small_pages("too few workers can return it at once: upgrade them, or add native ones")
+            return True
+        # With more memory, a result that does not fit has so many pages that an error serves the user better.
+        if lacked_memory_for_output(failure) and memory <= COMMON_MEMORY:
+            self._owner.use_small_pages(f"a job with {memory >> 20} MiB of memory cannot return it at once: give it more")
+            return True
+        return False
+
+    def _read_output(self, result: Result, divisible: bool) -> memoryview:
         """Return all pages of an output. Dividing a batch takes less work than computing it again for each page."""
         first, count, checksum = read_page(result._read(self.stop))
         if count == 1:
             return first
+        if len(first) > WHOLE_BYTES and (count - 1) * len(first) > memory_of(self._template):
+            raise DecodeError(f"it claims {count} outputs of {len(first)} bytes, which exceed the job's memory")
         if divisible or count > MAX_PAGES:
-            raise DecodeError(f"it needs {count} outputs, and the limit is {MAX_PAGES}; return less from each call")
+            raise DecodeError(f"it needs {count} outputs of {len(first)} bytes, and the limit is {MAX_PAGES}; return less from each call")
         wave = next(wave for wave in reversed(self.input.waves) if wave.first <= result.chunk)
         chunk = wave.chunks()[result.chunk - wave.first]
         _, groups = decode(chunk.data)
@@ -432,10 +456,10 @@ class Run:
 
     def _failures(self, batch: Batch, result: Result, retry: bool) -> Iterator[Outcome]:
         failure = job_failure(self._channel, result, self.stop)
-        if failure.status and retry:
+        if retry and _depends_on_calls(failure):
             self._split(batch)
             return
-        if lacked_memory(failure) and self._grow(result):
+        if (lacked_memory(failure) and self._grow(result)) or self._use_small_pages(result, failure):
             self._retries.append(batch)
             return
         remedy = failure_advice(failure, self._template)
@@ -447,6 +471,11 @@ class Run:
     def _split(self, batch: Batch) -> None:
         if calls := [call for call in batch if call._setup]:
             self._retries += [calls[part.start : part.stop] for part in split(len(calls))]
+
+
+def _depends_on_calls(failure: Failure) -> bool:
+    """Report whether the parts of a failed batch may succeed."""
+    return bool(failure.status) or exceeded_workers(failure)
 
 
 def _vacancy() -> Future[Any]:

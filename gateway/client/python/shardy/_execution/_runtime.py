@@ -1,10 +1,11 @@
 """Finds the Python runtimes, and makes the job template for a function's code."""
 
+import contextlib
 import itertools
 import json
 import sys
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from importlib import resources
 from typing import Any
@@ -14,18 +15,20 @@ from .._analysis._packages import Files, module_name, top_module
 from .._api._channel import Channel, Kind, log
 from .._api._stop import Stop
 from .._api._waiting import Wait
-from .._api._wire import BlobRef, Message
+from .._api._wire import BlobRef, Buffer, Message
 from .._errors import APIError, FailedPreconditionError, InvalidArgumentError, TransferError
 from .._functions._calls import Code, sent_packages
 from .._job._main import CODE_FILE
 from .._pipelines import _content, _submit
-from .._pipelines._inputs import MAX_CHUNK_BYTES, Chunk
+from .._pipelines._inputs import Chunk
+from .._pipelines._limits import WHOLE_BYTES, Limits, with_default_output
 from .._pipelines._options import Options, fuel_limit, pipeline_spec
 from .._pipelines._pipeline import Pipeline, abandon
 from .._pipelines._report import Totals
 from .._pipelines._segments import with_segments
 from .._process import PerProcess
 from .._values._codec import encode
+from ._memory import check_fit, larger_sizes, memory_for, memory_of
 from ._seeds import Seeds
 
 PROTOCOL = 1
@@ -36,9 +39,6 @@ CHECK_ALL = 1  # The referee can establish this bound, in wrong chunks per milli
 MAX_SHARED = 64
 SEPARATE_FILES = 4
 MAX_COMPILED = 64  # sets of files whose references are remembered
-FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memory.
-LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
-PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
 JOB_MODULES = {
     "_job": """__init__ _checks _guards _imports _library_state _main _missing _numpy _omitted _pages _pandas _random _rebuild
@@ -52,8 +52,17 @@ MAIN = "shardy_job.py"  # By this name, the runtime knows that the clock must no
 
 
 def record(kind: bytes, name: str, data: bytes) -> bytes:
+    return _header(kind, name, data) + data
+
+
+def _header(kind: bytes, name: str, data: bytes) -> bytes:
     encoded = name.encode()
-    return b"".join((kind, len(encoded).to_bytes(4, "little"), encoded, len(data).to_bytes(4, "little"), data))
+    return b"".join((kind, len(encoded).to_bytes(4, "little"), encoded, len(data).to_bytes(4, "little")))
+
+
+def _file_records(files: Iterable[tuple[str, bytes]]) -> list[bytes]:
+    """Return the records of some files in parts, without copying their content."""
+    return [part for name, data in files for part in (_header(b"F", name, data), data)]
 
 
 _COMPILE_JOB = record(b"J", "", b'{"mode": "compile"}')
@@ -78,21 +87,24 @@ def _source_chunks(files: Files) -> list[bytes]:
         if not chunks or len(chunks[-1]) >= limit:
             chunks.append(bytearray())
         chunks[-1] += one
-    if any(len(chunk) > MAX_CHUNK_BYTES for chunk in chunks):
+    if any(len(chunk) > WHOLE_BYTES for chunk in chunks):
         raise TransferError(f"the Python files are too large to compile ({sum(map(len, records)) >> 20} MiB): pass fewer or smaller packages")
     return list(map(bytes, chunks))
 
 
-def _data_pieces(files: Files) -> list[bytes]:
-    records = (record(b"F", name, data) for name, data in sorted(files.items()) if not name.endswith(".py"))
-    return _content.pieces(b"".join(records))
+def _data_pieces(files: Files) -> list[Buffer]:
+    return _content.pieces(_file_records((name, data) for name, data in sorted(files.items()) if not name.endswith(".py")))
 
 
-def _given_pieces(files: Files) -> list[bytes]:
-    """The largest files have blobs of their own, so that a change of any other does not upload them again."""
-    records = sorted((record(b"F", name, data) for name, data in files.items()), key=len, reverse=True)
-    groups = *records[:SEPARATE_FILES], b"".join(records[SEPARATE_FILES:])
-    return [piece for group in groups for piece in _content.pieces(group)]
+def _data_groups(code: Code, given: Files) -> list[list[bytes]]:
+    """Return the records of the values and the data files, in groups that have blobs of their own.
+
+    Other settings or an edited function then upload none of them again, and a changed file does not upload the largest.
+    """
+    values = [(f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps)]
+    files = sorted(given.items(), key=lambda file: len(file[1]), reverse=True)
+    groups = values, *([file] for file in files[:SEPARATE_FILES]), files[SEPARATE_FILES:]
+    return list(map(_file_records, groups))
 
 
 def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> bytes:
@@ -111,6 +123,14 @@ def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> 
         "files": bool(code.cwd),
     }
     return encode(settings)
+
+
+@dataclass(frozen=True)
+class Demand:
+    """The needs of a function's jobs, as their failures have shown them."""
+
+    memory_bytes: int = 0  # at least
+    small_pages: bool = False  # An output has at most WHOLE_BYTES, which every worker can return.
 
 
 @dataclass(frozen=True)
@@ -164,46 +184,49 @@ class Runtime:
             self._chosen[modules] = found.get("name") if modules <= provides else None
         return self._chosen[modules]
 
-    def template(self, code: Code, packages: Files, given: Files, seeds: Seeds, large: bool, stop: Stop) -> Message:
-        """Upload and compile all that the code needs, and return its JobSpec. given has data files, and large selects LARGE_MEMORY."""
+    def template(self, code: Code, packages: Files, given: Files, seeds: Seeds, demand: Demand, stop: Stop) -> Message:
+        """Upload and compile all that the code needs, and return its JobSpec. given has data files."""
         runtime = self._resolve(code.runtime, 0, stop)
         packages = sent_packages(code, packages, runtime.provides)
-        # The values have blobs of their own, so that other settings or an edited function do not upload them again.
-        values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
-        last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(stop)))
-        last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN} | ({"chunk_env": True} if given else {})).encode())
         support = _support_files(runtime.provides.union(map(top_module, packages)), bool(given))
         shared = self._store(runtime, (support, packages, dict(code.files)), stop)
-        shared += _content.store(self._channel, _content.pieces(values) + _given_pieces(given) + _content.pieces(last), stop)
-        memory = _memory_for(runtime.memory_bytes, sum(ref.size for ref in shared), len(values), large)
-        template = _with_shared(self._template_with(runtime, self._memory_bytes or memory, stop), shared)
-        if len(template["shared"]) > MAX_SHARED:
-            raise TransferError(f"{code.name} and its packages need {len(template['shared'])} blobs, and the limit is {MAX_SHARED}: send less data")
-        return template
+        # Data that cannot fit is refused before its upload.
+        value_bytes = sum(map(len, code.large_steps))
+        shared_bytes = sum(ref.size for ref in shared) + value_bytes + sum(map(len, given.values()))
+        check_fit(code.name, shared_bytes, max(map(len, code.large_steps), default=0), self._memory_bytes)
+        memory = self._memory_bytes or max(memory_for(runtime.memory_bytes, shared_bytes, value_bytes), demand.memory_bytes)
+        template = _with_shared(self._template_with(runtime, memory, stop), shared)
+        limits = Limits.read(self._channel, stop)
+        output_bytes = limits.largest_output(WHOLE_BYTES if demand.small_pages else memory)
+        last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(output_bytes)))
+        last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN} | ({"chunk_env": True} if given else {})).encode())
+        size = _content.piece_bytes(shared_bytes, limits.blocks)
+        blobs = [piece for group in (*_data_groups(code, given), [last]) for piece in _content.pieces(group, size)]
+        if (count := len(template["shared"]) + len(blobs)) > MAX_SHARED:
+            raise TransferError(f"{code.name} and its packages need {count} blobs, and the limit is {MAX_SHARED}: send less data")
+        return with_default_output(_with_shared(template, _content.store(self._channel, blobs, stop)), output_bytes)
 
     def refresh(self) -> None:
         """Forget what was uploaded and admitted, because the orchestrator may no longer have it."""
         self._stored.clear()
         self._resolved.clear()
 
-    def can_grow(self, name: str, template: Message, stop: Stop) -> bool:
-        """Report whether a call that ran out of memory under a template can be repeated with LARGE_MEMORY."""
-        if self._memory_bytes or int(template["minMemoryBytes"]) >= LARGE_MEMORY:
-            return False
+    def more_memory(self, name: str, template: Message, stop: Stop) -> int:
+        """Return the memory with which to repeat a call that ran out of it under a template, or 0 if it cannot get more."""
+        if self._memory_bytes or not (sizes := larger_sizes(memory_of(template))):
+            return 0
         tiers = self._channel.call("SystemService/GetStatus", {}, stop=stop, patient=True).get("workers", ())
-        if all(int(tier.get("maxMemoryBytes", 0)) < LARGE_MEMORY for tier in tiers):
-            return False
-        try:
-            self._resolve(name, LARGE_MEMORY, stop)
-        except APIError:  # The deployment or the token does not allow it, so the call keeps its own error.
-            return False
-        return True
+        offered = max((int(tier.get("maxMemoryBytes", 0)) for tier in tiers), default=0)
+        for size in sizes:
+            if size <= offered:
+                with contextlib.suppress(APIError):  # The deployment or the token may not allow it.
+                    self._resolve(name, size, stop)
+                    return size
+        return 0
 
-    def _page_bytes(self, stop: Stop) -> int:
-        if self._options.max_output_bytes:  # A job that exceeds the user's own limit fails.
-            return self._options.max_output_bytes
-        policy = self._channel.call("SystemService/GetPolicy", {}, stop=stop, patient=True)["policy"]
-        return max(min(int(policy.get("maxOutputBytes", PAGE_BYTES)), PAGE_BYTES) - PAGE_MARGIN, PAGE_MARGIN)
+    def _page_bytes(self, output_bytes: int) -> int:
+        # A job that exceeds the user's own limit fails, because its page leaves no space for the trailer.
+        return self._options.max_output_bytes or max(output_bytes - PAGE_MARGIN, PAGE_MARGIN)
 
     def _template_with(self, runtime: _Resolved, memory: int, stop: Stop) -> Message:
         def template(resumable: bool) -> Message:
@@ -212,7 +235,7 @@ class Runtime:
         try:
             return with_segments(self._channel, self._options, template, stop)
         except InvalidArgumentError as error:
-            remedy = "change Executor(memory_bytes=)" if self._memory_bytes else "give each call only its own data"
+            remedy = "change Executor(memory_bytes=)" if self._memory_bytes else "give each call only its own data, or have the operator allow more"
             error.args = (f"the deployment refuses jobs with {memory >> 20} MiB of memory ({error}): {remedy}",)
             raise
 
@@ -223,7 +246,7 @@ class Runtime:
             refs = {key: self._stored.get(key, []) for key in files}
             sources = {key: _source_chunks(files[key]) for key in files if not refs[key]}
             if sources:
-                blobs = {key: chunks + _data_pieces(files[key]) for key, chunks in sources.items()}
+                blobs = {key: [*chunks, *_data_pieces(files[key])] for key, chunks in sources.items()}
                 _content.store(self._channel, [_COMPILE_JOB, *itertools.chain(*blobs.values())], stop)
                 bytecode = iter(self._compile(runtime, [*itertools.chain(*sources.values())], stop))
                 for key, chunks in sources.items():
@@ -300,15 +323,6 @@ class Runtime:
         )
         self._resolved[name, memory_bytes, resumable] = resolved
         return resolved
-
-
-def _memory_for(default: int, file_bytes: int, value_bytes: int, large: bool) -> int:
-    """Return one of few sizes, because the orchestrator admits each, and workers of earlier releases compile each."""
-    if file_bytes <= FREE_FILE_BYTES and not large:
-        return default
-    needed = 2 * file_bytes + 2 * value_bytes
-    ample = LARGE_MEMORY if large else min(default + needed, LARGE_MEMORY)
-    return 1 << (max(default, ample, needed) - 1).bit_length()
 
 
 def _with_shared(template: Message, refs: Sequence[BlobRef]) -> Message:

@@ -8,6 +8,7 @@ import atexit
 import collections
 import concurrent.futures
 import contextlib
+import dataclasses
 import enum
 import itertools
 import math
@@ -15,7 +16,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from .._analysis._installed import Installed
@@ -25,6 +26,7 @@ from .._api._wire import Message
 from .._errors import APIError, CorrectedError, Error
 from .._functions._calls import Code
 from .._pipelines import _signals, _termination
+from .._pipelines._limits import WHOLE_BYTES
 from .._pipelines._options import Options, pipeline_spec
 from .._pipelines._pipeline import CANCEL_TIMEOUT
 from ._batching import STALL, Sample, Sizer
@@ -34,7 +36,7 @@ from ._future import Future, cancel_each
 from ._notices import Notices
 from ._outputs import Outputs
 from ._run import Run
-from ._runtime import Runtime
+from ._runtime import Demand, Runtime
 from ._seeds import Seeds
 from ._wave import Batch, shared_files
 
@@ -124,7 +126,7 @@ class Lane:
         self.template_lock = threading.Lock()
         self.template: Message | None = None  # guarded by template_lock
         self.template_files = frozenset[Item]()  # those in its shared data; guarded by template_lock
-        self.large = False  # A call has needed more memory; guarded by template_lock.
+        self.demand = Demand()  # guarded by template_lock
         self.notices = scheduler.notices
         self.outputs = scheduler.outputs
         self.planner = Planner(self.outputs.declared, code.cwd) if code.cwd else None
@@ -269,12 +271,21 @@ class Lane:
 
     def grow(self, template: Message, stop: Stop) -> bool:
         """Give later runs more memory than the template has, if that is possible."""
-        if not self._scheduler.runtime.can_grow(self.code.runtime, template, stop):
-            return False
+        memory = self._scheduler.runtime.more_memory(self.code.runtime, template, stop)
+        if memory:
+            self._change_demand(lambda old: dataclasses.replace(old, memory_bytes=max(old.memory_bytes, memory)))
+        return bool(memory)
+
+    def use_small_pages(self, cause: str) -> None:
+        """Make later runs return their outputs in pages that suit every worker, and tell the user the cause."""
+        if self._change_demand(lambda old: dataclasses.replace(old, small_pages=True)):
+            log.warning("a call of %s is computed again for each %d MiB of its result, because %s", self.code.name, WHOLE_BYTES >> 20, cause)
+
+    def _change_demand(self, change: Callable[[Demand], Demand]) -> bool:
         with self.template_lock:
-            if self.large:
-                return True
-            self.large = True
+            if change(self.demand) == self.demand:
+                return False
+            self.demand = change(self.demand)
             self.template = None
         with self._scheduler.changed:
             if run := self.filling():  # A pipeline has only one template.
@@ -564,7 +575,7 @@ class Scheduler:
                     if template is None or lane.template_files != run.shared:
                         packages = self._packages.files(lane.code.installed)
                         given = shared_files(lane.code, self.outputs.declared, run.shared)
-                        template = self.runtime.template(lane.code, packages, given, self._seeds, lane.large, run.stop)
+                        template = self.runtime.template(lane.code, packages, given, self._seeds, lane.demand, run.stop)
                     lane.template = template
                     lane.template_files = run.shared
                 spec = pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from io import FileIO
 from typing import Any, NamedTuple
 
-from .._values._codec import decode, encode
+from .._values._codec import Pieces, decode, encode_in_pieces
 from ._file_protocol import (
     CHUNK_INDEX,
     CONTENT,
@@ -124,11 +124,11 @@ class View:
         self._undeclared = dict(start.undeclared)
         return dict.fromkeys(positions or [SETUP], report) if any(report) else {}
 
-    def parts(self, calls: dict[int, tuple[Any, ...]]) -> list[bytes]:
+    def parts(self, calls: dict[int, tuple[Any, ...]]) -> list[Pieces]:
         """Return the parts of the batch's output, given the results of end_call."""
         reports = {at: (bool(needs), *rest) for at, (needs, *rest) in calls.items()}
         requests = {at: needs for at, (needs, *_) in calls.items() if needs}
-        return [encode(reports), encode((requests, list(self.used)))]
+        return [encode_in_pieces(reports), encode_in_pieces((requests, list(self.used)))]
 
     def _changes(self) -> dict[str, tuple[Any, ...]]:
         changes = {path: tuple(change) for path, change in self._dated.items()}

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .._values._arrays import mapped
-from .._values._codec import decode, encode
+from .._values._codec import Pieces, decode, encode, encode_in_pieces
 from ._omitted import own_modules
 from ._pages import with_lengths, write_page
 from ._pandas import watch_pandas
@@ -188,6 +188,8 @@ class _Batch:
                     mapped.check(of_setup, self._watch.note)
             if type(value) is not float and (type(value) is not int or value.bit_length() > 63):
                 value = self._describer.result(value)
+                if type(value) is Pieces:
+                    value.copy_shared()
             uses.check()
         except BaseException as error:
             value = 0
@@ -216,8 +218,8 @@ class _Batch:
             self._reports.pop(position, None)
         del self._values[start:]
 
-    def parts(self) -> list[bytes]:
-        """Return the parts of the output."""
+    def parts(self) -> Pieces:
+        """Return the output in pieces. Joining them would take the memory of a large result once more."""
         if self._printed.truncated:
             self._watch.note("text", "")
         self._large_steps.clear()
@@ -227,10 +229,13 @@ class _Batch:
             message.removeprefix("[Errno" if "errno" in attributes else "").encode(errors="replace")
             for _, _, message, _, _, attributes in self._errors.values()
         ]
-        texts = (*self._values, *printed, *messages, *files)
-        self._watch.check_error_numbers(data for data in texts if isinstance(data, bytes))
-        outcomes = encode((self._values, self._errors))
-        return with_lengths(outcomes, encode((self._watch.notes([outcomes, *files]), self._texts)), *files)
+        large = [piece for value in self._values if type(value) is Pieces for piece in value]
+        of_files = [piece for part in files for piece in part]
+        texts = (*self._values, *large, *printed, *messages, *of_files)
+        self._watch.check_error_numbers(data for data in texts if isinstance(data, (bytes, bytearray)))
+        outcomes = encode_in_pieces((self._values, self._errors))
+        notes = self._watch.notes([piece for piece in (*outcomes, *of_files) if not isinstance(piece, memoryview)])
+        return with_lengths(outcomes, encode((notes, self._texts)), *files)
 
     def _initialize(self, initializer: bytes | int, first: bool) -> None:
         function = self._load(initializer)

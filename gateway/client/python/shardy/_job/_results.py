@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from .._values import _layout
-from .._values._codec import EncodeError, encode, type_name
+from .._values._codec import LARGE_VALUE, EncodeError, Pieces, encode, encode_in_pieces, type_name
 from .._values._layout import Parts
 from ._rebuild import MODULE
 from ._state import is_a
@@ -29,11 +29,12 @@ class Describer:
     def __init__(self, steps: Mapping[int, int]) -> None:
         self._steps = steps
 
-    def result(self, value: object) -> bytes:
+    def result(self, value: object) -> bytes | Pieces:
         try:
-            return encode(value, self._describe)
+            pieces = encode_in_pieces(value, self._describe)
         except EncodeError as error:
             raise TypeError(f"the function's result cannot be sent: {error}") from None
+        return bytes(pieces[0]) if len(pieces) == 1 and len(pieces[0]) < LARGE_VALUE else pieces
 
     def error(self, error: BaseException) -> tuple[str, list[Any], str, bytes, str, dict[str, bytes]]:
         """Return the exception's type, its classes, its message, its arguments, its traceback and its attributes."""

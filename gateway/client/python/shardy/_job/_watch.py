@@ -114,7 +114,7 @@ class Watch:
         if self._notes.get(kind, {}).get(detail) == 1:
             del self._notes[kind][detail]
 
-    def check_error_numbers(self, texts: Iterable[bytes]) -> None:
+    def check_error_numbers(self, texts: Iterable[bytes | bytearray]) -> None:
         """Note the str or repr of one of the job's OSErrors. In a log from elsewhere, the number has another text."""
         for data in texts:
             for match in re.finditer(rb"Err(?:no |or\()(\d\d?)(?:\] |, ')", data) if b"Err" in data else ():
@@ -122,7 +122,7 @@ class Watch:
                     self.note("error number", "")
                     return
 
-    def notes(self, results: list[bytes]) -> dict[str, list[str]]:
+    def notes(self, results: list[bytes | bytearray]) -> dict[str, list[str]]:
         """Return the notes for some encoded values and files."""
         if self._zip_notes and any(ZIP_ENTRY in data for data in results):
             for kind in self._zip_notes:

@@ -1,8 +1,11 @@
 """Submits WebAssembly programs as pipelines, and reads their results. It knows nothing of Python functions.
 
-Client is the entry point. _inputs and _sweep make chunks, _options and _segments determine the specification, and _submit
-sends both. A Pipeline then follows the work: _results reads the outcomes, _hold and _order decide when they are delivered,
-and _progress and _report describe the state and the checks. The executor uses the same modules for its own pipelines.
+Client is the entry point. _inputs and _sweep make chunks, _options and _segments determine the specification, within the
+deployment's _limits. _submit sends both, with the chunks in _content and large ones in _blocks.
+
+A Pipeline then follows the work: _results and _download read the outcomes, _hold and _order decide when they are
+delivered, and _progress and _report describe the state and the checks. The executor uses the same modules for its own
+pipelines.
 
 - A submission has a request ID, so it takes effect at most once however often it is repeated.
 - Every output is checked against its hash before the program sees it.

@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,10 +12,11 @@ from .._api import _settings
 from .._api._channel import Channel, Kind
 from .._api._stop import Stop
 from .._api._wire import BlobRef, Message, from_base64, to_base64
-from .._errors import APIError
+from .._errors import APIError, ConflictError, InvalidArgumentError
 from .._text import escape
 from . import _content, _submit, _sweep
-from ._inputs import Input, Parts, chunks_of, variables
+from ._inputs import Chunk, Input, LargeChunk, Parts, chunks_of, variables
+from ._limits import MAX_SHARED_BYTES, Limits, has_blocks, with_default_output
 from ._options import Options, pipeline_spec
 from ._pipeline import Pipeline
 from ._progress import Progress
@@ -22,6 +24,7 @@ from ._segments import obstacle, with_segments
 
 MIN_MODULE_LOOKUP = 256 << 10  # Sending a smaller module takes less time than a further round trip.
 MAX_EMBEDDED_BYTES = 1 << 20  # A larger data file is shared data, which workers download once.
+LIMITS_SECONDS = 60.0  # For so long, submissions use the deployment's limits without asking for them again.
 
 
 @dataclass(frozen=True)
@@ -37,6 +40,7 @@ class Program:
     # The resumable form is admitted from these when a submission needs it.
     _code: bytes = field(default=b"", repr=False, compare=False)
     _settings: Message = field(default_factory=dict, repr=False, compare=False)
+    _memory_bytes: int = field(default=0, repr=False, compare=False)  # 0 if it is unknown
 
 
 class Client:
@@ -50,6 +54,7 @@ class Client:
         self, address: str | Sequence[str] | None = None, *, token: str | None = None, context: str | None = None, ca: str | os.PathLike[str] | None = None
     ) -> None:
         self._channel = Channel(_settings.resolve(address, token, context, os.environ), ca)
+        self._limits: tuple[Limits, float] | None = None  # with the time of their reading; a race costs one further request
 
     def __enter__(self) -> "Client":
         return self
@@ -97,25 +102,34 @@ class Client:
             settings["keepStderr"] = True
         admitted = self._admit(code, {"program": settings} if any(settings.values()) else {})
         names = tuple(name.partition("/")[0] for name in data or ())
-        return Program(from_base64(admitted["module"]["name"]).hex(), chunk_env, tuple(shared), output_files, keep_stderr, names, code, settings)
+        return Program(
+            name=from_base64(admitted["module"]["name"]).hex(),
+            chunk_env=chunk_env,
+            _shared=tuple(shared),
+            _output_files=output_files,
+            _keep_stderr=keep_stderr,
+            _data_names=names,
+            _code=code,
+            _settings=settings,
+            _memory_bytes=int(admitted["module"].get("memoryBytes", 0)),
+        )
 
     def submit(self, program: Program, input: Input, options: Options | None = None, *, max_failures: int = 0, request_id: str = "") -> Pipeline:
         """Start a pipeline with one job for each chunk. A background thread reads and uploads the input after its first part.
 
         A submission with the request_id of an earlier one continues that pipeline, and needs the same chunks.
         """
-        parts = Parts(chunks_of(input, program.chunk_env))
+        parts = Parts(chunks_of(input, program.chunk_env, lambda size: self._input_refusal(program, size)))
         if not parts.more:
             raise ValueError("the input has no chunks: pass at least one")
         first = parts.take_part()
         options = options or Options()
         template = with_segments(self._channel, options, lambda resumable: self._template(program, resumable), Stop())
-        spec = pipeline_spec(options, template)
-        spec.update(requestId=request_id, moreChunks=parts.more, maxFailures=max_failures if parts.more else min(max_failures, len(first)))
+        fields = {"requestId": request_id, "moreChunks": parts.more, "maxFailures": max_failures if parts.more else min(max_failures, len(first))}
         channel = self._channel.operation()
-        response = _submit.submit(channel, spec, first, Stop())
+        response = self._start(channel, program, first, lambda limit: pipeline_spec(options, with_default_output(template, limit)) | fields)
         pipeline = Pipeline(channel, escape(response["id"]), owned=not request_id, wait_for_check=options.wait_for_check)
-        if spec["moreChunks"]:
+        if fields["moreChunks"]:
             _submit.skip_known(parts, response.get("parts", [])[1:])
             pipeline._start_upload(parts)
             if len(response.get("parts", [])) > 1:
@@ -167,6 +181,31 @@ class Client:
         pipeline.status()
         return pipeline
 
+    def _start(self, channel: Channel, program: Program, first: list[Chunk | LargeChunk], spec_for: Callable[[int], Message]) -> Message:
+        """Submit a pipeline's first part. spec_for returns its PipelineSpec for a default output limit, or for none with 0."""
+        spec = spec_for(self._read_limits(LIMITS_SECONDS).largest_output(program._memory_bytes))
+        try:
+            return _submit.submit(channel, spec, first, Stop())
+        except InvalidArgumentError:  # The policy may have changed since the limits were read.
+            other = spec_for(self._read_limits(0).largest_output(program._memory_bytes))
+            if other == spec:
+                raise
+        except ConflictError:  # An earlier release of the client or the orchestrator may have begun this request.
+            other = spec_for(0)
+            if other == spec:
+                raise
+        return _submit.submit(channel, other, first, Stop())
+
+    def _read_limits(self, max_age: float) -> Limits:
+        known = self._limits
+        if known is None or time.monotonic() - known[1] >= max_age:
+            known = Limits.read(self._channel, Stop()), time.monotonic()
+            self._limits = known
+        return known[0]
+
+    def _input_refusal(self, program: Program, size: int) -> str:
+        return self._read_limits(0).input_refusal(size, program._memory_bytes, sum(ref.size for ref in program._shared))
+
     def _template(self, program: Program, resumable: bool) -> Message:
         template = {"module": to_base64(bytes.fromhex(program.name)), "shared": [ref.message() for ref in program._shared]}
         if not resumable:
@@ -178,7 +217,7 @@ class Client:
 
     def _store_data(self, data: Mapping[str, bytes | os.PathLike[str]]) -> tuple[list[Message], list[BlobRef]]:
         files: list[Message] = []
-        shared: list[BlobRef] = []
+        large: list[bytes] = []
         for name, source in data.items():
             if isinstance(source, str):
                 raise TypeError(f"data[{name!r}] is a str, which is ambiguous: pass bytes or a pathlib.Path")
@@ -187,8 +226,11 @@ class Client:
                 files.append({"name": name, "content": to_base64(content)})
             else:
                 files.append({"name": name, "sharedBytes": len(content)})
-                shared += _content.store(self._channel, _content.pieces(content), Stop())
-        return files, shared
+                large.append(content)
+        if (total := sum(map(len, large))) > MAX_SHARED_BYTES:
+            raise ValueError(f"data has {total >> 20} MiB, and the limit is {MAX_SHARED_BYTES >> 20}: pass a larger file as the input")
+        size = _content.piece_bytes(total, bool(large) and has_blocks(self._channel, Stop()))
+        return files, _content.store(self._channel, [piece for content in large for piece in _content.pieces([content], size)], Stop())
 
     def _admit(self, code: bytes, request: Message) -> Message:
         if len(self._channel._endpoints) > 1:

@@ -1,15 +1,17 @@
-"""Uploads and downloads content."""
+"""Uploads content."""
 
 import contextlib
 import itertools
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
 from .._api._channel import Channel, Kind
 from .._api._stop import Stop
-from .._api._wire import BlobRef, Message, from_base64, to_base64
-from .._errors import APIError, DataError, InvalidArgumentError
-from ._inputs import Chunk, with_header
+from .._api._wire import BlobRef, Buffer, Message, to_base64
+from .._errors import APIError, InvalidArgumentError
+from . import _blocks
+from ._inputs import Chunk, LargeChunk, with_header
+from ._limits import WHOLE_BYTES
 
 T = TypeVar("T")
 
@@ -18,16 +20,35 @@ MAX_INLINE_PART = 1 << 10  # For a smaller file, a blob of its own would cost mo
 MAX_STORED_PARTS = 2047  # With the bytes between them, a blob then has fewer than 4,096 parts.
 MAX_INLINE_BYTES = 768 << 10
 PIECE_BYTES = 12 << 20  # In base64, it must fit the default limit of 20 MiB for a request.
+MAX_SMALL_PIECES_BYTES = 40 * PIECE_BYTES  # More shared data would leave too few of a job's 64 blobs for its code.
+LARGE_PIECE_BYTES = 40 << 20  # It needs blocks. Workers of all releases download blobs of up to 64 MiB.
 PUT_BYTES = 4 << 20
 MAX_BLOBS_PER_CALL = 4096
 
 
-def pieces(data: bytes) -> list[bytes]:
-    """Divide shared data into blobs."""
-    return [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
+def piece_bytes(shared_bytes: int, blocks: bool) -> int:
+    """Return the size of the blobs for so much shared data."""
+    return LARGE_PIECE_BYTES if blocks and shared_bytes > MAX_SMALL_PIECES_BYTES else PIECE_BYTES
 
 
-def store(channel: Channel, blobs: Sequence[bytes], stop: Stop, pipeline: str = "") -> list[BlobRef]:
+def pieces(parts: Iterable[bytes], size: int = PIECE_BYTES) -> list[Buffer]:
+    """Divide the concatenation of some shared data into blobs. Only those that span several parts are copies."""
+    blobs: list[list[memoryview]] = []
+    space = 0
+    for part in parts:
+        rest = memoryview(part)
+        while rest:
+            if not space:
+                blobs.append([])
+                space = size
+            taken = rest[:space]
+            blobs[-1].append(taken)
+            rest = rest[space:]
+            space -= len(taken)
+    return [blob[0] if len(blob) == 1 else b"".join(blob) for blob in blobs]
+
+
+def store(channel: Channel, blobs: Sequence[Buffer], stop: Stop, pipeline: str = "") -> list[BlobRef]:
     """Upload the blobs that the orchestrator lacks, and return the references of all. A pipeline's uploads are deleted with it."""
     refs = [BlobRef.of(blob) for blob in blobs]
     _put(channel, list(_missing(channel, dict(zip(refs, blobs, strict=True)), stop).values()), stop, pipeline)
@@ -42,10 +63,13 @@ def _missing(channel: Channel, blobs: dict[BlobRef, T], stop: Stop) -> dict[Blob
     return {ref: blob for (ref, blob), is_found in zip(blobs.items(), found, strict=True) if not is_found}
 
 
-def _put(channel: Channel, blobs: list[bytes], stop: Stop, pipeline: str) -> None:
-    groups: list[list[bytes]] = []
+def _put(channel: Channel, blobs: Sequence[Buffer], stop: Stop, pipeline: str) -> None:
+    groups: list[list[Buffer]] = []
     size = 0
     for blob in blobs:
+        if len(blob) > WHOLE_BYTES:
+            _blocks.upload(channel, _blocks.Content([blob]), stop, pipeline)
+            continue
         if not groups or size + len(blob) > PUT_BYTES or len(groups[-1]) == MAX_BLOBS_PER_CALL:
             groups.append([])
             size = 0
@@ -60,12 +84,17 @@ def _put(channel: Channel, blobs: list[bytes], stop: Stop, pipeline: str) -> Non
         channel.call("ContentService/PutBlobs", {"data": data}, Kind.UPLOAD, stop)
 
 
-def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop, pipeline: str = "") -> list[Message]:
+def chunk_inputs(channel: Channel, chunks: Sequence[Chunk | LargeChunk], stop: Stop, pipeline: str = "") -> list[Message]:
     """Return a ChunkInput for each chunk. Small ones carry their content, and the others are stored first."""
     inputs: list[Message] = [{"origin": chunk.origin} for chunk in chunks]
     stored: dict[int, list[bytes]] = {}
     inline_bytes = 0
     for index, chunk in enumerate(chunks):
+        if isinstance(chunk, LargeChunk):
+            if _missing(channel, {chunk.content.ref(): None}, stop):
+                _blocks.upload(channel, chunk.content, stop, pipeline)
+            inputs[index]["ref"] = chunk.content.ref().message()
+            continue
         parts = with_header(chunk) if chunk.files else [chunk.data]
         if (size := sum(map(len, parts))) <= MAX_INLINE_CHUNK and inline_bytes < MAX_INLINE_BYTES and not _large(parts):
             inputs[index]["data"] = to_base64(b"".join(parts))
@@ -119,23 +148,3 @@ def _join(channel: Channel, parts: list[bytes], stored: dict[bytes, BlobRef], st
             raise
         return False
     return True
-
-
-def download(channel: Channel, job: str, ref: BlobRef, stop: Stop) -> bytes:
-    """Return a job's output, which must match ref."""
-    data = bytearray()
-    with contextlib.closing(channel.stream("JobService/DownloadResult", lambda: {"id": job}, stop)) as messages:
-        for message in messages:
-            if message is None:
-                data.clear()
-                continue
-            data += from_base64(message.get("data", ""))
-            if len(data) > ref.size:
-                break
-    return checked(bytes(data), job, ref)
-
-
-def checked(data: bytes, job: str, ref: BlobRef) -> bytes:
-    if BlobRef.of(data) != ref:
-        raise DataError(f"the output of job {job} does not match its hash {ref.sha256.hex()}: it was corrected or damaged, so read the results again")
-    return data

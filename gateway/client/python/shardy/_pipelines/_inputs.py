@@ -3,12 +3,17 @@
 import contextlib
 import io
 import os
+import stat
 import unicodedata
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import IO
 
-MAX_CHUNK_BYTES = 16 << 20
+from .._api._wire import BlobRef
+from ._blocks import Content, File
+from ._limits import WHOLE_BYTES
+
+MAX_CHUNK_BYTES = 3584 << 20  # No program has more memory.
 MAX_ORIGIN_BYTES = 512
 DEFAULT_LINES_BYTES = 512 << 10
 
@@ -28,6 +33,19 @@ class Chunk:
     env: Mapping[str, str] = field(default_factory=dict)
     args: Sequence[str] = ()  # They follow those of the program.
     files: Mapping[str, bytes] = field(default_factory=dict)  # by their paths in the working directory
+
+
+@dataclass(frozen=True)
+class LargeChunk:
+    """A chunk with its settings that together exceed WHOLE_BYTES."""
+
+    content: Content
+    origin: str
+
+
+def ref_of(chunk: Chunk | LargeChunk) -> BlobRef:
+    """Return the reference of a chunk from chunks_of."""
+    return chunk.content.ref() if isinstance(chunk, LargeChunk) else BlobRef.of(chunk.data)
 
 
 Input = bytes | os.PathLike[str] | Iterable[bytes | str | os.PathLike[str] | Chunk]
@@ -81,8 +99,12 @@ def _split_bytes(source: Source, size: int) -> Iterator[Chunk]:
     with _open(source) as (file, name):
         offset = 0
         while data := file.read(size):
-            while len(data) < size and (more := file.read(size - len(data))):  # A pipe may return less.
-                data += more
+            parts = [data]
+            left = size - len(data)
+            while left and (more := file.read(left)):  # A pipe may return less.
+                parts.append(more)
+                left -= len(more)
+            data = b"".join(parts)
             yield Chunk(data, f"{name} bytes {offset}-{offset + len(data) - 1}".lstrip())
             offset += len(data)
 
@@ -101,18 +123,23 @@ def _open(source: Source) -> Iterator[tuple[IO[bytes] | io.BufferedIOBase, str]]
         yield source, os.path.basename(name) if isinstance(name, str) else ""
 
 
-def chunks_of(given: Input, chunk_env: bool) -> Iterator[Chunk]:
-    """Yield the chunks of an input as the orchestrator receives them."""
+def chunks_of(given: Input, chunk_env: bool, refusal: Callable[[int], str]) -> Iterator[Chunk | LargeChunk]:
+    """Yield the chunks of an input as the orchestrator receives them. refusal says why a large size is impossible, or returns ""."""
     if isinstance(given, str | io.IOBase):
         raise TypeError(f"the input is a {type(given).__name__}, which is ambiguous: pass bytes, a pathlib.Path, split_lines(...) or split_bytes(...)")
     for index, item in enumerate([given] if isinstance(given, bytes | bytearray | os.PathLike) else given):
-        chunk = _as_chunk(item, index)
+        chunk, rest = _as_chunk(item, index)
         if (chunk.env or chunk.args or chunk.files) and not chunk_env:
             raise ValueError(f"chunk {index} has variables, arguments or files, but the program does not read them: admit it with chunk_env=True")
-        data = b"".join(with_header(chunk)) if chunk_env else chunk.data
-        if len(data) > MAX_CHUNK_BYTES:
-            raise ValueError(f"{chunk.origin or f'chunk {index}'} exceeds {MAX_CHUNK_BYTES} bytes: split it with split_lines or split_bytes")
-        yield Chunk(data, _clean_origin(chunk.origin))
+        parts = with_header(chunk) if chunk_env else [chunk.data]
+        if not rest and sum(map(len, parts)) <= WHOLE_BYTES:
+            yield Chunk(b"".join(parts), _clean_origin(chunk.origin))
+            continue
+        content = Content([*parts, *rest])
+        if cause := refusal(content.size):
+            name = chunk.origin or f"chunk {index}"
+            raise ValueError(f"{name} has {content.size} bytes, and {cause}, or split the input with split_lines or split_bytes")
+        yield LargeChunk(content, _clean_origin(chunk.origin))
 
 
 def with_header(chunk: Chunk) -> list[bytes]:
@@ -138,17 +165,31 @@ def variables(env: Mapping[str, str]) -> list[str]:
     return [f"{name}={value}" for name, value in env.items()]
 
 
-def _as_chunk(item: object, index: int) -> Chunk:
+def _as_chunk(item: object, index: int) -> tuple[Chunk, Sequence[bytes | File]]:
+    """Return a chunk, and the parts that follow its data. There are none unless it is a large file."""
     if isinstance(item, Chunk):
-        return item
+        return item, ()
     if isinstance(item, bytes | bytearray | memoryview):
-        return Chunk(bytes(item))
+        return Chunk(bytes(item)), ()
     if isinstance(item, str):
-        return Chunk(item.encode())
+        return Chunk(item.encode()), ()
     if isinstance(item, os.PathLike):
-        with open(item, "rb") as file:
-            return Chunk(file.read(MAX_CHUNK_BYTES + 1), os.fsdecode(item))
+        return _file_chunk(os.fsdecode(item))
     raise TypeError(f"chunk {index} is of type {type(item).__name__}: want bytes, str, a pathlib.Path or a Chunk")
+
+
+def _file_chunk(path: str) -> tuple[Chunk, Sequence[bytes | File]]:
+    with open(path, "rb") as file:
+        status = os.fstat(file.fileno())
+        if stat.S_ISREG(status.st_mode) and status.st_size > WHOLE_BYTES:
+            return Chunk(b"", path), [File(os.path.abspath(path), status.st_size, status.st_mtime_ns)]
+        chunk = Chunk(file.read(WHOLE_BYTES), path)
+        rest: list[bytes] = []  # A pipe can be read only once.
+        while len(chunk.data) == WHOLE_BYTES and (more := file.read(WHOLE_BYTES)):
+            rest.append(more)
+            if len(rest) * WHOLE_BYTES >= MAX_CHUNK_BYTES:
+                raise ValueError(f"{path} exceeds {MAX_CHUNK_BYTES} bytes: split it with split_lines or split_bytes")
+        return chunk, rest
 
 
 def _clean_origin(origin: str) -> str:
@@ -160,7 +201,7 @@ def _clean_origin(origin: str) -> str:
 class Parts:
     """Groups chunks into parts. The division depends only on their sizes, so a repeated run has the same first part."""
 
-    def __init__(self, chunks: Iterator[Chunk]) -> None:
+    def __init__(self, chunks: Iterator[Chunk | LargeChunk]) -> None:
         self._chunks = chunks
         self._next = next(chunks, None)
         self.taken = 0
@@ -169,18 +210,19 @@ class Parts:
     def more(self) -> bool:
         return self._next is not None
 
-    def take_chunk(self) -> Chunk:
+    def take_chunk(self) -> Chunk | LargeChunk:
         chunk, self._next = self._next, next(self._chunks, None)
         assert chunk is not None
         self.taken += 1
         return chunk
 
-    def take_part(self) -> list[Chunk]:
+    def take_part(self) -> list[Chunk | LargeChunk]:
         """Return the next part. Parts start small, so that workers start early, and grow, because their number is limited."""
         limit = min(max(MIN_PART_CHUNKS, self.taken // 2), MAX_PART_CHUNKS)
-        part: list[Chunk] = []
+        part: list[Chunk | LargeChunk] = []
         size = 0
         while self.more and len(part) < limit and size < PART_BYTES:
-            part.append(self.take_chunk())
-            size += len(part[-1].data)
+            chunk = self.take_chunk()
+            part.append(chunk)
+            size += chunk.content.size if isinstance(chunk, LargeChunk) else len(chunk.data)
         return part

@@ -20,7 +20,7 @@ class Options:
     fuel: int | float = 0  # for each chunk; a whole number, which may be written as 1e12
     time_limit: float = 0  # sets fuel in seconds, at 1e10 a second
     segment: float | None = None  # seconds between saved states, or 0 for none; by default 120 if time_limit exceeds 300
-    max_output_bytes: int = 0  # for each chunk
+    max_output_bytes: int = 0  # for each chunk; by default as much as its job's memory holds
     min_tier: int = 0
     reuse: bool = True  # A chunk takes the tenant's earlier verdict for the same computation.
     redundancy: int = 0  # 1 requires max_wrong_per_million.

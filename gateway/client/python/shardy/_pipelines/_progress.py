@@ -28,7 +28,7 @@ class Progress:
     max_wrong_per_million: int = 0  # the bound that the sample must establish, if any
     estimate: str = ""  # the approximate cost of that bound
     computed: tuple[tuple[int, float], ...] = ()  # up to 100 open chunks in segments, each with its seconds so far
-    segment_warning: str = ""  # set if a chunk's state was too large to move
+    segment_warning: str = ""  # set if a chunk cannot stop, or its state was too large to move
     check_due: float = 0  # set while the results are offered unchecked: the estimated end of the first check, as a time.time()
     unchecked_output_changed: bool = False  # Results that were read unchecked are wrong.
 

@@ -1,6 +1,7 @@
 """Reads the outcomes of a pipeline's chunks."""
 
 import contextlib
+import os
 from collections.abc import Generator, Iterator
 
 from .._api._channel import Channel
@@ -8,7 +9,7 @@ from .._api._stop import Stop
 from .._api._wire import BlobRef, Message, enum_name, from_base64
 from .._errors import APIError, CorrectedError, Failure, InvalidArgumentError, JobFailedError
 from .._text import escape, escape_lines
-from ._content import checked, download
+from . import _download
 from ._explain import pipeline_wait
 from ._unchecked import Unchecked
 
@@ -31,7 +32,8 @@ class Result:
         self._ref = BlobRef.parse(message["output"]) if "output" in message else None
         self._data: bytes | None = None
         if self._ref and ("data" in message or not self._ref.size):
-            self._data = checked(from_base64(message.get("data", "")), self.job, self._ref)
+            self._data = from_base64(message.get("data", ""))
+            _download.require(BlobRef.of(self._data), self.job, self._ref)
 
     @property
     def ok(self) -> bool:
@@ -43,13 +45,25 @@ class Result:
         """The output. A large one is downloaded on first use. For a failed chunk, this raises JobFailedError."""
         return self._read(Stop())
 
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Write the output to a file, without holding it in memory. The file is replaced only once the output's hash is checked."""
+        ref = self._require_output()
+        with _download.replacing(path) as file:
+            if self._data is None:
+                _download.write(self._channel, self.job, ref, Stop(), file)
+            else:
+                file.write(self._data)
+
     def _read(self, stop: Stop) -> bytes:
+        if self._data is None:
+            self._data = _download.read(self._channel, self.job, self._require_output(), stop)
+        return self._data
+
+    def _require_output(self) -> BlobRef:
         if self._ref is None:
             assert self.failure is not None
             raise JobFailedError(str(self.failure), self.failure)
-        if self._data is None:
-            self._data = download(self._channel, self.job, self._ref, stop)
-        return self._data
+        return self._ref
 
     def __repr__(self) -> str:
         return f"<Result of chunk {self.chunk}, job {self.job}: {f'{self._ref.size} bytes' if self._ref else 'failed'}>"

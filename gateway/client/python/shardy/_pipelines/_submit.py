@@ -9,13 +9,13 @@ from .._api._wire import BlobRef, Message, manifest_ref
 from .._errors import APIError, ConflictError, FailedPreconditionError, UnknownOutcomeError
 from .._text import escape
 from ._content import chunk_inputs
-from ._inputs import Chunk, Parts
+from ._inputs import Chunk, LargeChunk, Parts, ref_of
 from ._progress import read_progress
 from ._segments import warn_once
 
 
 def submit(
-    channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop, *, patient: bool = False, quiet: bool = False
+    channel: Channel, spec: Message, chunks: Sequence[Chunk | LargeChunk], stop: Stop, *, patient: bool = False, quiet: bool = False
 ) -> Message:
     """Submit a pipeline with its first chunks, and return the SubmitPipelineResponse. It takes effect at most once.
 
@@ -58,13 +58,13 @@ def skip_known(parts: Parts, known: Sequence[Message]) -> None:
     """Take the chunks that an earlier submission with the same request ID has added, and check that they are the same."""
     for part in known:
         first, count = parts.taken, int(part["chunks"])
-        refs = [BlobRef.of(parts.take_chunk().data) for _ in range(count) if parts.more]
+        refs = [ref_of(parts.take_chunk()) for _ in range(count) if parts.more]
         if manifest_ref(refs) != BlobRef.parse(part["manifest"]):
             message = f"this request ID was already used with an input that differs in the chunks {first} to {first + count - 1}: use another one"
             raise ConflictError(message, "already_exists", "REQUEST_CONFLICT")
 
 
-def add(channel: Channel, pipeline: str, first: int, chunks: Sequence[Chunk], more: bool, stop: Stop) -> None:
+def add(channel: Channel, pipeline: str, first: int, chunks: Sequence[Chunk | LargeChunk], more: bool, stop: Stop) -> None:
     """Add one part after the first chunks. Without more, it ends the input, and may be empty."""
     inputs = chunk_inputs(channel, chunks, stop, pipeline)
     channel.call("PipelineInputService/AddChunks", {"id": pipeline, "first": first, "inputs": inputs, "more": more}, Kind.UPLOAD, stop)

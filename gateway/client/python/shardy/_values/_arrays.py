@@ -3,12 +3,14 @@
 import math
 import re
 import sys
+import weakref
 from collections.abc import Callable
 from typing import Any
 
 MAX_EMPTY_CELLS = 1 << 24  # An empty array has no bytes that would bound its other dimensions.
 MAX_SEED_BITS = 1 << 12  # Mixing a seed takes quadratic time in its size, and in that of its pool.
 MAX_POOL_WORDS = 64
+MIN_VIEW_BYTES = 1 << 20
 
 _MAPPED = " mapped"  # It ends the form of an array for MappedArrays.
 
@@ -71,6 +73,27 @@ def split_array(array: Any) -> tuple[Any, ...]:
     return split_dtype(array.dtype), array.shape, array.tobytes("F" if form == "F" else "C"), form + suffix
 
 
+def view_array(array: Any) -> tuple[Any, ...] | None:
+    """Return the parts of a large array of numbers like split_array, but with a view of its bytes. Return None for other arrays."""
+    if type(array) is not sys.modules["numpy"].ndarray or array.nbytes < MIN_VIEW_BYTES or array.dtype.kind not in "biufc":
+        return None
+    if not array.flags.forc or _writes_through(array):
+        return None
+    order = "F" if array.flags.fnc else "C"
+    return split_dtype(array.dtype), array.shape, memoryview(array.ravel(order).view("u1")), order
+
+
+def is_only_view(view: memoryview) -> bool:
+    """Report whether nothing else refers to the memory of a view from view_array, so that nothing can change it."""
+    numpy = sys.modules["numpy"]
+    cells: Any = view.obj
+    if type(cells.base) is not numpy.ndarray or not cells.base.flags.owndata or weakref.getweakrefcount(cells.base):
+        return False
+    # Every array with this memory refers to its owner. The counts include the interpreter's own, which depend on its version.
+    unshared = numpy.empty(1).view("u1")
+    return sys.getrefcount(cells.base) == sys.getrefcount(unshared.base)
+
+
 def _writes_through(array: Any) -> bool:
     """Report whether a write to the array would reach a file or shared memory."""
     numpy = sys.modules["numpy"]
@@ -106,7 +129,7 @@ class MappedArrays:
 mapped = MappedArrays()
 
 
-def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: bytes, form: str) -> Any:
+def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: memoryview, form: str) -> Any:
     numpy = sys.modules["numpy"]
     count_cells(shape)
     flat = numpy.frombuffer(data, build_dtype(dtype, nested=True))
@@ -114,7 +137,7 @@ def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: bytes, form: s
     order = "F" if form.startswith("F") else "C"
     if form.endswith(_MAPPED) and mapped.in_job:
         memory = numpy.frombuffer(data, "u1").copy()
-        mapped.copies.append((memory, data))
+        mapped.copies.append((memory, bytes(data)))
         return memory.view(flat.dtype).reshape(shape, order=order)
     array = flat.reshape(shape, order=order).copy("K")
     if form == "record":

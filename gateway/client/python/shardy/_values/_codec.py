@@ -18,7 +18,7 @@ from types import GeneratorType
 from typing import Any
 
 from . import _layout
-from ._arrays import count_cells
+from ._arrays import count_cells, is_only_view, view_array
 from ._compounds import COMPOUNDS, compound_name
 from ._layout import Parts
 
@@ -44,6 +44,7 @@ _CONSTANTS = {b"N": None, b"T": True, b"F": False}
 _TAGS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"s", frozenset: b"z", dict: b"d"}
 _MUTABLE: dict[bytes, type] = {b"l": list, b"s": set, b"d": dict}
 _COLLECTIONS: dict[str, type] = {kind.__name__: kind for kind in (Counter, OrderedDict, deque)}
+_ARRAY_HEAD = b"\5\0\0\0u\7\0\0\0ndarray"  # the number of a compound's items, and the first of them
 _FACTORIES = (None, list, dict, set, int, float, str, bool, tuple, Counter)
 _MALFORMED = (struct.error, ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RuntimeError, OSError)
 
@@ -54,6 +55,16 @@ class EncodeError(Exception):
 
 class DecodeError(Exception):
     """The bytes are not a value."""
+
+
+class Pieces(list[bytes | bytearray | memoryview]):
+    """Bytes that are not joined, to save memory. They are encoded as one value of the type bytes."""
+
+    def copy_shared(self) -> None:
+        """Replace the views of arrays that can still change with copies."""
+        for at, piece in enumerate(self):
+            if type(piece) is memoryview and not is_only_view(piece):
+                self[at] = bytes(piece)
 
 
 class Reader:
@@ -121,6 +132,14 @@ def encode(value: object, hook: Hook | None = None) -> bytes:
     return Encoder(hook, {}).encode(value)
 
 
+def encode_in_pieces(value: object, hook: Hook | None = None) -> Pieces:
+    """Like encode, but large bytes and arrays are pieces of their own, which are not copied.
+
+    The caller MUST call copy_shared before other code can change an array. It should first drop its reference to the value.
+    """
+    return Encoder(hook, {}).encode_in_pieces(value)
+
+
 class Encoder:
     """Encodes one value. known maps the ids of values to their positions in Reader.known."""
 
@@ -132,10 +151,25 @@ class Encoder:
         self._known = known
         self._hook = hook
         self._out = bytearray()
+        self._pieces: Pieces | None = None  # the encoding before _out, if it is made in pieces
+        self._has_views = False
         self._in_compound = 0
         self._attribute: tuple[object, str] | None = None  # the innermost one that is being encoded
 
     def encode(self, value: object) -> bytes:
+        self._write(value)
+        data = bytes(self._out)
+        self._out.clear()
+        return data
+
+    def encode_in_pieces(self, value: object) -> Pieces:
+        """This leaves spans without meaning."""
+        self._pieces = Pieces()
+        self._write(value)
+        self._pieces.append(self._out)
+        return self._pieces
+
+    def _write(self, value: object) -> None:
         try:
             _run(self._each((value,), 0), EncodeError)
         except struct.error:
@@ -145,9 +179,14 @@ class Encoder:
                 raise
             owner, name = self._attribute
             raise EncodeError(f"the attribute {name!r} of a {type(owner).__qualname__}: {error}") from None
-        data = bytes(self._out)
+
+    def _add_large(self, *parts: bytes | bytearray | memoryview) -> None:
+        if self._pieces is None:
+            for part in parts:
+                self._out += part
+            return
+        self._pieces += (bytes(self._out), *parts)
         self._out.clear()
-        return data
 
     def _each(self, values: Iterable[Any], depth: int) -> _Task:
         out = self._out
@@ -160,11 +199,19 @@ class Encoder:
                 out += b"f" + _FLOAT.pack(value)
             elif kind is str:
                 data = value.encode("utf-8", "surrogatepass")
-                out += b"u" + _COUNT.pack(len(data))
-                out += data
+                size = len(data)
+                out += b"u" + _COUNT.pack(size)
+                if size < LARGE_VALUE:
+                    out += data
+                else:
+                    self._add_large(data)
             elif kind is bytes:
-                out += b"b" + _COUNT.pack(len(value))
-                out += value
+                size = len(value)
+                out += b"b" + _COUNT.pack(size)
+                if size < LARGE_VALUE:
+                    out += value
+                else:
+                    self._add_large(value)
             elif value is None or kind is bool:
                 out += b"N" if value is None else b"T" if value else b"F"
             elif kind is int:
@@ -177,6 +224,9 @@ class Encoder:
             elif kind is tuple:
                 out += b"t" + _COUNT.pack(len(value))
                 yield self._each(value, depth + 1)
+            elif kind is Pieces:
+                out += b"b" + _COUNT.pack(sum(map(len, value)))
+                self._add_large(*value)
             elif not self._refer(value):
                 yield self._container(value, depth + 1) if kind in _TAGS else self._other(value, depth + 1)
             if len(out) - start >= LARGE_VALUE:
@@ -221,6 +271,9 @@ class Encoder:
             _refuse_object(value)
         if collection := _split_collection(value):
             return self._object(b"k", value, collection, depth)
+        if self._pieces and self._has_views and _layout.pickling_hooks(type(value)):  # They may change an earlier array.
+            self._pieces.copy_shared()
+            self._has_views = False
         described = (self._hook or _refuse_object)(value)
         if type(described) is Parts:
             return self._object(b"o", value, described, depth)
@@ -229,7 +282,7 @@ class Encoder:
 
     def _compound(self, name: str, value: Any, depth: int) -> _Task:
         try:
-            parts = name, *COMPOUNDS[name].split(value)
+            parts = name, *self._split(name, value)
         except (ValueError, TypeError, OSError) as error:
             raise EncodeError(f"a value of type {type_name(value)} cannot be sent: {error}") from None
         self.libraries[COMPOUNDS[name].module] = None
@@ -239,6 +292,13 @@ class Encoder:
         self._in_compound -= 1
         if COMPOUNDS[name].mutable:
             self._number(value)
+
+    def _split(self, name: str, value: Any) -> tuple[Any, ...]:
+        if name == "ndarray" and self._pieces is not None and (parts := view_array(value)):
+            self._has_views = True
+            dtype, shape, cells, form = parts
+            return dtype, shape, Pieces([cells]), form
+        return COMPOUNDS[name].split(value)
 
     def _object(self, tag: bytes, value: Any, parts: Parts, depth: int) -> _Task:
         self._out += tag
@@ -368,6 +428,8 @@ class Decoder:
             return self._number(list(struct.unpack(f"<{len(block) // 8}{'q' if tag == b'Q' else 'd'}", block)))
         if tag == b"c" and self._tag() == b"t":
             self._in_compound += 1
+            if self._data.startswith(_ARRAY_HEAD, self.at):
+                return self._array(depth)
             return self._each(self._count(1), depth, self._compound)
         # A compound copies its parts, so references in it could multiply the memory of one large value.
         if self._in_compound or tag not in (b"r", b"R", b"x", b"k", b"o"):
@@ -384,6 +446,18 @@ class Decoder:
             item = self._value(depth)
             items.append((yield item) if type(item) is GeneratorType else item)
         return finish(items)
+
+    def _array(self, depth: int) -> _Task:
+        """Read a compound whose bytes are passed as a view, because the array makes its own copy of them."""
+        self.at += len(_ARRAY_HEAD)
+        dtype, shape = yield from self._each(2, depth)
+        if self._tag() != b"b":
+            raise DecodeError("a ndarray has a part of the wrong type")
+        size = self._count(1)
+        cells = memoryview(self._data)[self.at : self.at + size]
+        self.at += size
+        (form,) = yield from self._each(1, depth)
+        return self._compound(["ndarray", dtype, shape, cells, form])
 
     def _frozenset(self, items: list[Any]) -> frozenset[Any]:
         self._fill(set(), items)  # This checks the cost of the hashes. A copy of the set would not have pickle's order.

@@ -192,7 +192,7 @@ COMPOUNDS: dict[str, Compound] = {
         build=_build_image,
         mutable=True,
     ),
-    "ndarray": Compound("numpy", (object, tuple, bytes, str), _arrays.split_array, _arrays.build_array, mutable=True),
+    "ndarray": Compound("numpy", (object, tuple, memoryview, str), _arrays.split_array, _arrays.build_array, mutable=True),
     "dtype": Compound("numpy", (object,), lambda v: (_arrays.split_dtype(v),), lambda _, v: _arrays.build_dtype(v)),
     "str_": Compound("numpy", (str,), _text),
     "bytes_": Compound("numpy", (bytes,), lambda v: (bytes(v),)),
