@@ -160,6 +160,7 @@ func (m *Matcher) keepsWaiting(c *continuation) bool {
 	absent := w == nil || !w.connected
 	alone := m.index.peers == 0
 	mayReturn := (cs.expected || nowUs < cs.movingUntilUs) && !(alone && cs.departed.Contains(c.key))
+	mayReturn = mayReturn || nowUs-c.sinceUs < c.job.longWaitUs(0)
 	switch {
 	case c.isSuspended(), absent && mayReturn && !c.job.foreign:
 		c.pauseEndUs = 0

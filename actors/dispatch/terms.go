@@ -36,6 +36,7 @@ type termsKey struct {
 	continues        bool // it is a segment, but not the first
 	segment          bool
 	atLimit          bool // see SegmentOf
+	largeState       bool // it is a long segment, which its workers save
 	largeOutput      bool // its client expects an output that needs blocks
 
 	maxAttempts, ackTimeoutMs, minExecutionMs, maxExecutionMs, slack uint32
@@ -74,6 +75,7 @@ func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *term
 		bypass:         policy.BypassesStragglers(spec.GetKind(), p),
 		segment:        spec.GetSegment() != nil,
 		atLimit:        spec.GetSegment().GetAtLimit(),
+		largeState:     spec.GetSegment().GetSaveIntervalFuel() > 0 && expectsLargeOutput(spec.GetOutput()),
 		largeOutput:    expectsLargeOutput(spec.GetOutput()),
 		continues:      spec.GetSegment().GetIndex() > 0,
 		memory:         spec.GetMinMemoryBytes(),

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -42,12 +43,15 @@ type scenario struct {
 	stay         float64 // the mean of the honest workers' exponential stays, in chunks
 	alike        bool    // all workers have the same speed
 	whole        bool
+	volunteers   bool   // see placement_volunteers_test.go; stay and whole are then ignored
+	replicas     uint32 // only for volunteers
 	attack       attack
 }
 
 type machine struct {
 	dispatch.Worker
 	colludes bool
+	absent   bool
 	tasks    []*task // An honest worker runs the first.
 }
 
@@ -55,7 +59,9 @@ type task struct {
 	job    *simJob
 	slot   uint32
 	worker *machine
-	rival  *task // its spare, or the task whose spare it is
+	rivals *[]*task // the task that has had spares, and those spares; nil if there are none
+	runs   int      // the number of times that it was started or interrupted
+	progress
 }
 
 type simJob struct {
@@ -84,24 +90,34 @@ type fleet struct {
 	names    int
 
 	begun, finished, wrong int
+	costs
 }
 
 // wrongPercent returns the share of the chunks in which colluders have won a vote.
 func (s scenario) wrongPercent(seed uint64) float64 {
+	return 100 * float64(s.play(seed).wrong) / float64(s.chunks)
+}
+
+func (s scenario) play(seed uint64) *fleet {
 	f := &fleet{
 		scenario: s, matcher: dispatch.New(dispatch.Config{}), rng: rand.New(rand.NewPCG(seed, 0)),
 		machines: map[string]*machine{}, jobs: map[string]*simJob{},
 	}
+	first := newChain
 	for i := range fleetSize {
 		f.connect(f.name(), i%10 == 0)
+	}
+	if s.volunteers {
+		first = s.newLargeChain
+		f.addAbsentVolunteers()
 	}
 	f.watchStragglers()
 	for f.finished < s.chunks {
 		for ; f.begun < min(f.finished+s.open, s.chunks); f.begun++ {
-			f.submit(newChain())
+			f.submit(first())
 		}
-		for _, p := range f.matcher.Match(f.rng.Uint64(), f.nowUs, math.MaxInt) {
-			f.deliver(f.jobs[p.Job].task(p.Slot), f.machines[string(p.Dispatch.Worker)])
+		if !s.volunteers { // Their tasks take hours, so watchStragglers places them often enough.
+			f.match()
 		}
 		e := f.events[len(f.events)-1]
 		f.events = f.events[:len(f.events)-1]
@@ -109,7 +125,13 @@ func (s scenario) wrongPercent(seed uint64) float64 {
 		f.matcher.Advance(f.nowUs)
 		e.do()
 	}
-	return 100 * float64(f.wrong) / float64(s.chunks)
+	return f
+}
+
+func (f *fleet) match() {
+	for _, p := range f.matcher.Match(f.rng.Uint64(), f.nowUs, math.MaxInt) {
+		f.deliver(f.jobs[p.Job].task(p.Slot), f.machines[string(p.Dispatch.Worker)])
+	}
 }
 
 func (f *fleet) name() string {
@@ -127,12 +149,20 @@ func (f *fleet) connect(network string, colludes bool) {
 	w := &machine{colludes: colludes, Worker: dispatch.Worker{
 		Key: []byte(f.name()), Group: network, Tier: 1, Cores: 1, Credits: 64, FuelPerMs: 1000 * chunkFuel / chunkUs,
 	}}
+	if f.volunteers {
+		w.FuelPerMs = fuelPerS / 1000
+		w.ChunkBytes = blocks.MaxBytes
+	}
 	if !colludes {
 		w.Credits = 2
 		if !f.alike {
 			w.FuelPerMs = uint64(float64(w.FuelPerMs) * math.Exp2(2*f.rng.Float64()-1))
 		}
-		f.after(f.rng.ExpFloat64()*f.stay*chunkUs, func() { f.replace(w) })
+		if f.volunteers {
+			f.stayForAWhile(w)
+		} else {
+			f.after(f.rng.ExpFloat64()*f.stay*chunkUs, func() { f.replace(w) })
+		}
 	}
 	f.machines[string(w.Key)] = w
 	f.matcher.Ready(w.Worker)
@@ -150,7 +180,7 @@ func (f *fleet) replace(w *machine) {
 func (f *fleet) submit(c segment.Chain) {
 	j := &simJob{chain: c, Seek: actors.Seek{Job: f.name(), Spec: c.Spec, Policy: c.Policy, SinceUs: f.nowUs}}
 	if !f.whole {
-		j.Spec = c.NextSpec(nil)
+		j.Spec = c.NextSpec(c.Source())
 		j.Spec.Segment.Workers, j.Policy = c.Place()
 	}
 	f.jobs[j.Job] = j
@@ -173,6 +203,7 @@ func (j *simJob) task(slot uint32) *task {
 
 func (f *fleet) deliver(t *task, w *machine) {
 	t.worker = w
+	t.progress = progress{heldSinceUs: f.nowUs}
 	w.tasks = append(w.tasks, t)
 	switch {
 	case w.colludes && f.attack == dawdle:
@@ -190,8 +221,13 @@ func (f *fleet) run(t *task, factor float64, then func(*task)) {
 	if !f.whole {
 		factor /= segmentsPerChunk
 	}
-	f.after(factor*1000*chunkFuel/float64(w.FuelPerMs), func() {
-		if t.worker == w {
+	us := factor * 1000 * chunkFuel / float64(w.FuelPerMs)
+	if f.volunteers {
+		us = f.start(t, factor*segmentsPerChunk)
+	}
+	runs := t.runs
+	f.after(us, func() {
+		if t.worker == w && t.runs == runs {
 			then(t)
 		}
 	})
@@ -228,11 +264,12 @@ func (f *fleet) collude(t *task) {
 
 func (f *fleet) release(t *task, returned bool) {
 	w := t.worker
+	f.interrupt(t)
 	t.worker = nil
 	f.matcher.Release(actors.Release{Job: t.job.Job, Holder: actors.Holder{Slot: t.slot, Worker: w.Key}, Returned: returned})
 	i := slices.Index(w.tasks, t)
 	w.tasks = slices.Delete(w.tasks, i, i+1)
-	if i == 0 && len(w.tasks) > 0 && !w.colludes {
+	if i == 0 && len(w.tasks) > 0 && !w.colludes && !w.absent {
 		f.run(w.tasks[0], 1, f.answer)
 	}
 }
@@ -247,7 +284,12 @@ func (f *fleet) lose(t *task) {
 }
 
 func (f *fleet) watchStragglers() {
-	f.after(chunkUs/segmentsPerChunk, f.watchStragglers)
+	intervalUs := float64(chunkUs / segmentsPerChunk)
+	if f.volunteers {
+		intervalUs = 10 * minuteUs
+		defer f.match()
+	}
+	f.after(intervalUs, f.watchStragglers)
 	for _, tell := range f.matcher.Stragglers(f.nowUs, nil) {
 		if spare := tell.Command.GetOpenSpare(); spare != nil {
 			f.openSpare(f.jobs[tell.To.ID].task(spare.LateSlot))
@@ -259,11 +301,18 @@ func (f *fleet) watchStragglers() {
 }
 
 func (f *fleet) openSpare(late *task) {
-	if j := late.job; late.rival == nil {
-		f.openSlots(j, 1)
-		late.rival = j.task(j.slots - 1)
-		late.rival.rival = late
+	const maxSpares = 2 // as in package job
+	if late.rivals == nil {
+		late.rivals = &[]*task{late}
 	}
+	j, rivals := late.job, *late.rivals
+	if late != rivals[len(rivals)-1] || len(rivals) > maxSpares {
+		return
+	}
+	f.openSlots(j, 1)
+	spare := j.task(j.slots - 1)
+	spare.rivals = late.rivals
+	*late.rivals = append(rivals, spare)
 }
 
 var lie = [32]byte{1}
@@ -278,6 +327,7 @@ func (f *fleet) answer(t *task) {
 		}
 	}
 	j.results = append(j.results, r)
+	f.countResult(t)
 	f.release(t, true)
 	if w.colludes && f.attack == rename {
 		f.after(chunkUs/segmentsPerChunk, func() {
@@ -286,13 +336,17 @@ func (f *fleet) answer(t *task) {
 			}
 		})
 	}
-	if t.rival != nil {
-		if t.rival.worker != nil {
-			f.release(t.rival, false)
+	isRival := func(o *task) bool { return o != t && o.rivals != nil && o.rivals == t.rivals }
+	for _, o := range j.open {
+		if !isRival(o) {
+			continue
 		}
-		f.matcher.Withdraw(actors.Withdraw{Job: j.Job, Slot: t.rival.slot})
+		if o.worker != nil {
+			f.release(o, false)
+		}
+		f.matcher.Withdraw(actors.Withdraw{Job: j.Job, Slot: o.slot})
 	}
-	j.open = slices.DeleteFunc(j.open, func(o *task) bool { return o == t || o == t.rival })
+	j.open = slices.DeleteFunc(j.open, func(o *task) bool { return o == t || isRival(o) })
 	if len(j.open) == 0 {
 		f.conclude(j)
 	}
@@ -311,7 +365,7 @@ func (f *fleet) conclude(j *simJob) {
 	case j.colluded == len(j.results), v.Winner() != nil && v.Winner().Checksum == lie:
 		f.wrong++
 		f.finished++
-	case f.whole || j.chain.Len()+1 == segmentsPerChunk:
+	case f.whole || j.chain.Len()+1 == segmentsPerChunk, f.volunteers && isLast(j.chain):
 		f.finished++
 	default:
 		s := &eventv1.Segment{Disputed: v.Mismatch()}
@@ -321,6 +375,10 @@ func (f *fleet) conclude(j *simJob) {
 				s.Workers = append(s.Workers, &eventv1.Party{Worker: r.Worker, Group: r.Group})
 			}
 		}
-		f.after(1000, func() { f.submit(extend(j.chain, s)) })
+		next := extend
+		if f.volunteers {
+			next = extendLarge
+		}
+		f.after(1000, func() { f.submit(next(j.chain, s)) })
 	}
 }
