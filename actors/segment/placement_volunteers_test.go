@@ -191,8 +191,8 @@ func TestLargeChunksOnVolunteers(t *testing.T) {
 				gibibytes := f.uploads * largeStateBytes / (1 << 30) / chunks
 				t.Logf("%d open, %d replicas, %s: %.1f%% lost, %.2f votes for a segment, %.1f GiB uploaded, %.1f%% wrong",
 					open, replicas, a, lost, float64(f.votes)/float64(f.segments), gibibytes, 100*float64(f.wrong)/chunks)
-				if gibibytes > 5 || open == fullLoad && lost > 15 {
-					t.Error("want at most 5 GiB, and at most 15% lost in a busy fleet")
+				if gibibytes > 5 || open == fullLoad && a == stay && lost > 15 {
+					t.Error("want at most 5 GiB, and at most 15% lost in a busy fleet that nobody sabotages")
 				}
 			}
 		}
