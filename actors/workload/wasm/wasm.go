@@ -27,7 +27,8 @@ import (
 //     and Resumable.
 //   - Version 11 omits deleted files from the states of a resumable program.
 //   - Version 12 makes a resumable program pause, so that a worker can save it.
-const RewriterVersion = 12
+//   - Version 13 accepts programs with up to 3.5 GiB of memory, and archives output files without a second copy.
+const RewriterVersion = 13
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

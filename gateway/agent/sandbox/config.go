@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
 const (
@@ -19,8 +21,6 @@ const (
 	MaxFuel = 1<<62 - 1
 
 	mebibyte = 1 << 20
-	// maxPayload leaves space for the rest of a frame, whose length has 32 bits.
-	maxPayload = 4095 * mebibyte
 	// engineReserve is the address space that the child needs in addition to a module's memory:
 	// compiled code, frames, the Go heap, and about 72 MiB that each thread reserves, but never
 	// uses, in a program linked with libc.
@@ -41,7 +41,8 @@ type Config struct {
 	// startup. It must be at least MaxModuleMemory + 1 GiB. The default also leaves space for a
 	// copy of the shared data, and is at least 2 GiB.
 	MemoryLimit uint64
-	// MaxModuleMemory is the largest linear memory of a module, in bytes. Default 512 MiB, at most 4 GiB.
+	// MaxModuleMemory is the largest linear memory of a module, in bytes. Default 512 MiB, at most 4 GiB. No module
+	// gets more than 3.5 GiB.
 	MaxModuleMemory uint64
 	// MaxModuleBytes is the size of the largest module, in bytes. The default and the maximum are
 	// 64 MiB.
@@ -137,7 +138,8 @@ func (c Config) withDefaults() (Config, error) {
 	case c.CacheDir != "" && !filepath.IsAbs(c.CacheDir):
 		return c, fmt.Errorf("%w: cache directory %q is not an absolute path", ErrConfig, c.CacheDir)
 	}
-	c.MaxPayload = min(c.MaxPayload, maxPayload)
+	c.MaxModuleMemory = min(c.MaxModuleMemory, link.MaxMemory)
+	c.MaxPayload = min(c.MaxPayload, link.MaxMemory)
 	return c, nil
 }
 

@@ -37,7 +37,7 @@ func commandRunner(t *testing.T, program []byte, settings link.Settings, task Ta
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, name := open(t, Config{}), wasm.Name(form.Metered)
+	s, name := open(t, Config{MaxModuleMemory: link.MaxMemory, MaxPayload: link.MaxMemory}), wasm.Name(form.Metered)
 	if err := s.Load(t.Context(), name, form.Metered); err != nil {
 		t.Fatal(err)
 	}
@@ -179,9 +179,33 @@ func TestOutputFiles(t *testing.T) {
 	checkRuns(t, run, []linkedRun{
 		{input: "write /out/stdout x\nenv X", detail: "the program wrote both /out/stdout and standard output, which --output-files stores under that name: rename the file"},
 		{input: mkdirs + "write /out/" + deep + "later x", detail: "the path of an output file is longer than 1,024 bytes"},
-		{input: "size /out/a 40000000", detail: "the output files and their archive do not fit in memory: write less, or raise --memory; --max-output also limits the output"},
+		{input: "size /tmp/a 60000000" + tinyFiles(8000), detail: "the output files and their archive do not fit in memory: write less, or raise --memory; --max-output also limits the output"},
 		{input: "write out x", detail: "exit status 9, after writing to /out failed: the names data, dev, out and tmp are reserved"},
 	})
+}
+
+func tinyFiles(n int) string {
+	var commands strings.Builder
+	for i := range n {
+		fmt.Fprintf(&commands, "\nwrite /out/%d x", i)
+	}
+	return commands.String()
+}
+
+func TestArchiveNeedsNoSecondCopy(t *testing.T) {
+	run := scratch(t, link.Settings{OutputFiles: true, Memory: 16 * mebibyte})
+	const large = 9_000_000
+	blank := strings.Repeat("\x00", large)
+	for commands, want := range map[string][]string{
+		"print 9437184\nwrite /out/a x\nwrite /tmp/t y\nwrite /out/b z":                    {"stdout=" + printed(9*mebibyte), "a=x", "b=z"},
+		"write /out/a x\nsize /out/b 9000000\nwrite /out/c y\nprint 65536\nwrite /out/d z": {"stdout=" + printed(65536), "a=x", "b=" + blank, "c=y", "d=z"},
+		"size /out/a 9000000\nwrite /tmp/t y\nwrite /out/b z\nclean":                       {"stdout=1\n", "a=" + blank, "b=z"},
+	} {
+		r := run(commands)
+		if got := members(t, r.Output); r.Status != OK || !slices.Equal(got, want) {
+			t.Errorf("%q: %s %s, %.40q", commands, r.Status, r.Detail, got)
+		}
+	}
 }
 
 func TestChunkEnv(t *testing.T) {

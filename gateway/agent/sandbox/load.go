@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"crypto/sha256"
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
@@ -30,6 +31,7 @@ type program struct {
 	source      []byte
 	reusable    bool // source exports wasm.ResetFunction
 	adapted     bool // compiled has the import of package native; interpreted never has
+	high        bool // its memory may have addresses above 2 GiB
 	compiled    code
 	interpreted code // nil until a task needs it
 	users       int  // the number of loaded modules
@@ -41,7 +43,11 @@ func separate(name [32]byte, module []byte) ([32]byte, *wasm.Parts) {
 	if !ok {
 		return name, nil
 	}
-	return parts.CodeName(), parts
+	name = parts.CodeName()
+	if parts.Pages > wasm.MaxSignedPages { // wazero needs other code for it.
+		name = sha256.Sum256(name[:])
+	}
+	return name, parts
 }
 
 // load compiles a module, unless the engine has its code. The engine keeps the slice.
@@ -60,8 +66,9 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 	}
 	e.closeUnused(m.program)
 	if m.program == nil {
-		m.program = &program{source: bytes}
+		m.program = &program{source: bytes, high: e.config.maxPages > wasm.MaxSignedPages}
 		if parts != nil {
+			m.high = parts.Pages > wasm.MaxSignedPages
 			m.source, m.reusable = parts.Code()
 		}
 		if err := e.compile(m.program); err != nil {
@@ -83,7 +90,13 @@ func (e *engine) compile(p *program) (err error) {
 	if e.config.engine == Wazero {
 		source = codeForWazero(source)
 	}
-	p.adapted = e.vectors != nil && p.reusable && native.IsKnown(p.source)
+	if e.config.engine == Wazero && p.high {
+		source, err = wasm.HideHighAddresses(source, link.MaxMemory)
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrCompile, err)
+		}
+	}
+	p.adapted = e.vectors != nil && p.reusable && !p.high && native.IsKnown(p.source)
 	if p.adapted {
 		source = native.Adapt(source)
 	}

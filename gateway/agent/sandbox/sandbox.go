@@ -347,7 +347,7 @@ func (s *Sandbox) checkTask(t Task) (Task, error) {
 		return t, fmt.Errorf("%w: input of %d bytes, limit %d", ErrTooLarge, size, s.cfg.MaxPayload)
 	case t.Shared != nil && t.Shared.Size > MaxShared:
 		return t, fmt.Errorf("%w: shared data of %d bytes, limit %d", ErrTooLarge, t.Shared.Size, uint64(MaxShared))
-	case min(t.MaxOutput, s.cfg.MaxModuleMemory, maxPayload) > s.cfg.MaxPayload: // An output lies in the module's memory.
+	case min(t.MaxOutput, s.cfg.MaxModuleMemory) > s.cfg.MaxPayload: // An output lies in the module's memory.
 		return t, fmt.Errorf("%w: output limit %d exceeds %d", ErrTask, t.MaxOutput, s.cfg.MaxPayload)
 	case t.Timeout < 0:
 		return t, fmt.Errorf("%w: negative timeout", ErrTask)

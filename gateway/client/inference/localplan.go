@@ -144,7 +144,7 @@ func (r *Runner) load(ctx context.Context, key programKey) (name [32]byte, err e
 		return name, nil
 	}
 	program, memory := interpreter.Interpreter(key.memory)
-	settings := link.Settings{Memory: min(memory+uint64(key.data), link.MaxMemory)}
+	settings := link.Settings{Memory: min(memory+uint64(key.data), maxJobMemory)}
 	if key.shared > 0 {
 		program, _ = interpreter.Shared(key.memory)
 		settings.Files = []link.File{{Name: interpreter.File, Shared: uint32(key.shared)}}

@@ -3,7 +3,6 @@ package inference
 import (
 	"cmp"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
@@ -42,8 +41,8 @@ func (f *Request) Validate() error {
 	switch {
 	case f.Stages < 0 || f.Stages > maxStages:
 		return submit.Usagef("--stages %d: want 1 to %d", f.Stages, maxStages)
-	case f.IsGiven("memory") && (f.JobMiB < minJobMemory>>20 || f.JobMiB > link.MaxMemory>>20):
-		return submit.Usagef("--memory %d: want %d to %d MiB", f.JobMiB, minJobMemory>>20, link.MaxMemory>>20)
+	case f.IsGiven("memory") && (f.JobMiB < minJobMemory>>20 || f.JobMiB > maxJobMemory>>20):
+		return submit.Usagef("--memory %d: want %d to %d MiB", f.JobMiB, minJobMemory>>20, maxJobMemory>>20)
 	case f.IsGiven("memory") && f.GPU:
 		return submit.Usagef("--card cannot be combined with --memory: a kernel's memory follows from the network")
 	case f.IsGiven("chunk-samples") && f.ChunkSamples < 1:

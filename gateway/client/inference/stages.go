@@ -21,6 +21,7 @@ const (
 
 	DefaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 	minJobMemory     = 16 << 20  // the lowest --memory
+	maxJobMemory     = 2 << 30   // the highest, beyond which the interpreter has no native kernels
 	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
 	minWorkerMemory  = 64 << 20  // every worker has this much
 	workerMaxOutput  = 64 << 20  // the highest --max-output that a worker accepts by default
@@ -93,7 +94,7 @@ func (e *memoryError) Error() string {
 	if e.stages > 0 {
 		remedies = append(remedies, "omit --stages")
 	}
-	if e.needs > 0 && e.needs <= link.MaxMemory {
+	if e.needs > 0 && e.needs <= maxJobMemory {
 		remedies = append(remedies, fmt.Sprintf("set --memory %d if the orchestrator and the workers allow that much",
 			ceilPowerOfTwo(e.needs)>>20))
 	}

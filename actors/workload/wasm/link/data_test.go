@@ -99,7 +99,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "12 ab1803efeaacff650d67c6fe8b412a9be9fd7b1d84f5e86836a8e302b77a5a0d"
+	const want = "13 f85ddba76f42b276b379cba59a6845a721344fc60b4acf14a6a1352a3b9f40d7"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}
@@ -109,7 +109,7 @@ func TestSettingsDoNotChangeTheCode(t *testing.T) {
 	names := map[[32]byte]bool{}
 	for _, s := range []Settings{
 		{},
-		{Memory: MaxMemory},
+		{Memory: wasm.MaxSignedPages << 16}, // A larger one needs other checks of the stack.
 		{Args: []string{"a"}, Env: []string{"B=c"}, OutputFiles: true},
 		{Files: []File{{Name: "a/b", Data: []byte("c")}, {Name: "d", Shared: 90 << 20}}},
 	} {

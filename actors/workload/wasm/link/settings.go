@@ -72,7 +72,7 @@ func ChunkEnv(vars []string) []byte { return framing.Header{Env: vars}.Append(ni
 const (
 	MaxArguments     = 1000
 	MaxArgumentBytes = 64 << 10 // arguments and environment variables together, each with a terminating zero byte
-	MaxMemory        = 2 << 30  // orchestrators and workers may allow less
+	MaxMemory        = 7 << 29  // 3.5 GiB; orchestrators and workers may allow less
 	MaxFiles         = 1000     // the limit before wasm.RewriterVersion 6; see MaxDataEntries
 	MaxDataEntries   = 50_000   // files and directories below /data
 	MaxProgram       = 32 << 20 // a client's program, including its files

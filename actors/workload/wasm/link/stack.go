@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
@@ -186,17 +187,23 @@ func (l *linker) checkStack() {
 	})
 }
 
-// appendBelowLimit appends a test of whether an address is too low for the stack. A memory has at most 2 GiB, so an
-// address that has passed 0 is negative.
+// hasHighStack reports whether the addresses of the stack can be negative as signed numbers.
+func (l *linker) hasHighStack() bool { return l.stack.kind == movedStack && l.size > wasm.MaxSignedPages }
+
+// appendBelowLimit appends a test of whether an address is too low for the stack. Unless the stack is high, an address
+// that has passed 0 is negative.
 func (l *linker) appendBelowLimit(b asm) asm {
-	if l.stack.kind == firstStack {
+	switch {
+	case l.stack.kind == firstStack:
 		return b.I32(0).Op(op.I32LessS)
+	case l.hasHighStack():
+		return b.GetGlobal(l.stack.limit).Op(op.I32LessU)
 	}
 	return b.GetGlobal(l.stack.limit).Op(op.I32LessS)
 }
 
 // addStackAllocators adds two functions that subtract a size from an address. The first checks the result, and also
-// refuses a size above 2 GiB, which could lead to a valid address. The second does so only if its operands suit an
+// refuses a size so large that it could lead to a valid address. The second does so only if its operands suit an
 // allocation: both are aligned, the address is in the free part of a moved stack, and the size is not slightly
 // negative. If its third parameter is 1, the size must not be an address in that stack either.
 func (l *linker) addStackAllocators(failIf asm) (certain, ifLikely uint32) {
@@ -204,7 +211,11 @@ func (l *linker) addStackAllocators(failIf asm) (certain, ifLikely uint32) {
 	const slightlyNegative = 1<<32 - 1<<20
 	signature := wasmbin.Signature{Params: i32 + i32, Results: i32}
 	difference := asm{}.Get(address).Get(size).Op(op.I32Sub)
-	b := l.appendBelowLimit(slices.Clone(difference)).Get(size).I32(0).Op(op.I32LessS, op.I32Or)
+	wraps := asm{}.Get(size).I32(0).Op(op.I32LessS)
+	if l.hasHighStack() {
+		wraps = asm{}.Get(size).Get(address).Op(op.I32GreaterU)
+	}
+	b := l.appendBelowLimit(slices.Clone(difference)).Op(wraps...).Op(op.I32Or)
 	certain = l.AddFunction(signature, b.Op(failIf...).Op(difference...).Body())
 
 	b = slices.Clone(difference) // Each branch returns it.

@@ -24,7 +24,8 @@ type Engine func(module, input []byte, fuel uint64) sandbox.Result
 // Open returns a sandbox that lasts until the end of the test.
 func Open(t testing.TB, engine string) *sandbox.Sandbox {
 	box, err := sandbox.New(sandbox.Config{
-		Engine: engine, MaxPayload: maxBytes, CompileTimeout: time.Hour, RunTimeout: time.Hour, CPUTime: true, Nice: -1,
+		Engine: engine, MaxModuleMemory: link.MaxMemory, MaxPayload: maxBytes,
+		CompileTimeout: time.Hour, RunTimeout: time.Hour, CPUTime: true, Nice: -1,
 	})
 	check(t, err)
 	t.Cleanup(func() { _ = box.Close() })
@@ -55,7 +56,7 @@ func EngineOf(t testing.TB, box *sandbox.Sandbox) Engine {
 const (
 	// Fuel suffices for any of the tests' programs.
 	Fuel     = 1 << 40
-	maxBytes = 128 << 20
+	maxBytes = link.MaxMemory
 )
 
 func check(t testing.TB, err error) {

@@ -87,6 +87,32 @@ func TestMemoryIsRestored(t *testing.T) {
 	}
 }
 
+// The input, the stack and the host's heap lie above 2 GiB.
+func TestLargestMemoryIsRestored(t *testing.T) {
+	soaktest.SkipShort(t)
+	got := pagesJob(t, compilePages(t), link.MaxMemory, 300_000, "2000 0").Compare(t, 2, Fastest(t))
+	if got.Status != sandbox.OK || got.Stops == 0 || got.StateBytes > 3<<20 {
+		t.Errorf("%s; %d stops with up to %d bytes", describe(got.Result), got.Stops, got.StateBytes)
+	}
+}
+
+func TestStateOfThreeQuartersOfTheMemory(t *testing.T) {
+	soaktest.Only(t)
+	run := Fastest(t)
+	j := pagesJob(t, compilePages(t), 2<<30, 1, fmt.Sprint(1536<<10, " 0"))
+	want := run(j.Ordinary, slices.Concat(j.Shared, j.Chunk), Fuel)
+	state, in, _ := framing.CutTrailer(j.Segment(t, Start(want.FuelUsed/20), j.Chunk, run).Output)
+	if in.Kind != framing.State || len(state) < 1<<30 {
+		t.Fatalf("the first segment ends with %+v", in)
+	}
+	in.MinLength = framing.Endless
+	got, out, _ := framing.CutTrailer(j.Segment(t, in, state, run).Output)
+	if out.Kind != framing.Result || out.Used != want.FuelUsed || !bytes.Equal(got, want.Output) {
+		t.Errorf("after a state of %d bytes, the chain ends with %+v; want %s", len(state), out, describe(want))
+	}
+	t.Logf("the state has %d MiB", len(state)>>20)
+}
+
 func TestLaterSegmentReportsFailure(t *testing.T) {
 	soaktest.SkipShort(t)
 	c := pagesJob(t, compilePages(t), 0, 1, "10 3").Compare(t, 4, Fastest(t))

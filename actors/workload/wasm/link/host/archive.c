@@ -74,10 +74,12 @@ static u32 put_file(u32 at, u32 node) {
   else
     put_path(at, length, node);
   put_checksum(at);
-  u32 end = claim(content, size);
-  move(content, N(node)->content.at, size);
+  // Without space for a copy, the content moves down from the floor, and may overwrite its own region.
+  if (N(node)->content.capacity && (size > S->ceiling - content || !vacate(content + size))) sink(content_of(node));
+  u32 from = N(node)->content.at;
   release(content_of(node));
-  return end;
+  move(content, from, size);
+  return claim(content, size);
 }
 
 // next_output returns the output file below top that follows a node, or NOTHING.

@@ -11,7 +11,9 @@
 enum { MAX_TIGHTNESS = 5 };
 
 INLINE u32 aligned(u32 size) { return (size + 7) & ~7u; }
-static u32 capacity_for(u32 size) { return aligned(size) + ((size >> (1 + S->tightness)) & ~7u); }
+
+// capacity_for returns a value that exceeds every floor if the sum overflows. That can happen only before a compaction.
+static u32 capacity_for(u32 size) { return __builtin_elementwise_add_sat(aligned(size), (size >> (1 + S->tightness)) & ~7u); }
 
 static void lower_floor(u32 by) {
   S->floor -= by;
@@ -85,6 +87,29 @@ static void widen(u32 owner, u32 capacity) {
     u32 other = TRAILER_AT(end - TRAILER)->owner;
     end -= TRAILER + TRAILER_AT(end - TRAILER)->capacity;
     buffer_of(other)->at = end;
+  }
+}
+
+static void reverse_words(u32 from, u32 end) {
+  for (; from + 8 < end; from += 8, end -= 8) {
+    u64 word = AT(u64, from);
+    AT(u64, from) = AT(u64, end - 8);
+    AT(u64, end - 8) = word;
+  }
+}
+
+// sink exchanges the region of a file's content with all that lie below it, so that it is at the floor. This needs no free space.
+void sink(u32 owner) {
+  u32 at = buffer_of(owner)->at, size = buffer_of(owner)->capacity + TRAILER;
+  if (at == S->floor) return;
+  reverse_words(S->floor, at);
+  reverse_words(at, at + size);
+  reverse_words(S->floor, at + size);
+  if (S->nodes.capacity && S->nodes.at < at) S->nodes.at += size; // first, because buffer_of depends on it
+  for (u32 end = at + size; end > S->floor;) {
+    u32 other = TRAILER_AT(end - TRAILER)->owner;
+    end -= TRAILER + TRAILER_AT(end - TRAILER)->capacity;
+    if (other != HOLE) buffer_of(other)->at = end;
   }
 }
 

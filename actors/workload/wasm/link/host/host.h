@@ -98,7 +98,7 @@ _Static_assert(sizeof(struct extras) == 660, "image.go encodes the extras");
 
 struct __attribute__((packed, aligned(4))) descriptor {
   u64 at; // the file offset, which may lie past the end
-  u32 node : 26, append : 1, nonblock : 1, readable : 1, writable : 1, preopened : 1; // 2 GiB hold fewer than 2^26 nodes
+  u32 node : 26, append : 1, nonblock : 1, readable : 1, writable : 1, preopened : 1; // 3.5 GiB hold fewer than 2^26 nodes
 };
 
 // Workers of every release read exited, code, errors, refused, head, tail and cause (state.go), so those must stay where they are.
@@ -194,6 +194,7 @@ void allocate(u32 owner, u32 capacity);
 void resize(u32 owner, u64 size);
 void release(u32 owner);
 u32 vacate(u32 limit);
+void sink(u32 owner);
 
 // tree.c
 u32 child(u32 directory, u32 name, u32 size);

@@ -53,6 +53,7 @@ const (
 	I32Equal     = 0x46
 	I32NotEqual  = 0x47
 	I32LessS     = 0x48
+	I32LessU     = 0x49
 	I32GreaterS  = 0x4a
 	I32GreaterU  = 0x4b
 	I32AtMostS   = 0x4c

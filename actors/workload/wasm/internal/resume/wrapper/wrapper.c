@@ -265,10 +265,10 @@ static void charge(u64 cost) {
 }
 
 // overhead is the price of this file's work, which is a fixed number of passes over the memory. The gap is only
-// searched for zeros. For 2 GiB, the price stays below framing.MaxOverhead.
+// searched for zeros. No memory costs more than 2 GiB can, so that the price stays below framing.MaxOverhead.
 INLINE u64 overhead(struct layout l) {
   u64 memory = (u64)PAGES * PAGE, gap = max(l.gap, l.gap_end) - l.gap;
-  return memory / 2 + 4 * (memory - gap);
+  return clamp(memory / 2 + 4 * (memory - gap), 0, 9ull << 30);
 }
 
 // chunk_size returns the size of the chunk from which a body derives.
