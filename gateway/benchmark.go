@@ -54,9 +54,9 @@ const maxPauseRetries = 8
 
 // plan sets p.steps to the challenges that are needed to verify the capabilities that the worker
 // claims, leaving out those that its measured results already cover.
-func (p *benchmarkProgress) plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) {
+func (p *benchmarkProgress) plan(claim *eventv1.Profile, challenges []admission.Challenge) {
 	p.steps = []admission.Challenge{}
-	for _, step := range admission.Plan(claim, policy) {
+	for _, step := range challenges {
 		if !admission.Covers(p.proven, claim, step) {
 			p.steps = append(p.steps, step)
 		}
@@ -92,8 +92,8 @@ func isMemoryChallenge(c admission.Challenge) bool {
 }
 
 // incomplete reports whether challenges were postponed, or the claimed memory or GPU is still to be tested.
-func (p *benchmarkProgress) incomplete(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) bool {
-	untested := slices.ContainsFunc(admission.Plan(claim, policy), func(c admission.Challenge) bool {
+func (p *benchmarkProgress) incomplete(claim *eventv1.Profile, challenges []admission.Challenge) bool {
+	untested := slices.ContainsFunc(challenges, func(c admission.Challenge) bool {
 		return isMemoryChallenge(c) && !admission.Covers(p.proven, claim, c)
 	})
 	return untested || len(p.steps) > 0 || p.needsGPUTest(claim)
@@ -162,7 +162,7 @@ func (b *benchmarker) run(policy *eventv1.AdmissionPolicy, more func() bool) err
 	b.gw.count.benchmarked.Add(1)
 	p := &b.progress
 	if len(p.steps) == 0 {
-		p.plan(b.profile, policy)
+		p.plan(b.profile, b.challenges(policy))
 	}
 	prepared := make(map[[32]byte]bool)
 	for len(p.steps) > 0 {

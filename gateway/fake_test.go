@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway"
@@ -91,6 +92,8 @@ func (h *fakeHost) entity(to actors.Address) actors.Entity {
 			e = worker.EntityType.Open(to.ID)
 		case actors.AssignmentType:
 			e = assignment.EntityType.Open(to.ID)
+		case actors.ModuleType:
+			e = module.EntityType.Open(to.ID)
 		default:
 			panic("unknown entity type: " + to.Room)
 		}

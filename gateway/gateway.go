@@ -277,13 +277,15 @@ func (g *Gateway) shutdown() {
 	g.poller.Close()
 }
 
-// observe applies worker events, such as bans, to the affected sessions. It does not block.
+// observe applies the events of workers and modules, such as bans, to the affected sessions. It does not block.
 func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.WorkerType {
+	if to.Room != actors.WorkerType && to.Room != actors.ModuleType {
 		return
 	}
 	for _, f := range facts {
 		switch f := f.(type) {
+		case *eventv1.ModuleAdmitted:
+			g.ExpectMemory(f.GetMemoryBytes())
 		case *eventv1.WorkerBanned:
 			if key, ok := parseKey(to.ID); ok {
 				g.trySpawn(func() { g.stepWorker([32]byte(key), tasktable.Banned{}) })

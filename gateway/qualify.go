@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/version"
@@ -151,8 +150,7 @@ func (q *qualifier) admit(policy *eventv1.AdmissionPolicy) error {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
 	q.bench.progress.admitted = true
-	short := admission.Short(q.profile, verdict.Proven, policy) || q.bench.progress.incomplete(q.profile, policy)
-	q.setRechecksWanted(short)
+	q.reviewRechecks(verdict.Proven, policy)
 	q.outcome.startWork(verdict) // This ends the benchmark, so another one may begin.
 	q.scheduleRecheck()
 	return nil
@@ -166,7 +164,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 		Key:         s.key[:],
 		Group:       s.group,
 		Tier:        v.Tier,
-		MemoryBytes: v.Proven.GetMemoryBytes(),
+		MemoryBytes: s.usableMemory(v.Proven.GetMemoryBytes()),
 		ChunkBytes:  s.largestInput(v.ChunkBytes),
 		MFlops:      v.Proven.GetMflops(),
 		FuelPerMs:   v.Proven.GetFuelPerMs(),
@@ -179,6 +177,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 		GPUMops:     v.Proven.GetGpuMops(),
 		Referee:     slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
+	d.ClaimedMemoryBytes = s.usableMemory(s.profile.GetMaxAllocationBytes())
 	d.PortableOnly = version.Miscompiles(s.profile)
 	s.phase.Store(uint32(wire.PhaseWork))
 	// Admitted is sent before the dispatcher is notified, so that it precedes the first task.

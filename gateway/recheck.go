@@ -118,6 +118,7 @@ func (q *qualifier) hasRested(start time.Time) bool {
 type benchmarkBudget struct {
 	taking         atomic.Int64  // sessions that are waiting for a challenge to be generated
 	fullBenchmarks *rate.Limiter // see fullBenchmarksPerSecond
+	largestMemory  atomic.Uint64 // see Gateway.ExpectMemory
 }
 
 // hasChallengeBacklog reports whether challenges are requested faster than they are generated. All that can wait then
@@ -156,11 +157,12 @@ func (q *qualifier) scheduleRecheck() {
 	}
 }
 
-// setRechecksWanted records whether the worker is below its claims. If it is not, the rechecks end,
+// reviewRechecks records whether the worker is below its claims. If it is not, the rechecks end,
 // and after a later demotion they begin with the shortest delay again.
-func (q *qualifier) setRechecksWanted(wanted bool) {
-	q.work.lock()
+func (q *qualifier) reviewRechecks(sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) {
+	q.work.lock() // The lock keeps this decision from replacing a later one of recheckMemory.
 	defer q.work.unlock()
+	wanted := admission.Short(q.profile, sure, policy) || q.bench.progress.incomplete(q.profile, q.challenges(policy))
 	if q.rechecks.since.IsZero() {
 		q.rechecks.since = time.Now()
 		q.rechecks.ended = q.rechecks.since // The worker may have been admitted with earlier results.

@@ -192,6 +192,19 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestPlanProvesTheNeededMemoryAtAnySpeed(t *testing.T) {
+	for _, c := range []struct{ claimed, needed, want uint64 }{
+		{3584, 512, 512}, {3584, 513, 1024}, {3584, 2048, 2048}, {3584, 2049, 3584}, {768, 2048, 768}, {2304, 3584, 2304}, {512, 2048, 512},
+	} {
+		claim := &eventv1.Profile{Mflops: 300, MaxAllocationBytes: c.claimed * mib}
+		plan := admission.PlanForMemory(claim, policy(), c.needed*mib)
+		size := plan[len(plan)-1].Size
+		if got := admission.Sure(claim, &eventv1.Proven{MemoryBytes: size}).MemoryBytes; got != c.want*mib || size > c.claimed*mib {
+			t.Errorf("%+v: a challenge of %d MiB proves %d", c, size/mib, got/mib)
+		}
+	}
+}
+
 func TestChunkBytes(t *testing.T) {
 	for _, c := range []struct{ mflops, memory, most, want uint64 }{
 		{250, 64 * mib, 0, 512 << 10},

@@ -12,7 +12,7 @@ const (
 
 	MinMemoryChallenge   = uint64(1) << 20
 	FirstMemoryChallenge = uint64(64) << 20
-	MaxMemoryChallenge   = uint64(256) << 20 // largest size for claims below the highest tier
+	MaxMemoryChallenge   = uint64(256) << 20 // largest size in a Plan for claims below the highest tier
 	TopMemoryChallenge   = uint64(1) << 30   // for claims of the highest tier
 )
 
@@ -99,6 +99,31 @@ func memorySizes(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []uint
 		sizes = append(sizes, TopMemoryChallenge)
 	}
 	return sizes
+}
+
+// largeMemorySizes are the sizes of the challenges that prove 1, 2 and 3.5 GiB; see [MemoryBelief].
+var largeMemorySizes = [...]uint64{512 << 20, 1 << 30, 1792 << 20}
+
+// PlanForMemory is like [Plan], and adds a challenge if that would not prove the memory that some work needs, as far
+// as the claim includes it. The challenge takes seconds, so workers receive it only where there is such work.
+func PlanForMemory(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy, needed uint64) []Challenge {
+	plan := Plan(claim, policy)
+	needed = min(needed, claim.GetMaxAllocationBytes())
+	if len(plan) == 0 || needed <= MaxMemoryChallenge*MemoryBelief {
+		return plan
+	}
+	var size uint64
+	for _, size = range largeMemorySizes {
+		if size*MemoryBelief >= needed {
+			break
+		}
+	}
+	if size <= plan[len(plan)-1].Size {
+		return plan
+	}
+	return append(plan, Challenge{
+		Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Size: size, DeadlineMs: MemoryDeadlineMs(size, claim.Mflops),
+	})
 }
 
 // MemoryDeadlineMs returns the time that a machine of the given speed has for a memory challenge.

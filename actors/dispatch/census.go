@@ -115,7 +115,7 @@ func (m *Matcher) Classes() (classes []Class) {
 	for _, p := range slices.SortedFunc(maps.Values(m.index.buckets), compareCapacity) {
 		if c := p.cap; !c.borrowed && !c.independent && !c.referee {
 			classes = append(classes, Class{Networks: float64(p.tally.networks) / unit, Worker: Worker{
-				Tier: uint32(c.tier), MemoryBytes: maxSizeOf(c.memory), ChunkBytes: maxSizeOf(c.chunk), SharedData: c.shared,
+				Tier: uint32(c.tier), MemoryBytes: maxMemoryOf(c.memory), ChunkBytes: maxSizeOf(c.chunk), SharedData: c.shared,
 				Pool: c.pool, Exclusive: c.exclusive, PortableOnly: c.portableOnly,
 			}})
 		}

@@ -39,7 +39,7 @@ type TierStats struct {
 	Idle        int
 	FreeCredits int
 	MFlops      uint64 // total measured speed, in MFLOPS
-	MemoryBytes uint64 // largest memory requirement that one of them can meet
+	MemoryBytes uint64 // largest memory requirement that one of them can meet, once it has proven its claim
 	ChunkBytes  uint64 // largest input that one of them accepts
 }
 
@@ -63,13 +63,14 @@ func (m *Matcher) Stats() Stats {
 			t = &TierStats{Tier: uint32(p.cap.tier)}
 			tiers[p.cap.tier] = t
 		}
-		t.MemoryBytes, t.ChunkBytes = max(t.MemoryBytes, maxSizeOf(p.cap.memory)), max(t.ChunkBytes, maxSizeOf(p.cap.chunk))
+		t.ChunkBytes = max(t.ChunkBytes, maxSizeOf(p.cap.chunk))
 		for _, c := range p.all {
 			t.Workers += len(c.members)
 			t.Idle += len(c.idle)
 			for _, w := range c.members {
 				t.FreeCredits += int(w.freeCredits())
 				t.MFlops += w.mflops
+				t.MemoryBytes = max(t.MemoryBytes, maxMemoryOf(w.claimedMemory))
 			}
 		}
 	}
@@ -155,7 +156,7 @@ func (sl *slot) heldFor(nowUs int64) string {
 // obstacles counts the connected workers by the reason why they have not received a job's waiting
 // slot.
 type obstacles struct {
-	outdated int
+	outdated, unmeasured int
 
 	pool, tier, referee, other, memory, chunk, shared, quarantined, draining int
 	paused, late, barred, lost, unproven, unsuited, busy, idle               int
@@ -218,7 +219,8 @@ func (m *Matcher) explainWait(j *job) string {
 	}{
 		{n: t.referee, text: refereeMismatch},
 		{n: t.other, text: "not the worker that this check is addressed to"},
-		{n: t.memory, text: "with too little memory"},
+		{n: t.memory, text: j.memoryObstacle()},
+		{n: t.unmeasured, text: "offering enough memory, which a benchmark has yet to confirm"},
 		{n: t.chunk, text: j.contentObstacle()},
 		{n: t.shared, text: "without support for shared data"},
 		{n: t.outdated, text: "in need of an upgrade (their release may compute this module wrongly)"},
@@ -255,8 +257,10 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 		t.referee++
 	case b.only != "" && b.only != w.key:
 		t.other++
-	case w.cap.memory < n.memory:
+	case w.claimedMemory < n.memory:
 		t.memory++
+	case w.cap.memory < n.memory:
+		t.unmeasured++
 	case w.cap.chunk < n.chunk:
 		t.chunk++
 	case n.shared && !w.cap.shared:

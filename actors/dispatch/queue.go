@@ -11,7 +11,7 @@ import (
 )
 
 // A requirement is the class of workers that a job needs. A size is encoded as 0 for zero, and
-// otherwise as 1 plus its binary logarithm, rounded up.
+// otherwise as 1 plus its binary logarithm, rounded up. For memory, see memory.go.
 type requirement struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
@@ -27,7 +27,7 @@ type requirement struct {
 func requirementOf(j *job) requirement {
 	return requirement{
 		tier:       uint8(min(max(j.terms.tier, 1), 255)),
-		memory:     sizeClassCeil(j.terms.memory),
+		memory:     memoryClassCeil(j.terms.memory),
 		chunk:      sizeClassCeil(j.largestContent()),
 		foreign:    j.foreign,
 		shared:     len(j.terms.shared) > 0,

@@ -70,6 +70,7 @@ func (ro *roster) connect(w *worker, r Worker) {
 	w.draining = r.Draining
 	w.quarantined = r.Quarantined
 	w.hasOwner = r.HasOwner
+	w.claimedMemory = max(class.memory, memoryClassFloor(r.ClaimedMemoryBytes))
 	w.cap = class
 	w.cores = cores
 	w.claimedCores = claimed

@@ -12,7 +12,7 @@ type Worker struct {
 	Key         []byte
 	Group       string // identity group (see quorum.JoinGroup); if empty, the worker is a group of its own
 	Tier        uint32 // measured; numbered from 1
-	MemoryBytes uint64 // measured; treated as rounded down to a power of two
+	MemoryBytes uint64 // measured; treated as rounded down to a power of two, or above 512 MiB to a multiple of 256
 	ChunkBytes  uint64 // largest input offered to it; treated as rounded down to a power of two
 	MFlops      uint64 // measured speed in MFLOPS; used only for statistics
 	FuelPerMs   uint64 // measured; 0 is treated as 1
@@ -33,6 +33,8 @@ type Worker struct {
 	Throughput Throughput
 	// PortableOnly limits the worker to the modules that wasm.Portable accepts, because it miscompiles others.
 	PortableOnly bool
+	// ClaimedMemoryBytes includes the memory that it has yet to prove. It is used only for explanations and statistics.
+	ClaimedMemoryBytes uint64
 }
 
 // claimedCores returns the upper limit on the worker's cores. A loan does not include the worker's claim, so
@@ -65,6 +67,7 @@ type worker struct {
 
 	quarantined, hasOwner bool   // see Worker
 	withheld              string // see Matcher.Withheld
+	claimedMemory         uint8  // a memory class, at least cap.memory
 
 	peers    *workerGroup // its group within its bucket; nil if the worker is not in a bucket
 	memberAt int          // index in peers.members
@@ -72,7 +75,7 @@ type worker struct {
 }
 
 // A capacity is a class of workers that can take the same jobs. The fields memory and chunk encode
-// a size in bytes as 0 for zero, and otherwise as 1 plus its binary logarithm, rounded down.
+// a size in bytes as 0 for zero, and otherwise as 1 plus its binary logarithm, rounded down. For memory, see memory.go.
 type capacity struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
@@ -174,7 +177,7 @@ func (m *Matcher) Ready(r Worker) {
 func capacityOf(r Worker) capacity {
 	return capacity{
 		tier:         uint8(min(r.Tier, 255)),
-		memory:       sizeClassFloor(r.MemoryBytes),
+		memory:       memoryClassFloor(r.MemoryBytes),
 		chunk:        sizeClassFloor(r.ChunkBytes),
 		gpu:          gpuDoublings(r),
 		shared:       r.SharedData,

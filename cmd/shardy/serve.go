@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/apischema"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -139,8 +140,9 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.api.MaxRequests, "max-requests", 512, "maximum number of concurrent API requests, excluding streams")
 	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20,
 		"maximum size of an API request in bytes, at least 65536")
-	flags.Uint64Var(&f.moduleMiB, "module-memory", 512,
-		"maximum memory that a module or WASI program may use, in MiB, at most 2048 (only programs can exceed 512); the local referee needs this much, plus a copy of the job's shared data")
+	flags.Uint64Var(&f.moduleMiB, "module-memory", 0,
+		"maximum memory that a program may use, in MiB, at most 3584; each of the referee's sandboxes may need this much "+
+			"(default: half of this machine's memory, and at least 512)")
 	daemon.ConfinementFlag(flags, &f.requireConfinement)
 	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024,
 		"maximum number of concurrent streams (watches, downloads and tails)")
@@ -238,6 +240,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		"omit it to keep everything in memory, or run the orchestrator on Linux"); err != nil && f.dataDir != "" {
 		return cfg, err
 	}
+	f.moduleMiB = cmp.Or(f.moduleMiB, defaultModuleMiB(limits.MachineMemory()))
 	if f.moduleMiB < 64 || f.moduleMiB > link.MaxMemory/mebibyte {
 		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: must be 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
 	}
@@ -431,4 +434,11 @@ func writeAddressFile(ctx context.Context, name, addr string) error {
 		return nil
 	}
 	return cli.WriteFile(ctx, name, []byte(addr+"\n"))
+}
+
+// defaultModuleMiB returns the default of --module-memory. It rounds up, because a system reports less memory than the
+// machine has.
+func defaultModuleMiB(machineMiB uint64) uint64 {
+	const step = 512
+	return min(max((machineMiB/2+step-1)/step*step, step), link.MaxMemory/mebibyte)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
@@ -76,7 +77,7 @@ func TestSettingPrecedence(t *testing.T) {
 		}
 	}
 	if want := (operator.Config{
-		RequestRate: 7.5, MaxRequests: 512, MaxRequestBytes: 20 << 20, MaxStreams: 7, MaxStreamsToken: 6, MaxModuleMemory: 512 << 20, Visitors: operator.AnonymousLimits{Rate: 50},
+		RequestRate: 7.5, MaxRequests: 512, MaxRequestBytes: 20 << 20, MaxStreams: 7, MaxStreamsToken: 6, MaxModuleMemory: defaultModuleMiB(limits.MachineMemory()) << 20, Visitors: operator.AnonymousLimits{Rate: 50},
 	}); !reflect.DeepEqual(cfg.API, want) {
 		t.Errorf("API %+v, want %+v", cfg.API, want)
 	}

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -69,9 +71,22 @@ type SandboxPool struct {
 	member *sharing.Member
 
 	mu      sync.Mutex
-	modules map[[32]byte][]byte // for sandboxes that have not loaded a module yet; guarded by mu
-	order   [][32]byte          // keys of modules, oldest first; guarded by mu
-	size    int                 // total bytes in modules; guarded by mu
+	modules map[[32]byte]poolModule // for sandboxes that have not loaded a module yet; guarded by mu
+	order   [][32]byte              // keys of modules, oldest first; guarded by mu
+	size    int                     // total bytes in modules; guarded by mu
+}
+
+type poolModule struct {
+	code   []byte
+	memory uint64 // in bytes
+}
+
+func newPoolModule(code []byte) poolModule {
+	pages, bounded := wasm.MemoryPages(code)
+	if !bounded {
+		return poolModule{code: code, memory: link.MaxMemory}
+	}
+	return poolModule{code: code, memory: uint64(pages) << 16}
 }
 
 // These constants limit the modules that a pool remembers.
@@ -94,7 +109,7 @@ func NewSandboxPool(n int, cfg sandbox.Config) (*SandboxPool, error) {
 
 // NewSharedPool returns a pool of one operator's part of a set of sandboxes. Close closes the member.
 func NewSharedPool(member *sharing.Member) *SandboxPool {
-	return &SandboxPool{member: member, modules: make(map[[32]byte][]byte)}
+	return &SandboxPool{member: member, modules: make(map[[32]byte]poolModule)}
 }
 
 // Confinement starts one child process and reports how it is confined. The others are alike.
@@ -123,30 +138,45 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 	}
 	p.size += len(module)
 	for len(p.order) == maxPoolModules || p.size > maxPoolBytes {
-		p.size -= len(p.modules[p.order[0]])
+		p.size -= len(p.modules[p.order[0]].code)
 		delete(p.modules, p.order[0])
 		p.order = p.order[1:]
 	}
-	p.modules[name] = module
+	p.modules[name] = newPoolModule(module)
 	p.order = append(p.order, name)
 	return nil
 }
 
 // Run implements Runner.
 func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
-	kind := sharing.TaskCall
-	if t.wait == nil {
-		kind = sharing.UrgentCall
+	urgent := t.wait == nil
+	if urgent {
 		t.wait = new(coreWait)
 	}
 	t.wait.begin()
 	var r Result
-	err := p.member.Do(ctx, kind, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+	run := func(ctx context.Context, s *sandbox.Sandbox) (err error) {
 		t.wait.end()
 		r, err = p.runIn(ctx, s, t)
 		return err
-	})
+	}
+	var err error
+	if urgent {
+		err = p.member.Do(ctx, sharing.UrgentCall, run)
+	} else {
+		err = p.member.DoTask(ctx, p.memoryOf(t.Module), run)
+	}
 	return r, err
+}
+
+// memoryOf returns the most memory in bytes that a module can take. A task's own statement could be false.
+func (p *SandboxPool) memoryOf(name [32]byte) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m, ok := p.modules[name]; ok {
+		return m.memory
+	}
+	return link.MaxMemory // The module may be loaded again while the task waits.
 }
 
 func (p *SandboxPool) runIn(ctx context.Context, s *sandbox.Sandbox, t Task) (Result, error) {
@@ -157,7 +187,7 @@ func (p *SandboxPool) runIn(ctx context.Context, s *sandbox.Sandbox, t Task) (Re
 		return Result{}, fmt.Errorf("%w: %x", sandbox.ErrNotLoaded, t.Module)
 	}
 	if !s.Loaded(t.Module) { // Load hashes the module, which takes longer than a small task
-		if err := s.Load(ctx, t.Module, module); err != nil {
+		if err := s.Load(ctx, t.Module, module.code); err != nil {
 			return Result{}, err
 		}
 	}

@@ -75,7 +75,7 @@ type Config struct {
 	// connections. Default 15 s.
 	Heartbeat       time.Duration
 	Trials          int             // Concurrent module validations. Default 2.
-	MaxModuleMemory uint64          // Memory that a module may need, in bytes. Default 512 MiB, at most 2 GiB.
+	MaxModuleMemory uint64          // Memory that a module may need, in bytes. Default 512 MiB, at most 3.5 GiB.
 	Visitors        AnonymousLimits // Limits for LedgerService, which needs no token.
 }
 

@@ -78,6 +78,17 @@ func (x *moduleIndex) add(m *eventv1.ModuleAdmitted) {
 	}
 }
 
+// LargestModuleMemory returns the memory in bytes of the largest admitted module.
+func (a *API) LargestModuleMemory() (bytes uint64) {
+	x := a.shared.modules
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for _, m := range x.byName {
+		bytes = max(bytes, m.MemoryBytes)
+	}
+	return bytes
+}
+
 // load adds all modules that the catalogue lists.
 func (x *moduleIndex) load(ctx context.Context, list Catalogue) error {
 	page := readmodel.Page{Limit: maxPage}

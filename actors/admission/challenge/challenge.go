@@ -34,7 +34,7 @@ const (
 	BlockBytes = 1024
 	// MinMemory and MaxMemory bound the size of a memory challenge, in bytes.
 	MinMemory = 1 << 20
-	MaxMemory = 1 << 30
+	MaxMemory = 1792 << 20
 	// Unfilled is the number of bytes that a memory challenge leaves for the module's own data.
 	Unfilled = 512 << 10
 	// NonceSize is the size of a nonce in bytes.

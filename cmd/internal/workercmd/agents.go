@@ -90,7 +90,8 @@ func (s *agentSet) configure(settings limits.Settings) error {
 		caches += d.Limit
 	}
 	caches = min(caches, settings.MaxOperators())
-	if settings.AgentSettings != s.settings.AgentSettings || settings.CacheBytes(caches) != settings.CacheBytes(s.caches) {
+	resized := settings.CacheBytes(caches) != settings.CacheBytes(s.caches) || settings.TaskMiB(caches) != s.settings.TaskMiB(s.caches)
+	if settings.AgentSettings != s.settings.AgentSettings || resized {
 		for _, a := range s.serving {
 			a.restart()
 		}
@@ -98,6 +99,7 @@ func (s *agentSet) configure(settings limits.Settings) error {
 	s.settings = settings
 	s.caches = caches
 	s.sandboxes.SetSpare(settings.SpareSandboxes(caches))
+	s.sandboxes.SetBudget(settings.Budget(caches))
 	s.group.Update(named, settings.MaxOperators())
 	return nil
 }
@@ -273,8 +275,8 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	cfg.SaveDir = s.saveDir(o)
 	cfg.SpareDisk = func() int64 { return limits.SpareDisk(s.template.CacheDir) }
 	cfg.SaveBytes = settings.SaveBytes()
+	cfg.MaxAllocation = settings.TaskMiB(s.caches) * mebibyte
 	s.mu.Unlock()
-	cfg.MaxAllocation = settings.Memory * mebibyte
 	cfg.Blocks = true
 	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
 	proto.Merge(cfg.Profile, s.template.Profile)
@@ -289,7 +291,7 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	box := s.box
 	box.CacheDir = cfg.CacheDir
 	box.CacheBytes = cfg.DiskBytes
-	box.MaxModuleMemory = settings.SandboxMiB() * mebibyte
+	box.MaxModuleMemory = max(cfg.MaxAllocation, settings.SandboxMiB()*mebibyte)
 	box.MaxPayload = box.MaxModuleMemory
 	s.trimCaches()
 	return cfg, box

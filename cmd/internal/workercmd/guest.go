@@ -93,6 +93,7 @@ func (f *workerFlags) settingsSource(cmd *cobra.Command) limits.Source {
 			_, err := f.namedOperators(s)
 			return cmp.Or(err, f.payment.checkPayout(s.Payout, cmd.Flags().Changed("payout")))
 		},
+		MachineMemory: limits.MachineMemory(),
 	}
 }
 

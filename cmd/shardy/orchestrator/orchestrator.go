@@ -381,6 +381,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		return err
 	}
 	o.closers.add(func() error { o.api.Close(); return nil })
+	o.gateway.ExpectMemory(o.api.LargestModuleMemory())
 	return nil
 }
 

@@ -11,8 +11,6 @@ import (
 const (
 	// agentMemory is the budget for one operator's queued inputs, results and cached modules, in MiB.
 	agentMemory = 192
-	// engineMemory is the budget for a sandbox's engine and compiled code, in MiB.
-	engineMemory = 128
 
 	// busyCores is the CPU use of other programs from which the machine is in use. A single thread gets more than
 	// this even when it competes with a sandbox.
@@ -24,7 +22,7 @@ const (
 
 // sandboxMemory returns the budget of a sandbox in MiB. It holds a task's memory and a copy of the shared data.
 func sandboxMemory(task uint64) uint64 {
-	return task + min(task, sandbox.MaxShared/mebibyte) + engineMemory
+	return task + min(task, sandbox.MaxShared/mebibyte) + sharing.EngineMiB
 }
 
 // MaxOperators returns the number of operators that fit into the memory, each with one sandbox.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/gateway/written/flagvalue"
 )
@@ -43,16 +44,18 @@ type AgentSettings struct {
 	CacheSize   uint64 `json:"cache-size"`
 	DisplayName string `json:"display-name"`
 	Payout      string `json:"payout"`
+
+	machineMemory uint64 // in MiB; 0 if it is unknown, or if the owner has set Memory
 }
 
-// SandboxMiB returns the memory limit of a sandbox's module, which must also suffice for the benchmark.
+// SandboxMiB returns the memory that a module can have in every sandbox, which must also suffice for the benchmark.
 func (s AgentSettings) SandboxMiB() uint64 { return max(s.Memory, 64) }
 
 // CacheBytes returns the limit of each of n operators' caches. The default holds the shared data of two jobs, which can
 // each be as large as a task's memory.
-func (s AgentSettings) CacheBytes(n int) int64 {
+func (s Settings) CacheBytes(n int) int64 {
 	if s.CacheSize == 0 {
-		return int64(max(1024, 2*s.Memory)) * mebibyte
+		return int64(max(1024, 2*s.Memory, 2*min(s.TaskMiB(1), sandbox.MaxShared/mebibyte))) * mebibyte
 	}
 	return int64(s.CacheSize) * mebibyte / int64(max(n, 1))
 }
@@ -63,7 +66,12 @@ func (s Settings) SaveBytes() int64 {
 	if s.CacheSize > 0 {
 		return 0
 	}
-	return int64(s.Sandboxes+1) * int64(s.Memory) * mebibyte
+	running := uint64(s.Sandboxes) * s.Memory
+	largest := s.TaskMiB(1)
+	if largest > s.Memory {
+		running = max(running, min(uint64(s.Sandboxes)*largest, s.Budget(1).TotalMiB/2))
+	}
+	return int64(running+largest) * mebibyte
 }
 
 // Register adds a flag for each setting, and sets s to the defaults.
@@ -78,10 +86,12 @@ func (s *Settings) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&s.Hours, "hours", "", "local times at which to compute, such as "+hoursExample+" (default: always)")
 	flags.Uint64Var(&s.MonthlyData, "monthly-data", 0,
 		"data to send and receive per calendar month, in MiB; 0 means no limit")
-	flags.Uint64Var(&s.Memory, "memory", 512, "memory available to each task, in MiB")
+	flags.Uint64Var(&s.Memory, "memory", 512,
+		"memory available to each task, in MiB; unless it is set, tasks of up to 3584 run too, as far as they fit into "+
+			"--total-memory or half of the machine's memory")
 	flags.Uint64Var(&s.CacheSize, "cache-size", 0,
-		"disk space for all caches and saved tasks together, in MiB (default: for each operator, the larger of 1024 and "+
-			"twice --memory, and space to save each sandbox)")
+		"disk space for all caches and saved tasks together, in MiB (default: for each operator, twice a task's memory "+
+			"but at least 1024, and space to save each sandbox)")
 	flags.StringVar(&s.DisplayName, "display-name", "",
 		"name for the operator's public leaderboard, at most 32 characters; start without it to withdraw the name")
 	flags.StringVar(&s.Payout, "payout", "",
@@ -97,13 +107,24 @@ type Source struct {
 	Required bool                 // the file must exist
 	Check    func(Settings) error // validates the operators and the payout
 	Browser  bool                 // a browser computes too, whose use of resources is unknown
+
+	MachineMemory uint64 // see the function of that name
+}
+
+// defaults returns the settings that apply without a file.
+func (src Source) defaults() Settings {
+	s := src.Flags
+	if src.MachineMemory > 0 && !src.Given("memory") {
+		s.machineMemory = src.MachineMemory
+	}
+	return s
 }
 
 // Load returns the valid settings. overridden lists the fields of the file that have no effect.
 func (src Source) Load() (s Settings, overridden []string, err error) {
 	data, err := written.File(src.File, maxFileBytes)
 	if errors.Is(err, fs.ErrNotExist) && !src.Required {
-		return src.Flags, nil, src.validate(src.Flags)
+		return src.defaults(), nil, src.validate(src.Flags)
 	}
 	if err != nil {
 		return s, nil, err
@@ -123,7 +144,10 @@ func (src Source) parse(data []byte) (s Settings, overridden []string, err error
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	s.Register(flags)
 	flags.StringArrayVar(&s.Operators, "operators", nil, "")
-	s = src.Flags
+	s = src.defaults()
+	if _, set := fields["memory"]; set {
+		s.machineMemory = 0
+	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		field := fields[name]
 		flag := flags.Lookup(name)

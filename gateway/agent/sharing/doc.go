@@ -12,6 +12,7 @@
 //     hands them back without blame, after a quarter of their time limit or ten seconds at most.
 //   - Every operator has a sandbox, and a call that has started never loses its own. With a memory budget, there can be
 //     one more sandbox per core for suspended tasks.
+//   - A large task starts only if all started tasks then fit into the memory budget (memory.go).
 //
 // The started tasks of an unreachable operator keep running, but its queued ones get only the cores that no other
 // wants.

@@ -46,12 +46,13 @@ const (
 	UrgentCall          // a benchmark or a compilation, for which an orchestrator allows only seconds
 )
 
-// A Call is a request for a core. The caller sets Kind, and Plan sets the other fields.
+// A Call is a request for a core. The caller sets Kind and MiB, and Plan sets the other fields.
 type Call struct {
 	Kind      CallKind
-	Started   bool // it has a sandbox
-	Runs      bool // it has a core
-	Preferred bool // it is urgent, and within its operator's budget
+	MiB       uint64 // the result of TaskMiB, or 0 for a call that never waits for memory
+	Started   bool   // it has a sandbox
+	Runs      bool   // it has a core
+	Preferred bool   // it is urgent, and within its operator's budget
 
 	waited time.Duration // the time for which it has had no core
 	age    time.Duration // the time for which it has had a core
@@ -78,6 +79,8 @@ type Operator struct {
 	reserved int     // the cores that wait for its next tasks
 	promised int     // the value of reserved in the last plan
 
+	latestMiB uint64 // that of its latest task
+
 	used        float64       // its virtual time: core seconds divided by share
 	expected    time.Duration // the remaining time for which cores may be reserved; 0 if it seems to have no further task
 	slow        bool          // a task has missed its turn, and no reservation has expired since
@@ -98,6 +101,8 @@ type Scheduler struct {
 	// their turn. Without one, such a call keeps running, because no other could start on its core.
 	Spare     int
 	Suspended bool // no call makes progress
+	Budget    Budget
+	usedMiB   uint64 // the sum over the started calls
 	operators []*Operator
 	free      int // the cores that the plan has not assigned
 }
@@ -118,6 +123,7 @@ func (s *Scheduler) Leave(o *Operator) {
 func (s *Scheduler) Add(o *Operator, c *Call) {
 	o.calls = append(o.calls, c)
 	if c.Kind == TaskCall {
+		o.latestMiB = c.MiB
 		s.expectMore(o)
 	}
 }
@@ -127,6 +133,7 @@ func (s *Scheduler) Remove(o *Operator, c *Call) {
 	o.calls = slices.DeleteFunc(o.calls, func(x *Call) bool { return x == c })
 	if c.Started {
 		o.started--
+		s.usedMiB -= c.MiB
 	}
 	if c.Kind != TaskCall {
 		return

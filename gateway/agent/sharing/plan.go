@@ -24,6 +24,7 @@ func (s *Scheduler) Plan() (expires bool) {
 	s.runAll(func(o *Operator, _ *Call) bool { return o.absent() })
 	s.setLimits()
 	for _, o := range s.operators {
+		s.limitByMemory(o)
 		o.Delayed = o.cores < min(len(o.calls), s.Cores)
 		urgent := slices.ContainsFunc(o.calls, func(c *Call) bool { return c.Preferred })
 		expires = expires || urgent || len(s.operators) > 1 && o.active()
@@ -60,14 +61,15 @@ func (s *Scheduler) runAll(selected func(*Operator, *Call) bool) {
 	}
 }
 
-// run gives a core to a call. It reports false if there is no sandbox for it.
+// run gives a core to a call. It reports false if there is no sandbox or no memory for it.
 func (s *Scheduler) run(o *Operator, c *Call) bool {
 	if !c.Started {
-		if o.started >= s.Cores || o.started == o.Sandboxes && !s.addSandbox(o) {
+		if o.started >= s.Cores || !s.hasMemoryFor(o, c) || o.started == o.Sandboxes && !s.addSandbox(o) {
 			return false
 		}
 		c.Started = true
 		o.started++
+		s.usedMiB += c.MiB
 	}
 	c.Runs = true
 	o.cores++

@@ -59,6 +59,9 @@ func (s *Set) SetCores(cores int) { s.change(func() { s.scheduler.Cores = max(co
 // SetSpare sets Scheduler.Spare.
 func (s *Set) SetSpare(sandboxes int) { s.change(func() { s.scheduler.Spare = sandboxes }) }
 
+// SetBudget sets Scheduler.Budget.
+func (s *Set) SetBudget(b Budget) { s.change(func() { s.scheduler.Budget = b }) }
+
 // Suspend stops or continues all calls. During a long suspension, idle sandboxes are closed to free their memory.
 func (s *Set) Suspend(suspended bool) {
 	s.change(func() {
@@ -123,7 +126,7 @@ func (m *Member) Limit() int { return int(m.limit.Load()) }
 // LimitChanged returns a channel that receives a value after Limit has changed.
 func (m *Member) LimitChanged() <-chan struct{} { return m.limitChanged }
 
-// LastDelayed returns the last time at which other operators kept a call of this one waiting.
+// LastDelayed returns the last time at which other operators, or a lack of memory, kept a call of this one waiting.
 func (m *Member) LastDelayed() time.Time {
 	m.set.mu.Lock()
 	defer m.set.mu.Unlock()
@@ -257,9 +260,18 @@ func (m *Member) discard(b *sandbox.Sandbox) {
 
 // Do calls f with a sandbox when it is the operator's turn.
 func (m *Member) Do(ctx context.Context, kind CallKind, f func(context.Context, *sandbox.Sandbox) error) error {
+	return m.do(ctx, Call{Kind: kind}, f)
+}
+
+// DoTask is like Do for a task, which also waits for the memory of its module, in bytes.
+func (m *Member) DoTask(ctx context.Context, memory uint64, f func(context.Context, *sandbox.Sandbox) error) error {
+	return m.do(ctx, Call{Kind: TaskCall, MiB: TaskMiB(memory)}, f)
+}
+
+func (m *Member) do(ctx context.Context, request Call, f func(context.Context, *sandbox.Sandbox) error) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	c := &call{Call: Call{Kind: kind}, abort: abort, ready: make(chan *sandbox.Sandbox, 1)}
+	c := &call{Call: request, abort: abort, ready: make(chan *sandbox.Sandbox, 1)}
 	m.set.change(func() { m.add(c) })
 	defer m.set.change(func() { m.remove(c) })
 	select {

@@ -224,12 +224,8 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 		return raise("--max-output", spec.Output.MaxBytes, 16, deployed.Policy.GetMaxOutputBytes())
 	case lacksMemory(c):
 		had := max(spec.GetMinMemoryBytes()>>20, defaultMemoryMiB)
-		if had > usualMaxMemoryMiB {
+		if had >= usualMaxMemoryMiB {
 			return raise("--memory", had, 2, link.MaxMemory>>20)
-		}
-		if had == usualMaxMemoryMiB {
-			r.ws.Logf("--memory above %d needs an orchestrator with --module-memory; otherwise use smaller chunks", had)
-			return raisedLimit{}
 		}
 		return raise("--memory", had, 4, usualMaxMemoryMiB)
 	}

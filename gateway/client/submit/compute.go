@@ -159,6 +159,9 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	if err == nil && b.tasks != nil && admitted.Rewriter < framing.HeaderRewriter {
 		return nil, Refusedf("%s was admitted by an earlier release, which has no sweeps: upgrade the orchestrator", b.File)
 	}
+	if err == nil && b.program && c.req.MaxFailures == 0 && b.MaxFailures == 0 {
+		err = checkFit(uint64(b.largest()), work.Shared, admitted.MemoryBytes)
+	}
 	const presentHost = 9 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
 	if err == nil && b.program && admitted.Rewriter < presentHost {
 		ws.Logf("%s was admitted by an earlier release, which does not check its stack: upgrade the orchestrator", b.File)

@@ -14,8 +14,8 @@ import (
 // maxReportedFailures is the number of failed chunks that a command describes when its pipeline ends.
 const maxReportedFailures = 20
 
-// A program has defaultMemoryMiB unless its job asks workers for more. Orchestrators admit up to
-// usualMaxMemoryMiB unless they are configured for more.
+// A program has defaultMemoryMiB unless its job asks workers for more. Most workers have
+// usualMaxMemoryMiB.
 const defaultMemoryMiB, usualMaxMemoryMiB = 64, 512
 
 // A failureReport tells the user which chunks of an ended pipeline have failed, and how to go on.

@@ -1,0 +1,36 @@
+package gateway_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/gateway"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+func TestLargeMemoryIsProvenOnceAModuleNeedsIt(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.PingInterval = time.Hour })
+		p := honestProfile()
+		p.MaxAllocationBytes = 3584 << 20
+		expect := func(w *scriptedWorker, mebibytes uint64) {
+			t.Helper()
+			if m := w.answerChallenges(rightAnswer); m.GetAdmitted().GetProven().GetMemoryBytes() != mebibytes<<20 {
+				t.Fatalf("got %v, want an admission with %d MiB", m, mebibytes)
+			}
+		}
+		admit := func(mebibytes uint64) {
+			r.host.announce(actors.Address{Room: actors.ModuleType, ID: "m"}, &eventv1.ModuleAdmitted{MemoryBytes: mebibytes << 20})
+		}
+		w := r.introduce(t, p)
+		expect(w, 512)
+		admit(600)
+		expect(w, 1024)
+		admit(3000) // Without support for blocks, a worker's release is too old for more than 2 GiB.
+		expect(w, 2048)
+		expect(r.introduce(t, p), 2048)
+	})
+}
