@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/access"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -101,6 +102,9 @@ func (svc *backupService) ReadBackupContent(
 		if len(sum) != sha256.Size {
 			return nil, invalidField(fmt.Sprintf("sha256[%d]", i), "must be 32 bytes long")
 		}
+	}
+	if req.Offset > 0 && (len(req.Sha256) != 1 || !req.Pieces || req.Offset >= blocks.MaxBytes) {
+		return nil, invalidField("offset", "needs pieces and exactly one hash, and must be below 4 GiB")
 	}
 	return withBackups(ctx, svc, op.BackupServiceHandler.ReadBackupContent, req)
 }

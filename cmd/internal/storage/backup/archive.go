@@ -158,12 +158,12 @@ func (h header) encode() []byte {
 }
 
 // raiseFormat makes earlier releases refuse the destination.
-func (a *archive) raiseFormat(ctx context.Context) error {
-	if a.header.Format == formatVersion {
+func (a *archive) raiseFormat(ctx context.Context, format int) error {
+	if a.header.Format >= format {
 		return nil
 	}
 	raised := a.header
-	raised.Format = formatVersion
+	raised.Format = format
 	if err := a.Write(ctx, storage.BackupFile, raised.encode()); err != nil {
 		return err
 	}
@@ -283,8 +283,13 @@ func (a *archive) commit(ctx context.Context, m *manifest) error {
 		return refuse("a manifest of %s would have %d bytes, limit %d. Use a new destination",
 			a.name, len(data), maxDocumentBytes)
 	}
+	if slices.ContainsFunc(m.Content, group.isLarge) {
+		if err := a.raiseFormat(ctx, largeFormat); err != nil {
+			return err
+		}
+	}
 	if m.Drops > 0 {
-		if err := a.raiseFormat(ctx); err != nil {
+		if err := a.raiseFormat(ctx, dropsFormat); err != nil {
 			return err
 		}
 	}

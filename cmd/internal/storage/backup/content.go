@@ -20,17 +20,32 @@ func (r *restorer) loadContent(ctx context.Context, loader *logcopy.Loader, stor
 		}
 		return loader.PutContent(ctx, store, content)
 	}
+	loadLarge := func(g group) error { return r.loadLarge(ctx, loader, store, g) }
 	var packs []object
+	large := map[object]group{} // by the first pack, which stands for all
 	for _, m := range r.catalogue.manifests[:r.backup.Number] {
-		packs = append(packs, m.packs()...)
+		for _, g := range m.Content {
+			if g.isLarge() {
+				large[g.Packs[0]] = g
+				g.Packs = g.Packs[:1]
+			}
+			packs = append(packs, g.Packs...)
+		}
+	}
+	loadPack := func(pack object) error {
+		if g, ok := large[pack]; ok {
+			return loadLarge(g)
+		}
+		content, err := r.readPack(ctx, pack)
+		if err != nil {
+			return err
+		}
+		return load(content)
 	}
 	done := 1 + slices.IndexFunc(packs, func(p object) bool { return p.Name == r.progress.Pack })
 	for i := done; i < len(packs); i++ {
 		r.Copy.Progress(logcopy.CopyingContent, int64(i), int64(len(packs)))
-		content, err := r.readPack(ctx, packs[i])
-		if err == nil {
-			err = load(content)
-		}
+		err := loadPack(packs[i])
 		if err == nil && r.result.SkippedPacks == 0 {
 			r.progress.Pack = packs[i].Name
 			err = r.progress.save(r.Copy.Dir)
@@ -48,7 +63,7 @@ func (r *restorer) loadContent(ctx context.Context, loader *logcopy.Loader, stor
 	if err != nil {
 		return err
 	}
-	return r.findBlobs(ctx, r.backup.Number+1, func(sum [32]byte) bool { _, ok := used[sum]; return ok }, load)
+	return r.findBlobs(ctx, r.backup.Number+1, func(sum [32]byte) bool { _, ok := used[sum]; return ok }, load, loadLarge)
 }
 
 // readPack returns the content of a pack, or nil if the pack was replaced or is skipped.
@@ -96,16 +111,27 @@ func (r *restorer) references(ctx context.Context, source logcopy.Source) (map[[
 			}
 		}
 		return nil
-	})
+	}, func(group) error { return nil }) // No list is large.
 }
 
-// findBlobs passes the wanted blobs of each pack to found, beginning with the manifest that has the number first.
-func (r *restorer) findBlobs(ctx context.Context, first int64, wanted func([32]byte) bool, found func([]events.Blob) error) error {
+// findBlobs passes the wanted blobs of each pack to found, beginning with the manifest that has the number first. It passes
+// the group of a large one to foundLarge.
+func (r *restorer) findBlobs(
+	ctx context.Context, first int64, wanted func([32]byte) bool, found func([]events.Blob) error, foundLarge func(group) error,
+) error {
 	for m := range r.catalogue.all {
 		if m.Number < first {
 			continue
 		}
 		for _, g := range m.Content {
+			if g.isLarge() && wanted(g.Large.ref().Sum) {
+				if err := foundLarge(g); err != nil {
+					return err
+				}
+			}
+			if g.isLarge() {
+				continue
+			}
 			index, err := r.archive.readIndex(ctx, g)
 			if err != nil && !errors.Is(err, ErrDamaged) { // An index only saves reading the packs.
 				return err

@@ -44,14 +44,15 @@
 // with Zstandard, and each item follows its length in four big-endian bytes. A destination has these files:
 //
 //   - shardy-backup.json has the format's version, the deployment's identity and a SHA-256 of its keys. The version is 1,
-//     and is raised to 2 before the first manifest with the field "drops".
+//     and is raised to 2 before the first manifest with the field "drops", and to 3 before the first with "large".
 //   - keys is a document that maps each key's file name to its Base64 encoding. With a passphrase it is keys.age,
 //     which "age --decrypt" reads.
 //   - manifests/N is a document that commits the objects in data/N. N counts from 1, and has ten digits.
 //   - data/N/*.events is a list of consecutive events, each encoded as its leaf in the Merkle tree. A gap is encoded
 //     like an event. Before the "size" of a series, each item begins with its position in the log, in eight big-endian bytes.
 //   - data/N/*.base is a list with the data of the records in the stream $shardy-base.
-//   - data/N/*.pack is a list of blobs, of about 16 MiB.
+//   - data/N/*.pack is a list of blobs, of about 16 MiB. A blob above 64 MiB has a group of packs to itself, which
+//     has the field "large". Each of those packs is a list with one piece of the blob.
 //   - data/N/*.index is a list with one item for each of some packs: the SHA-256 hashes of its blobs.
 //   - data/N/*.journal is a list of items of one letter and a hash, for content that is missing (m, or M for a list
 //     of chunks), was deleted (e) or has returned (f).

@@ -51,7 +51,7 @@ const fetchBatch = 4096
 func (r *run) fetch(ctx context.Context, wanted []want) error {
 	wanted = slices.DeleteFunc(wanted, func(w want) bool { return !r.needs(w) })
 	for len(wanted) > 0 {
-		req := new(operatorv1.ReadBackupContentRequest)
+		req := &operatorv1.ReadBackupContentRequest{Pieces: true}
 		for i := range min(len(wanted), fetchBatch) {
 			req.Sha256 = append(req.Sha256, wanted[i].Sum[:])
 			req.Explain = req.Explain || wanted[i].explain
@@ -83,7 +83,14 @@ func (r *run) needs(w want) bool {
 	return !held || w.Kind == projections.ManifestContent
 }
 
-func (r *run) receive(ctx context.Context, w want, b *operatorv1.BackupBlob) error {
+func (r *run) receive(ctx context.Context, w want, b *operatorv1.BackupBlob) (err error) {
+	large := b.Size > 0
+	if large && !r.recent.Contains(w.Sum) {
+		b, err = r.fetchLarge(ctx, w, b)
+	}
+	if err != nil {
+		return err
+	}
 	_, missing := r.missing[w.Sum]
 	erased := r.isErased(w.Sum)
 	switch {
@@ -99,7 +106,7 @@ func (r *run) receive(ctx context.Context, w want, b *operatorv1.BackupBlob) err
 		return nil
 	}
 	blob := events.NewBlob(b.Data)
-	if blob.Sum() != w.Sum {
+	if !large && blob.Sum() != w.Sum {
 		return fmt.Errorf("%w: the blob %x does not match its hash", errResponse, w.Sum)
 	}
 	if missing || erased {
@@ -107,7 +114,10 @@ func (r *run) receive(ctx context.Context, w want, b *operatorv1.BackupBlob) err
 	}
 	if !r.recent.Contains(w.Sum) {
 		r.recent.Add(w.Sum, struct{}{})
-		if err := r.addBlob(ctx, blob); err != nil {
+		if !large {
+			err = r.addBlob(ctx, blob)
+		}
+		if err != nil {
 			return err
 		}
 		if !r.next.Erased { // The replacement of packs is one commit.
@@ -161,6 +171,16 @@ func (r *run) replacePacks(ctx context.Context) (removed int64, _ error) {
 			if !slices.ContainsFunc(g.Packs, func(p object) bool { return !c.replaced[p.Name] }) {
 				continue
 			}
+			if g.isLarge() {
+				deleted, err := r.replaceLarge(ctx, m, g)
+				if err != nil {
+					return 0, err
+				}
+				if deleted {
+					removed++
+				}
+				continue
+			}
 			index, err := r.archive.readIndex(ctx, g)
 			if err != nil {
 				return 0, err
@@ -190,6 +210,16 @@ func (r *run) isErased(sum [32]byte) bool {
 	return erased
 }
 
+// fetchAgain copies the blobs of a damaged pack from the orchestrator.
+func (r *run) fetchAgain(ctx context.Context, sums [][32]byte) error {
+	wanted := make([]want, len(sums))
+	for i, sum := range sums {
+		r.recent.Remove(sum)
+		wanted[i].ContentRef = projections.ContentRef{Sum: sum, Kind: projections.RequiredContent}
+	}
+	return r.fetch(ctx, wanted)
+}
+
 // repack adds the kept blobs of a pack to the next manifest. If the pack is damaged, it copies them from the orchestrator.
 func (r *run) repack(ctx context.Context, pack object, kept [][32]byte) error {
 	if len(kept) == 0 {
@@ -197,12 +227,7 @@ func (r *run) repack(ctx context.Context, pack object, kept [][32]byte) error {
 	}
 	items, err := r.archive.readItems(ctx, pack)
 	if errors.Is(err, ErrDamaged) {
-		wanted := make([]want, len(kept))
-		for i, sum := range kept {
-			r.recent.Remove(sum)
-			wanted[i].ContentRef = projections.ContentRef{Sum: sum, Kind: projections.RequiredContent}
-		}
-		return r.fetch(ctx, wanted)
+		return r.fetchAgain(ctx, kept)
 	}
 	for _, item := range items { // They are in the order of the index.
 		if blob := events.NewBlob(item); err == nil && len(kept) > 0 && blob.Sum() == kept[0] {

@@ -21,8 +21,11 @@ import (
 // The format is raised whenever an earlier release would misread a destination.
 const (
 	firstFormat = 1
-	// formatVersion is that of a destination from whose deployment history was dropped.
-	formatVersion = 2
+	// dropsFormat is that of a destination from whose deployment history was dropped.
+	dropsFormat = 2
+	// largeFormat is that of a destination with a blob in pieces.
+	largeFormat   = 3
+	formatVersion = largeFormat
 )
 
 // A header is the content of deployment.BackupFile. Only its format ever changes.
@@ -101,6 +104,8 @@ type bookmark struct {
 type group struct {
 	Index object   `json:"index"`
 	Packs []object `json:"packs"`
+	// If Large is set, each pack has one piece of that blob, and each item of the index has the blob's hash.
+	Large *largeBlob `json:"large,omitempty"`
 }
 
 // An object is a file with a compressed list of items. The zero value stands for an empty list.
@@ -156,7 +161,7 @@ var (
 	inDataDir  = regexp.MustCompile(`^(data|chain)/\d{10}/.`) // also matches temporary files
 )
 
-// These are the limits on what is read. A pack may consist of one blob of the largest size.
+// These are the limits on what is read. A pack of an earlier release may consist of one blob of 1 GiB.
 const (
 	maxDocumentBytes = 64 << 20
 	maxObjectBytes   = 1<<30 + 64<<20
@@ -176,6 +181,8 @@ func parseManifest(data []byte, number int64) (*manifest, error) {
 		return nil, errors.New("its series is invalid")
 	case slices.ContainsFunc(m.objects(), func(o object) bool { return !objectName.MatchString(o.Name) }):
 		return nil, errors.New("it lists an invalid name")
+	case slices.ContainsFunc(m.Content, group.hasInvalidBlob):
+		return nil, errors.New("it lists an invalid large blob")
 	case m.Chain != nil && slices.ContainsFunc(m.Chain.Objects, func(o chainObject) bool { return o.Items < 0 }):
 		return nil, errors.New("it lists an invalid object of the chain")
 	case m.Complete != nil && !m.Complete.Signed.endsBy(m.Tree.Size):

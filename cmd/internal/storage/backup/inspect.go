@@ -226,6 +226,9 @@ func (a *archive) verifyGroup(ctx context.Context, c *catalogue, g group, r *Rep
 	if err := r.count(err); err != nil {
 		return err
 	}
+	if g.isLarge() {
+		return a.verifyLarge(ctx, c, g, r)
+	}
 	for i, pack := range g.Packs {
 		content, err := a.currentPack(ctx, c, pack)
 		if c.replaced[pack.Name] {

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -29,7 +30,8 @@ type Reader struct {
 	// and no later call adds one below the last of them. It is optional.
 	Signed func(ctx context.Context, first uint64) []uint64
 
-	pageBytes int // tests lower it
+	pageBytes  int   // tests lower it
+	pieceBytes int64 // if set, the size of a piece, and of the largest blob that is sent whole
 }
 
 // A response ends after the decision or the blob with which it reaches these sizes.
@@ -215,17 +217,18 @@ func (r Reader) ReadBackupContent(
 	size := 0
 	for sums := range slices.Chunk(req.Sha256, parallelBlobs) {
 		var readers [parallelBlobs]io.ReadCloser
+		var sizes [parallelBlobs]int64
 		var errs [parallelBlobs]error
 		var opening sync.WaitGroup
 		for i, sum := range sums {
-			opening.Go(func() { readers[i], _, errs[i] = r.Blobs.Open(ctx, [32]byte(sum)) })
+			opening.Go(func() { readers[i], sizes[i], errs[i] = r.Blobs.OpenAt(ctx, [32]byte(sum), int64(req.Offset)) })
 		}
 		opening.Wait()
 		var failure error
 		for i := range sums {
 			if failure == nil && size < contentBytes {
 				var b *operatorv1.BackupBlob
-				b, failure = readBlob(readers[i], errs[i])
+				b, failure = r.readBlob(req, readers[i], sizes[i], errs[i])
 				res.Blobs = append(res.Blobs, b)
 				size += len(b.GetData())
 			}
@@ -250,16 +253,26 @@ func (r Reader) ReadBackupContent(
 	return res, err
 }
 
-// readBlob reads the result of blobs.Store.Open.
-func readBlob(content io.Reader, err error) (*operatorv1.BackupBlob, error) {
-	var data []byte
+// readBlob reads the result of blobs.Store.OpenAt, or a piece of it.
+func (r Reader) readBlob(req *operatorv1.ReadBackupContentRequest, content io.Reader, size int64, err error) (*operatorv1.BackupBlob, error) {
+	b := &operatorv1.BackupBlob{Found: true}
+	if err == nil && (size > cmp.Or(r.pieceBytes, blocks.MaxWhole) || req.Offset > 0) {
+		if !req.Pieces {
+			return nil, fmt.Errorf("%w: a blob has %d bytes, which this release of shardy backup cannot copy: upgrade it",
+				events.ErrUnsupported, size)
+		}
+		b.Size = uint64(size)
+		if piece := cmp.Or(r.pieceBytes, contentBytes); size-int64(req.Offset) > piece { // The last piece is read to its end.
+			content = io.LimitReader(content, piece)
+		}
+	}
 	if err == nil {
-		if data, err = io.ReadAll(content); err != nil && !errors.Is(err, blobs.ErrCorrupt) {
+		if b.Data, err = io.ReadAll(content); err != nil && !errors.Is(err, blobs.ErrCorrupt) {
 			return nil, fmt.Errorf("%w: %v", blobs.ErrUnavailable, err)
 		}
 	}
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
 		return new(operatorv1.BackupBlob), nil
 	}
-	return &operatorv1.BackupBlob{Found: true, Data: data}, err
+	return b, err
 }

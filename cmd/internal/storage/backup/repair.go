@@ -85,6 +85,9 @@ func (r *run) repairBase(ctx context.Context, o object) error {
 
 // repairIndex computes the index of a group from its packs.
 func (r *run) repairIndex(ctx context.Context, c catalogue, g group) error {
+	if g.isLarge() {
+		return r.rewrite(ctx, g.Index, largeIndex(g))
+	}
 	if slices.ContainsFunc(g.Packs, func(p object) bool { return c.replaced[p.Name] || r.damage[p.Name] != nil }) {
 		return r.damage[g.Index.Name]
 	}

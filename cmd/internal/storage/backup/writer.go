@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -35,6 +36,7 @@ type writer struct {
 
 	packSums []byte   // the hashes of the blobs in pack
 	packs    []object // the packs that index describes
+	pieces   []object // the packs of a large blob that is incomplete
 	content  int64    // the bytes of all blobs of next, before compression
 }
 
@@ -71,7 +73,7 @@ func (w *writer) writeIndex(ctx context.Context) error {
 		return nil
 	}
 	index, err := w.archive.writeItems(ctx, dataPrefix(w.next.Number), "index", w.index)
-	w.next.Content = append(w.next.Content, group{index, w.packs})
+	w.next.Content = append(w.next.Content, group{Index: index, Packs: w.packs})
 	w.packs, w.index = nil, w.index[:0]
 	return err
 }
@@ -121,7 +123,7 @@ func (w *writer) discard(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
 	defer cancel()
-	for _, o := range append(w.next.objects(), w.packs...) {
+	for _, o := range slices.Concat(w.next.objects(), w.packs, w.pieces) {
 		if w.archive.Delete(ctx, o.Name) != nil {
 			return
 		}

@@ -2,6 +2,7 @@ package logcopy
 
 import (
 	"context"
+	"io"
 	"iter"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -18,6 +19,11 @@ func NewLoader(cfg Config) *Loader { return &Loader{copier{Config: cfg}} }
 // PutContent makes blobs durable in store, which was opened with the target's log.
 func (l *Loader) PutContent(ctx context.Context, store *blobs.Store, batch []events.Blob) error {
 	return l.c.put(ctx, store, batch)
+}
+
+// PutStream is like [blobs.Store.PutStream] for a large blob, and waits out short outages.
+func (l *Loader) PutStream(ctx context.Context, store *blobs.Store, ref blobs.Ref, open func() (io.ReadCloser, error)) error {
+	return l.c.retry(ctx, func() error { return store.PutStream(ctx, ref, open) })
 }
 
 // A Source yields its records after a number of leaves of the Merkle tree. If it has gaps, the records before its horizon

@@ -811,9 +811,12 @@ func (x *BackupErasure) GetSha256() [][]byte {
 }
 
 type ReadBackupContentRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sha256        [][]byte               `protobuf:"bytes,1,rep,name=sha256,proto3" json:"sha256,omitempty"`    // At most 4,096 hashes.
-	Explain       bool                   `protobuf:"varint,2,opt,name=explain,proto3" json:"explain,omitempty"` // Asks for BackupBlob.deleted, which costs a scan of the log if a blob is not found.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Sha256  [][]byte               `protobuf:"bytes,1,rep,name=sha256,proto3" json:"sha256,omitempty"`    // At most 4,096 hashes.
+	Explain bool                   `protobuf:"varint,2,opt,name=explain,proto3" json:"explain,omitempty"` // Asks for BackupBlob.deleted, which costs a scan of the log if a blob is not found.
+	// The client accepts a blob above 64 MiB in pieces; see BackupBlob.size. Without this, such a blob fails the call.
+	Pieces        bool   `protobuf:"varint,3,opt,name=pieces,proto3" json:"pieces,omitempty"`
+	Offset        uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"` // Asks for the piece that begins here. The request must have one hash, that of such a blob.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -862,6 +865,20 @@ func (x *ReadBackupContentRequest) GetExplain() bool {
 	return false
 }
 
+func (x *ReadBackupContentRequest) GetPieces() bool {
+	if x != nil {
+		return x.Pieces
+	}
+	return false
+}
+
+func (x *ReadBackupContentRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 type ReadBackupContentResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The answers for the first hashes of the request, in order. There is at least one. The rest did not fit.
@@ -908,10 +925,12 @@ func (x *ReadBackupContentResponse) GetBlobs() []*BackupBlob {
 }
 
 type BackupBlob struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"` // False if the blob is missing or damaged.
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
-	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"` // The blob was not found because it was deleted. Set only if the request has explain.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Found   bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"` // False if the blob is missing or damaged.
+	Data    []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	Deleted bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"` // The blob was not found because it was deleted. Set only if the request has explain.
+	// If set, this is the size of the blob, and data is only a piece. Damage may show only in the answer for the last one.
+	Size          uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,6 +984,13 @@ func (x *BackupBlob) GetDeleted() bool {
 		return x.Deleted
 	}
 	return false
+}
+
+func (x *BackupBlob) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
 }
 
 type FinishBackupRequest struct {
@@ -1310,17 +1336,20 @@ const file_shardy_operator_v1_backup_proto_rawDesc = "" +
 	" \x03(\x04R\x06signed\";\n" +
 	"\rBackupErasure\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\rR\x04leaf\x12\x16\n" +
-	"\x06sha256\x18\x02 \x03(\fR\x06sha256\"L\n" +
+	"\x06sha256\x18\x02 \x03(\fR\x06sha256\"|\n" +
 	"\x18ReadBackupContentRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x03(\fR\x06sha256\x12\x18\n" +
-	"\aexplain\x18\x02 \x01(\bR\aexplain\"Q\n" +
+	"\aexplain\x18\x02 \x01(\bR\aexplain\x12\x16\n" +
+	"\x06pieces\x18\x03 \x01(\bR\x06pieces\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x04R\x06offset\"Q\n" +
 	"\x19ReadBackupContentResponse\x124\n" +
-	"\x05blobs\x18\x01 \x03(\v2\x1e.shardy.operator.v1.BackupBlobR\x05blobs\"P\n" +
+	"\x05blobs\x18\x01 \x03(\v2\x1e.shardy.operator.v1.BackupBlobR\x05blobs\"d\n" +
 	"\n" +
 	"BackupBlob\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x18\n" +
-	"\adeleted\x18\x03 \x01(\bR\adeleted\"O\n" +
+	"\adeleted\x18\x03 \x01(\bR\adeleted\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"O\n" +
 	"\x13FinishBackupRequest\x128\n" +
 	"\x06backup\x18\x01 \x01(\v2 .shardy.event.v1.BackupCompletedR\x06backup\"\x16\n" +
 	"\x14FinishBackupResponse\"\x14\n" +
