@@ -9,13 +9,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Limits on the input of a stage that joins and cuts the outputs of the previous one.
 const (
-	maxGatherBytes = 256 << 20 // the total size of the joined outputs
+	maxGatherBytes = blocks.MaxBytes // the total size of the joined outputs
 	maxGatherCuts  = 100_000
 )
 
@@ -93,25 +94,22 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size, limit uint64) ([]*
 	size = min(cmp.Or(size, total), total)
 	switch {
 	case total > maxGatherBytes:
-		return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", maxGatherBytes)
+		return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", uint64(maxGatherBytes))
 	case size > limit:
 		return nil, fmt.Errorf("the joined outputs make a chunk of %d bytes, but the deployment's max_input_bytes is %d: "+
 			"give the stage a chunk-size within that limit, or use a reduction", size, limit)
 	case size > 0 && total/size >= maxGatherCuts:
 		return nil, fmt.Errorf("the joined outputs make %d or more chunks; use a larger chunk size", maxGatherCuts)
 	}
-	joined, err := c.concatenate(outputs)
-	if err != nil {
-		return nil, err
-	}
+	cutter := newChunkCutter(c, outputs)
+	defer cutter.close()
 	var chunks []*eventv1.BlobRef
-	for len(joined) > 0 || len(chunks) == 0 {
-		n := min(size, uint64(len(joined)))
-		ref, err := c.put(joined[:n])
+	for left := total; left > 0 || len(chunks) == 0; left -= min(size, left) {
+		ref, err := cutter.cut(min(size, left))
 		if err != nil {
 			return nil, err
 		}
-		chunks, joined = append(chunks, ref), joined[n:]
+		chunks = append(chunks, ref)
 	}
 	return chunks, nil
 }
@@ -141,11 +139,9 @@ func (c *chunkRunner) join(outputs []*eventv1.BlobRef, limit uint64) (*eventv1.B
 		return nil, fmt.Errorf("%d consecutive outputs have %d bytes, but the deployment's max_input_bytes is %d: a reduction needs smaller outputs",
 			len(outputs), size, limit)
 	}
-	joined, err := c.concatenate(outputs)
-	if err != nil {
-		return nil, err
-	}
-	return c.put(joined)
+	cutter := newChunkCutter(c, outputs)
+	defer cutter.close()
+	return cutter.cut(size)
 }
 
 func totalSize(outputs []*eventv1.BlobRef) (size uint64) {
@@ -153,16 +149,4 @@ func totalSize(outputs []*eventv1.BlobRef) (size uint64) {
 		size += ref.Size
 	}
 	return size
-}
-
-func (c *chunkRunner) concatenate(outputs []*eventv1.BlobRef) ([]byte, error) {
-	joined := make([]byte, 0, totalSize(outputs))
-	for _, ref := range outputs {
-		data, err := c.get(ref)
-		if err != nil {
-			return nil, err
-		}
-		joined = append(joined, data...)
-	}
-	return joined, nil
 }

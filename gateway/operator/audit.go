@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
@@ -186,7 +187,7 @@ func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 		return nil, openError(sum[:], err)
 	}
 	defer content.Close()
-	if size > blobs.DefaultMaxBytes {
+	if size > blocks.MaxWhole {
 		// Too large to include; the bundle keeps only its hash.
 		return nil, fmt.Errorf("%w: content of %d bytes", events.ErrNotFound, size)
 	}

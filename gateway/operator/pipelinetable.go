@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -166,6 +167,9 @@ func (svc *pipelineOutcomeService) readOutcome(ctx context.Context, table taskta
 	}
 	if end.output == nil {
 		return tasktable.Outcome{Unfinished: true}, context.Cause(ctx)
+	}
+	if end.output.Size > MaxBlobBytes {
+		return tasktable.Outcome{Stdout: fmt.Sprintf("[%d bytes are omitted: get them with shardy pipeline table]", end.output.Size)}, nil
 	}
 	data, err := svc.content.readWhole(ctx, end.output)
 	if err != nil {

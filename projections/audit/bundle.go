@@ -157,9 +157,17 @@ func (w *bundleWriter) content(ctx context.Context, from Blobs, sum [32]byte) (b
 	if from == nil {
 		return false, nil
 	}
-	data, err := from.Get(ctx, sum)
+	content, length, err := openBlob(ctx, from, sum)
 	if errors.Is(err, events.ErrNotFound) {
 		return false, nil
+	}
+	var data []byte
+	if err == nil {
+		defer content.Close()
+		if length > MaxBundleBytes {
+			return false, nil
+		}
+		data, err = io.ReadAll(content)
 	}
 	if err != nil {
 		return false, fmt.Errorf("content %x: %w", sum, err)

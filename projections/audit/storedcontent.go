@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -42,11 +43,17 @@ func (c *checkedBlobs) size(ctx context.Context, from Blobs, sum [32]byte) (uint
 	if known {
 		return size, nil
 	}
-	data, err := from.Get(ctx, sum)
+	content, _, err := openBlob(ctx, from, sum)
 	if err != nil {
 		return 0, err
 	}
-	if sha256.Sum256(data) != sum {
+	defer content.Close()
+	h := sha256.New()
+	n, err := io.Copy(h, content)
+	if err != nil {
+		return 0, err
+	}
+	if [32]byte(h.Sum(nil)) != sum {
 		return 0, events.ErrCorruptBlob
 	}
 	c.mu.Lock()
@@ -54,8 +61,22 @@ func (c *checkedBlobs) size(ctx context.Context, from Blobs, sum [32]byte) (uint
 	if len(c.intact) == maxIntactBlobs {
 		clear(c.intact)
 	}
-	c.intact[sum] = uint64(len(data))
-	return uint64(len(data)), nil
+	c.intact[sum] = uint64(n)
+	return uint64(n), nil
+}
+
+// streamedBlobs is an optional extension of Blobs for content that may be too large to be in memory. The errors of Open
+// and of its reader are those of Get.
+type streamedBlobs interface {
+	Open(ctx context.Context, sum [32]byte) (content io.ReadCloser, size int64, err error)
+}
+
+func openBlob(ctx context.Context, from Blobs, sum [32]byte) (io.ReadCloser, int64, error) {
+	if store, ok := from.(streamedBlobs); ok {
+		return store.Open(ctx, sum)
+	}
+	data, err := from.Get(ctx, sum)
+	return io.NopCloser(bytes.NewReader(data)), int64(len(data)), err
 }
 
 // addLost records a reference to a damaged or missing blob. It reports false if the list is full.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -102,10 +103,19 @@ type auditBlobs struct{ *blobs.Store }
 
 func (b auditBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	data, err := b.Store.Get(ctx, sum, blobs.DefaultMaxBytes)
+	return data, asNotFound(err)
+}
+
+func (b auditBlobs) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
+	content, size, err := b.Store.Open(ctx, sum)
+	return content, size, asNotFound(err)
+}
+
+func asNotFound(err error) error {
 	if errors.Is(err, blobs.ErrNotFound) {
-		err = fmt.Errorf("%w: %w", events.ErrNotFound, err)
+		return fmt.Errorf("%w: %w", events.ErrNotFound, err)
 	}
-	return data, err
+	return err
 }
 
 // jobID expands a prefix of a job ID by searching the names of the log's streams.
