@@ -17,6 +17,8 @@
 //     minutes. A download continues where it stopped, and writes every byte once and in order.
 //   - An input of any length is read once, and at most about 32 MiB of it are in memory. Chunks that
 //     the orchestrator reports as stored are not sent again.
+//   - A chunk above 16 MiB is sent in blocks, and a broken connection repeats only a few of them. If it has a
+//     [Chunk.Source], it is read twice and is never in memory.
 //   - An upload, a submission or a stream fails with the reason RESTORED if the deployment is restored from a
 //     backup while it lasts. So does a later wait for a pipeline whose input the client has sent in parts, until
 //     that is submitted again.
@@ -92,6 +94,7 @@ type Client struct {
 	op.ModuleServiceClient
 	op.ContentServiceClient
 	op.BlobJoinServiceClient
+	op.BlockServiceClient
 	op.TenantServiceClient
 	op.WorkerServiceClient
 	op.PoolServiceClient
@@ -161,6 +164,7 @@ func New(cfg Config) (*Client, error) {
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)
 	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
 	c.BlobJoinServiceClient = op.NewBlobJoinServiceClient(h, at, opts)
+	c.BlockServiceClient = op.NewBlockServiceClient(h, at, opts)
 	c.TenantServiceClient = op.NewTenantServiceClient(h, at, opts)
 	c.WorkerServiceClient = op.NewWorkerServiceClient(h, at, opts)
 	c.DeletionServiceClient = op.NewDeletionServiceClient(h, at, opts)

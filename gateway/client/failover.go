@@ -259,7 +259,8 @@ func expectsQuickResponse(req connect.AnyRequest) bool {
 func isUpload(req connect.AnyRequest) bool {
 	switch m := req.Any().(type) {
 	case *operatorv1.PutBlobRequest, *operatorv1.PutBlobsRequest, *operatorv1.FindBlobsRequest,
-		*operatorv1.JoinBlobsRequest, *operatorv1.AddChunksRequest:
+		*operatorv1.JoinBlobsRequest, *operatorv1.AddChunksRequest,
+		*operatorv1.FindBlocksRequest, *operatorv1.PutBlocksRequest, *operatorv1.JoinBlocksRequest:
 		return true
 	case *operatorv1.ReadBackupRecordsRequest, *operatorv1.ReadBackupContentRequest: // Their responses are as large.
 		return true

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"iter"
 
@@ -96,16 +95,15 @@ func (p part) inlineBytes() (n uint64) {
 }
 
 // skip takes the chunks of a part that an earlier run has added, and checks that they are the same.
-func (f *feed) skip(known *eventv1.ChunkPart) error {
+func (f *feed) skip(ctx context.Context, known *eventv1.ChunkPart) error {
 	var refs []*eventv1.BlobRef
 	firstChunk, firstByte := f.chunks, f.bytes
 	for f.more && f.chunks-firstChunk < known.Chunks {
-		data, err := f.next.Read()
+		ref, err := hashChunk(ctx, f.next)
 		if err != nil {
 			return err
 		}
-		sum := sha256.Sum256(data)
-		refs = append(refs, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))})
+		refs = append(refs, ref)
 		f.advance()
 	}
 	own, err := manifest.Identify(refs)
@@ -126,7 +124,7 @@ func (f *feed) produce(ctx context.Context, known []*eventv1.ChunkPart, parts ch
 	defer f.stop()
 	var err error
 	for i := 0; i < len(known) && err == nil && ctx.Err() == nil; i++ {
-		err = f.skip(known[i])
+		err = f.skip(ctx, known[i])
 	}
 	for more := true; more; {
 		// If the earlier run has added every chunk, this empty part confirms that its input ends there too.

@@ -124,7 +124,7 @@ func (c *countingWriter) Write(data []byte) (int, error) {
 
 // Results yields the outcome of each chunk of a pipeline's last stage in the order of completion, until
 // the pipeline has ended, or an error as the last element. A later result for a chunk replaces an earlier
-// one. DownloadResult returns the output of a result's job. The reason OUTPUT_CORRECTED means that an
+// one. [Client.WriteResult] returns the output of a result's job. The reason OUTPUT_CORRECTED means that an
 // earlier stage was wrong: the caller must discard all results and call Results again.
 func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.ChunkResult, error] {
 	return c.UncheckedResults(ctx, id, nil)

@@ -104,6 +104,9 @@ func (c *Client) Submit(
 		return nil, err
 	}
 	req := &operatorv1.SubmitPipelineRequest{Spec: proto.CloneOf(spec)}
+	if len(spec.Stages) > 0 && spec.Stages[0].GetTemplate().GetProof().GetSystem() != 0 {
+		chunks = refuseLargeProofs(chunks)
+	}
 	if status.MaxPipelineChunks == 0 {
 		return c.submitWhole(ctx, req, chunks, progress)
 	}

@@ -111,7 +111,7 @@ type uploads struct {
 
 // An item is a chunk in a batch.
 type item struct {
-	read   func() ([]byte, error)
+	chunk  Chunk
 	inline bool                   // if the orchestrator lacks the chunk, input carries its content
 	input  *operatorv1.ChunkInput // the result
 
@@ -129,7 +129,7 @@ func (u *uploader) begin(ctx context.Context) *uploads {
 // add adds a chunk to the group. The result is valid after flush and wait have succeeded.
 func (g *uploads) add(chunk Chunk, inline bool) (*operatorv1.ChunkInput, error) {
 	in := &operatorv1.ChunkInput{Origin: cleanOrigin(chunk.Origin)}
-	g.batch, g.bytes = append(g.batch, &item{read: chunk.Read, inline: inline, input: in}), g.bytes+chunk.Size
+	g.batch, g.bytes = append(g.batch, &item{chunk: chunk, inline: inline, input: in}), g.bytes+chunk.Size
 	if g.bytes < batchBytes && len(g.batch) < batchChunks {
 		return in, nil
 	}
@@ -161,12 +161,20 @@ func (g *uploads) wait() error {
 }
 
 // store reads a batch, sends the chunks that the orchestrator lacks, and completes the inputs.
-func (u *uploader) store(ctx context.Context, batch []*item) (err error) {
-	for _, it := range batch {
-		if it.data, err = it.read(); err != nil {
+func (u *uploader) store(ctx context.Context, all []*item) error {
+	batch := all[:0]
+	for _, it := range all {
+		data, large, err := it.chunk.load()
+		if large != nil {
+			it.input.Ref, err = u.storeLarge(ctx, *large)
+		} else {
+			it.data = data
+			it.sum = sha256.Sum256(data)
+			batch = append(batch, it)
+		}
+		if err != nil {
 			return err
 		}
-		it.sum = sha256.Sum256(it.data)
 	}
 	if err := u.lookUp(ctx, batch); err != nil {
 		return err

@@ -121,7 +121,7 @@ func (svc *deadLetterService) prepareEdit(
 	if err := svc.modules.checkForNewWork(ctx, e.spec.Tenant, e.spec.Module); err != nil {
 		return nil, err
 	}
-	if err := svc.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes()); err != nil {
+	if err := svc.prepareEditedInput(ctx, e.spec, edit, inputLimit(e.spec, current.policy)); err != nil {
 		return nil, err
 	}
 	if edit.GetOverrides() != nil {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -21,6 +23,7 @@ const (
 // of that spec.
 func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, earlier *eventv1.JobSpec, p *eventv1.Policy) error {
 	spec.FuelLimit = cmp.Or(spec.FuelLimit, earlier.GetFuelLimit())
+	keepDefaultOutput(spec, earlier)
 	noFuel := spec.FuelLimit == 0
 	if noFuel {
 		spec.FuelLimit = min(defaultModuleFuel, p.GetMaxFuel())
@@ -53,6 +56,25 @@ func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec, ear
 	return nil
 }
 
+// keepDefaultOutput gives a repeated request the output limit of the earlier one, if no user has chosen either. The default
+// depends on the client's release and on the policy, and the request must still match.
+func keepDefaultOutput(spec, earlier *eventv1.JobSpec) {
+	if earlier == nil || !spec.Output.GetMaxBytesIsDefault() && !earlier.Output.GetMaxBytesIsDefault() {
+		return
+	}
+	chosen := func(output *eventv1.OutputSpec) *eventv1.OutputSpec {
+		output = proto.CloneOf(cmp.Or(output, new(eventv1.OutputSpec)))
+		if output.MaxBytesIsDefault {
+			output.MaxBytes = 0
+			output.MaxBytesIsDefault = false
+		}
+		return output
+	}
+	if proto.Equal(chosen(spec.Output), chosen(earlier.Output)) {
+		spec.Output = proto.CloneOf(earlier.Output)
+	}
+}
+
 // workerMemory returns the min_memory_bytes for a program's jobs, which is 0 if every worker has enough.
 func workerMemory(m *eventv1.ModuleAdmitted) uint64 {
 	if m.MemoryBytes <= baseWorkerMemory {
@@ -64,7 +86,7 @@ func workerMemory(m *eventv1.ModuleAdmitted) uint64 {
 // earlierJobSpec returns the spec of the job that has the same request ID, if there is one and the policy completes
 // the new spec. The policy may have changed since then, and the request must still match.
 func (er *entityReader) earlierJobSpec(ctx context.Context, spec *eventv1.JobSpec) (*eventv1.JobSpec, error) {
-	if spec.FuelLimit != 0 && spec.SegmentFuel == 0 || spec.RequestId == "" {
+	if spec.FuelLimit != 0 && spec.SegmentFuel == 0 && !spec.Output.GetMaxBytesIsDefault() || spec.RequestId == "" {
 		return nil, nil
 	}
 	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, er,

@@ -275,8 +275,12 @@ func (svc *jobService) DownloadResult(
 	if req.Offset > output.GetSize() {
 		return invalidField("offset", fmt.Sprintf("must be at most the output's size of %d bytes, got %d", output.GetSize(), req.Offset))
 	}
+	res := &operatorv1.DownloadResultResponse{At: req.Offset, Sha256: output.GetSha256()}
 	err = svc.content.sendContentFrom(ctx, output, req.Offset, func(part []byte) error {
-		return out.Send(&operatorv1.DownloadResultResponse{Data: part})
+		res.Data = part
+		err := out.Send(res)
+		res = new(operatorv1.DownloadResultResponse)
+		return err
 	})
 	return svc.entities.orDeleted(ctx, actors.JobAddress(req.Id), err)
 }

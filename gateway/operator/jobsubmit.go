@@ -113,7 +113,7 @@ func (js *jobSubmitter) prepareJob(
 	if err != nil {
 		return nil, err
 	}
-	if err := js.prepareInput(ctx, spec, job.Payload, current.policy.GetMaxInputBytes()); err != nil {
+	if err := js.prepareInput(ctx, spec, job.Payload, inputLimit(spec, current.policy)); err != nil {
 		return nil, err
 	}
 	return &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy}}, nil

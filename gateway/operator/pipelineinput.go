@@ -3,12 +3,14 @@ package operator
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -68,6 +70,10 @@ func (svc *pipelineInputService) AddChunks(
 	if err != nil {
 		return nil, err
 	}
+	limit, err := svc.chunkLimit(ctx, req, current.policy)
+	if err != nil {
+		return nil, err
+	}
 	release, err := svc.admitInputs(ctx, u.tenant, req.Inputs)
 	defer release()
 	if err != nil {
@@ -76,11 +82,20 @@ func (svc *pipelineInputService) AddChunks(
 	ctx, cancel := uninterrupted(ctx)
 	defer cancel()
 	ctx, stored := trackPayloads(ctx)
-	part, err := svc.content.storeInputs(ctx, u.tenant, req.Inputs, current.policy.GetMaxInputBytes())
+	part, err := svc.content.storeInputs(ctx, u.tenant, req.Inputs, limit)
 	if err == nil {
 		err = svc.addPart(ctx, req, part)
 	}
 	return &operatorv1.AddChunksResponse{}, svc.uploads.claimIfRefused(ctx, u, stored.refs(), err)
+}
+
+// chunkLimit returns the size of the largest chunk. It reads the pipeline's spec only if that can matter.
+func (svc *pipelineInputService) chunkLimit(ctx context.Context, req *operatorv1.AddChunksRequest, p *eventv1.Policy) (uint64, error) {
+	if !slices.ContainsFunc(req.Inputs, func(in *operatorv1.ChunkInput) bool { return in.GetRef().GetSize() > blocks.MaxWhole }) {
+		return p.GetMaxInputBytes(), nil
+	}
+	submitted, err := firstFact[*eventv1.PipelineSubmitted](ctx, svc.uploads.entities, actors.PipelineAddress(req.Id))
+	return inputLimit(templateOf(submitted.GetSpec(), 0), p), err
 }
 
 func (svc *pipelineInputService) addPart(

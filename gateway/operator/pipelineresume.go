@@ -114,6 +114,10 @@ func (svc *pipelineOutcomeService) changeTemplate(
 	if req.MaxOutputBytes > 0 {
 		work.Output = cmp.Or(work.Output, new(eventv1.OutputSpec))
 		work.Output.MaxBytes = req.MaxOutputBytes
+		work.Output.MaxBytesIsDefault = false
+	}
+	if work.Output.GetMaxBytesIsDefault() { // The default follows the memory and the policy.
+		work.Output.MaxBytes = min(max(work.Output.MaxBytes, req.MemoryBytes), current.policy.GetMaxOutputBytes())
 	}
 	if err := c.checkSpec(work, current.policy); err != nil {
 		return nil, err

@@ -139,7 +139,7 @@ func (svc *pipelineService) SubmitPipeline(
 		return nil, err
 	}
 	ctx, stored := trackPayloads(ctx)
-	res, err := svc.storeAndSubmit(ctx, req, current.policy.GetMaxInputBytes())
+	res, err := svc.storeAndSubmit(ctx, req, inputLimit(templateOf(spec, 0), current.policy))
 	return res, svc.uploads.claimIfRefused(ctx, upload{owner: tenant}, stored.refs(), err)
 }
 

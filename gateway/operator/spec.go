@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -184,6 +185,8 @@ func checkSpecLimits(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 		return aboveMaxFuel("fuel_limit", spec.FuelLimit, p, "only programs in segments (--time-limit) can run longer")
 	case output.GetMaxBytes() > p.GetMaxOutputBytes():
 		return aboveLimit("output.max_bytes", output.GetMaxBytes(), "max_output_bytes", p.GetMaxOutputBytes())
+	case hasProof(spec) && max(output.GetMaxBytes(), size) > blocks.MaxWhole:
+		return invalidField("output", "must be at most 64 MiB in a job with a proof")
 	case len(output.GetShape()) > 0 && size > p.GetMaxOutputBytes():
 		return invalidField("output.shape", fmt.Sprintf("%v takes %d bytes, but the deployment's max_output_bytes is %d",
 			output.GetShape(), size, p.GetMaxOutputBytes()))
@@ -192,6 +195,18 @@ func checkSpecLimits(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 		return checkRef("proof.verification_key", key, MaxKeyBytes)
 	}
 	return nil
+}
+
+func hasProof(spec *eventv1.JobSpec) bool {
+	return spec.GetProof().GetSystem() != eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED
+}
+
+// inputLimit returns the size of the largest input of a job or a stage. A proof is verified with its input in memory.
+func inputLimit(spec *eventv1.JobSpec, p *eventv1.Policy) uint64 {
+	if hasProof(spec) {
+		return min(p.GetMaxInputBytes(), blocks.MaxWhole)
+	}
+	return p.GetMaxInputBytes()
 }
 
 // aboveLimit returns the error for a value that exceeds a setting of the deployment's policy.

@@ -36,15 +36,20 @@ func (t Table) Success(output string) (outcome Outcome, err error) {
 	if !t.Archives {
 		return Outcome{Stdout: output}, nil
 	}
+	return ArchiveOutcome(strings.NewReader(output), int64(len(output)))
+}
+
+// ArchiveOutcome is Success for a table with Archives. It skips the task's files without reading them if it can seek.
+func ArchiveOutcome(output io.Reader, size int64) (outcome Outcome, _ error) {
 	streams := map[string]*string{"stdout": &outcome.Stdout, "stderr": &outcome.Stderr}
-	for archive := tar.NewReader(strings.NewReader(output)); ; {
+	for archive := tar.NewReader(output); ; {
 		member, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return outcome, nil
 		}
 		if err == nil && streams[member.Name] != nil {
 			var data []byte
-			data, err = io.ReadAll(io.LimitReader(archive, int64(len(output))))
+			data, err = io.ReadAll(io.LimitReader(archive, size))
 			*streams[member.Name] = string(data)
 		}
 		if err != nil {

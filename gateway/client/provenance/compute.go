@@ -24,7 +24,7 @@ const (
 	noTimeout = 365 * 24 * time.Hour
 	// groupBytes is the default of StageSpec.chunk_bytes for a reduction.
 	groupBytes = 1 << 20
-	// maxChunkBytes is the default of the policy's max_input_bytes.
+	// maxChunkBytes is the size of the largest usual chunk, and the max_input_bytes of a file that records none.
 	maxChunkBytes = 16 << 20
 )
 
@@ -39,6 +39,8 @@ type Program struct {
 	source []byte // the argument of Prepare
 	code   []byte
 	memory uint64
+	// usualOutput is the size of the largest output for which memory is reserved.
+	usualOutput uint64
 }
 
 // Prepare validates and meters the program's module, as an orchestrator does.
@@ -86,7 +88,7 @@ func (m Machine) open(stages ...*Program) (pool, error) {
 	shared, payload := uint64(0), uint64(2*maxChunkBytes)
 	for _, p := range stages {
 		config.MaxModuleMemory = max(config.MaxModuleMemory, p.memory)
-		payload = max(payload, min(p.MaxOutput, maxOutputBytes))
+		payload = max(payload, p.usualOutput)
 		if p.Data != nil {
 			shared = max(shared, p.Data.Size)
 		}
@@ -210,7 +212,7 @@ func (l *level) outputs() (all [][]byte) {
 }
 
 // groupLimit returns the size at which a group of a reduction ends.
-func (p *Program) groupLimit() uint64 { return min(cmp.Or(p.ChunkBytes, groupBytes), maxChunkBytes) }
+func (p *Program) groupLimit() uint64 { return cmp.Or(p.ChunkBytes, groupBytes) }
 
 // feed returns the stage's chunks for the outputs of the previous level.
 func (p *Program) feed(outputs [][]byte) (chunks [][]byte, err error) {

@@ -1,6 +1,7 @@
 package provenance
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -89,6 +90,34 @@ type Outputs struct {
 	List []Output
 	// Read returns the content of an output that has not failed.
 	Read func(chunk int) ([]byte, error)
+	// Open, if set, gives access to the same content without reading it into memory.
+	Open func(chunk int) (*io.SectionReader, error)
+}
+
+// Section returns the content of an output that has not failed.
+func (o Outputs) Section(chunk int) (*io.SectionReader, error) {
+	if o.Open != nil {
+		return o.Open(chunk)
+	}
+	data, err := o.Read(chunk)
+	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))), err
+}
+
+// EachSection is like Each for outputs that may be large.
+func (o Outputs) EachSection(do func(chunk int, content *io.SectionReader) error) error {
+	for i, output := range o.List {
+		if output.Failure != "" {
+			continue
+		}
+		content, err := o.Section(i)
+		if err != nil {
+			return err
+		}
+		if err := do(i, content); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Each calls do for the outputs that have not failed, in order.

@@ -30,7 +30,7 @@ const (
 	// maxCommandBytes is the usual limit of a command line on Linux.
 	maxCommandBytes = 2 << 20
 	// maxOutputBytes limits the output of one chunk.
-	maxOutputBytes = 256 << 20
+	maxOutputBytes = 4 << 30
 )
 
 // A Statement is the content of a provenance file. Its subjects are the output files.

@@ -112,7 +112,8 @@ func (v *verifier) findReasons() {
 	if recorded, own := s.Versions.client(), v.options.Versions.client(); recorded != own {
 		v.otherRelease = fmt.Sprintf("the file was written by release %s, and this is %s", recorded, own)
 	}
-	if s.OutputLimit != 0 && s.OutputLimit != sandbox.DefaultMaxOutput {
+	// Under a higher limit, a job returns as much as its memory holds, but an earlier release lets it return the default.
+	if s.OutputLimit != 0 && s.OutputLimit < sandbox.DefaultMaxOutput || s.OutputLimit > sandbox.DefaultMaxOutput && v.otherRelease != "" {
 		v.otherLimit = fmt.Sprintf("the deployment has limited each output to %d bytes", s.OutputLimit)
 	}
 	for _, p := range v.work.Stages {
@@ -229,7 +230,8 @@ func (v *verifier) checkChunks(ctx context.Context) error {
 		}
 	}
 	for _, p := range v.work.Stages {
-		p.MaxOutput = cmp.Or(p.MaxOutput, limit)
+		p.usualOutput = limit
+		p.MaxOutput = cmp.Or(p.MaxOutput, max(limit, min(v.claim.OutputLimit, p.memory)))
 	}
 	if err := v.applyLimits(); err != nil {
 		return err

@@ -220,6 +220,8 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
 		return raise("--fuel", c.FuelLimit, 10, deployed.Policy.GetMaxFuel())
 	case r.output == nil && r.typed == nil: // The command has derived the other limits itself.
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && spec.GetOutput().GetMaxBytesIsDefault() &&
+		spec.Output.MaxBytes < deployed.Policy.GetMaxOutputBytes(): // The limit is the memory, which no output exceeds.
 	case c.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && spec.GetOutput().GetMaxBytes() > 0:
 		return raise("--max-output", spec.Output.MaxBytes, 16, deployed.Policy.GetMaxOutputBytes())
 	case lacksMemory(c):

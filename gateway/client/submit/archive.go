@@ -2,7 +2,6 @@ package submit
 
 import (
 	"archive/tar"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +10,7 @@ import (
 )
 
 // unpackFiles creates dir with the files and directories of a tar archive.
-func unpackFiles(dir string, archive []byte) error {
+func unpackFiles(dir string, archive *io.SectionReader) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
@@ -26,8 +25,8 @@ func unpackFiles(dir string, archive []byte) error {
 
 // walkFiles calls visit for the files and directories of a tar archive. A program can return any bytes, so other
 // entries, names outside the archive's directory, and files larger than the archive are refused.
-func walkFiles(archive []byte, visit func(h *tar.Header, content io.Reader) error) error {
-	entries, left := tar.NewReader(bytes.NewReader(archive)), int64(len(archive))
+func walkFiles(archive *io.SectionReader, visit func(h *tar.Header, content io.Reader) error) error {
+	entries, left := tar.NewReader(archive), archive.Size()
 	for {
 		h, err := entries.Next()
 		if errors.Is(err, io.EOF) {

@@ -2,6 +2,7 @@ package submit
 
 import (
 	"context"
+	"io"
 	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
@@ -119,6 +120,13 @@ func (b *Batch) readCanary(ws *Workspace, f *Request) ([]byte, error) {
 		return ws.ReadInput(f.Canary, MaxCanary)
 	case b.pipe != nil:
 		return b.pipe.first, nil
+	}
+	source, err := b.large(0)
+	if err != nil {
+		return nil, err
+	}
+	if source != nil {
+		return io.ReadAll(io.NewSectionReader(source, 0, MaxCanary))
 	}
 	return b.Chunk(0)
 }

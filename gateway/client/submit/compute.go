@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -38,6 +39,7 @@ type computation struct {
 	result    RunResult
 	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended or offers its outputs unchecked
 	choice    requestChoice
+	limits    contentLimits
 	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
 	input     *client.Submission
 	upload    UploadProgress
@@ -57,10 +59,22 @@ func (c *computation) run(ctx context.Context) error {
 	if err := c.req.checkPool(ctx, c.api); err != nil {
 		return err
 	}
-	work, err := c.firstTemplate(ctx)
+	var err error
+	c.limits, err = readContentLimits(ctx, c.api)
 	if err != nil {
 		return err
 	}
+	if err := c.checkLargest(nil, 0); err != nil {
+		return err
+	}
+	work, memory, err := c.firstTemplate(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.checkLargest(work, memory); err != nil {
+		return err
+	}
+	c.limits.setDefaultOutput(work, memory)
 	c.result = RunResult{Module: hex.EncodeToString(work.Module), Output: c.req.Output, Notes: ws.Notes}
 	spec, err := c.prepare(ctx, work)
 	if err != nil {
@@ -145,19 +159,20 @@ func (c *computation) finishDir(ctx context.Context, w *dirWriter, err error) er
 	return errors.Join(err, w.removeStale(ctx, c.ended))
 }
 
-// firstTemplate uploads the code and the shared data of the first stage, and returns the template for its jobs.
-func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, error) {
+// firstTemplate uploads the code and the shared data of the first stage, and returns the template for its jobs and
+// their memory in bytes, which is 0 if it is unknown.
+func (c *computation) firstTemplate(ctx context.Context) (_ *eventv1.JobSpec, memory uint64, _ error) {
 	ws, b := c.ws, &c.batch
 	switch {
 	case b.work != nil:
-		return b.work, nil
+		return b.work, 0, nil
 	case b.script != nil:
 		return b.script.template(ctx, ws, c.api)
 	}
 	work, admitted, err := admitWork(ctx, ws, c.api, b.File,
 		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.req.Options)
 	if err == nil && b.tasks != nil && admitted.Rewriter < framing.HeaderRewriter {
-		return nil, Refusedf("%s was admitted by an earlier release, which has no sweeps: upgrade the orchestrator", b.File)
+		return nil, 0, Refusedf("%s was admitted by an earlier release, which has no sweeps: upgrade the orchestrator", b.File)
 	}
 	if err == nil && b.program && c.req.MaxFailures == 0 && b.MaxFailures == 0 {
 		err = checkFit(uint64(b.largest()), work.Shared, admitted.MemoryBytes)
@@ -166,7 +181,7 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	if err == nil && b.program && admitted.Rewriter < presentHost {
 		ws.Logf("%s was admitted by an earlier release, which does not check its stack: upgrade the orchestrator", b.File)
 	}
-	return work, err
+	return work, admitted.GetMemoryBytes(), err
 }
 
 // prepare uploads all that the later stages need, and returns the spec of a pipeline whose first stage does work.
@@ -185,7 +200,7 @@ func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*even
 		)
 	}
 	warnIfNoWorkerFits(ws, status, work, b)
-	later, err := prepareLaterStages(ctx, ws, c.api, *b, f)
+	later, err := prepareLaterStages(ctx, ws, c.api, *b, f, c.limits)
 	if err != nil {
 		return nil, err
 	}
@@ -252,6 +267,12 @@ func (b *Batch) submitted(f *Request) iter.Seq[client.Chunk] {
 		for chunk := range chunks {
 			env := f.WithChunkEnv(nil, b.fileOf(i, f), i)
 			read := chunk.Read
+			if chunk.Source != nil {
+				joined := new(sweep.Joined)
+				joined.AddBytes(env)
+				joined.Add(chunk.Source, int64(chunk.Size))
+				chunk.Source = joined
+			}
 			chunk.Size += len(env)
 			i++
 			chunk.Read = func() ([]byte, error) {

@@ -71,24 +71,38 @@ func (b *Batch) examineChunks(ctx context.Context, search *credential.Search) er
 		search.Bulk("", b.pipe.first, "the input")
 		return nil
 	}
+	i := 0
 	for chunk := range b.forClient() {
 		if b.tasks == nil && !search.WantsBulk() {
 			break
 		}
-		data, err := chunk.Read()
-		switch {
-		case err != nil:
-		case b.tasks != nil:
-			err = search.Task(data)
-		case b.Names != nil:
-			search.Bulk(chunk.Origin, data, "the input "+chunk.Origin)
-		default:
-			search.Bulk("", data, cmp.Or(chunk.Origin, "the input"))
-		}
-		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+		if err := cmp.Or(b.examineChunk(i, chunk, search), context.Cause(ctx)); err != nil {
 			return err
 		}
+		i++
 	}
+	return nil
+}
+
+func (b *Batch) examineChunk(i int, chunk client.Chunk, search *credential.Search) error {
+	name, where := "", cmp.Or(chunk.Origin, "the input")
+	if b.Names != nil {
+		name, where = chunk.Origin, "the input "+chunk.Origin
+	}
+	switch {
+	case chunk.Source != nil && b.tasks != nil:
+		return search.LargeTask(b.tasks, i)
+	case chunk.Source != nil:
+		return search.Large(name, chunk.Source, int64(chunk.Size), where)
+	}
+	data, err := chunk.Read()
+	switch {
+	case err != nil:
+		return err
+	case b.tasks != nil:
+		return search.Task(data)
+	}
+	search.Bulk(name, data, where)
 	return nil
 }
 

@@ -87,7 +87,7 @@ func (c *computation) isIdentifiable() bool {
 // identify writes all that defines the work to h.
 func (c *computation) identify(ctx context.Context, h io.Writer, spec *eventv1.PipelineSpec) error {
 	defer c.ws.Waiting("the input to be compared with running pipelines")()
-	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(spec)
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(withoutDefaultOutputs(spec))
 	if err != nil {
 		return err
 	}
@@ -96,6 +96,13 @@ func (c *computation) identify(ctx context.Context, h io.Writer, spec *eventv1.P
 		return c.identifySources(ctx, h)
 	}
 	for chunk := range c.batch.submitted(c.req) {
+		if chunk.Source != nil {
+			fmt.Fprintln(h, chunk.Origin, chunk.Size)
+			if _, err := chunk.Copy(ctx, h); err != nil {
+				return err
+			}
+			continue
+		}
 		data, err := chunk.Read()
 		if err := cmp.Or(context.Cause(ctx), err); err != nil {
 			return err

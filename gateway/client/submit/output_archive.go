@@ -2,6 +2,7 @@ package submit
 
 import (
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -35,7 +36,7 @@ func (f *Request) taskDirs(dir string) *taskDirs {
 }
 
 // replaceWithArchive replaces the named directory, once its archive is unpacked. task is as in taskDirs.Install.
-func (w *dirWriter) replaceWithArchive(name, task string, archive []byte) error {
+func (w *dirWriter) replaceWithArchive(name, task string, archive *io.SectionReader) error {
 	dir := filepath.Join(w.dir, name)
 	return withTempPath(dir, func(unpacked string) error {
 		if err := unpackFiles(unpacked, archive); err != nil {

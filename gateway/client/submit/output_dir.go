@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -126,11 +127,31 @@ func (w *dirWriter) apply(ctx context.Context, r *operatorv1.ChunkResult) error 
 }
 
 func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.ChunkResult) error {
-	data, err := readResult(ctx, w.api, r)
+	if w.archives == nil {
+		return w.writeFile(ctx, name, func(to io.Writer) error {
+			if err := writeResult(ctx, w.api, r, to); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+			return nil
+		})
+	}
+	var store *sweep.Store // An archive is unpacked only once it matches its hash.
+	var err error
+	if r.Output.Size > maxLoadedOutput {
+		store, err = sweep.NewStore(w.dir)
+		if err != nil {
+			return err
+		}
+		defer store.Close()
+	}
+	archive, err := readResult(ctx, w.api, r, store)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	return w.write(ctx, name, cmp.Or(r.Origin, name), data)
+	if err := os.MkdirAll(filepath.Dir(filepath.Join(w.dir, name)), 0o755); err != nil {
+		return err
+	}
+	return w.archives.Locked(ctx, func() error { return w.replaceWithArchive(name, cmp.Or(r.Origin, name), archive.open()) })
 }
 
 // downloadInOrder is download for an orchestrator of an earlier release, which sends only the joined
@@ -144,7 +165,7 @@ func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, failure
 	flushUntil := func(chunk uint32) {
 		for ; current < min(chunk, uint32(len(names))) && flushErr == nil; current++ {
 			if data.Len() > 0 || !failures {
-				flushErr = w.write(ctx, names[current], names[current], data.Bytes())
+				flushErr = w.writeFile(ctx, names[current], func(to io.Writer) error { return writeAll(to, data.Bytes()) })
 			} else if flushErr = w.remove(names[current]); flushErr == nil {
 				w.ws.AddNotes(names[current] + " has no output: it failed, or its output is empty")
 			}
@@ -158,21 +179,17 @@ func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, failure
 	return size, errors.Join(err, flushErr)
 }
 
-// write replaces the named output.
-func (w *dirWriter) write(ctx context.Context, name, origin string, data []byte) error {
+// writeFile replaces the named output, unless write fails.
+func (w *dirWriter) writeFile(ctx context.Context, name string, write func(io.Writer) error) error {
 	path := filepath.Join(w.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
-	}
-	if w.archives != nil {
-		return w.archives.Locked(ctx, func() error { return w.replaceWithArchive(name, origin, data) })
 	}
 	out, err := openFile(ctx, path)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(out, bytes.NewReader(data))
-	return out.Finish(err)
+	return out.Finish(write(out))
 }
 
 // remove deletes the named output, if it exists. It refuses to delete an input of the command.

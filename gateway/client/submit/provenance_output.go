@@ -2,7 +2,6 @@ package submit
 
 import (
 	"archive/tar"
-	"bytes"
 	"cmp"
 	"io"
 	"path/filepath"
@@ -33,9 +32,11 @@ func concatenate(outputs provenance.Outputs, to io.Writer, headerOnce bool) erro
 	if headerOnce {
 		to = headers
 	}
-	err := outputs.Each(func(chunk int, data []byte) error {
+	buf := make([]byte, 256<<10)
+	err := outputs.EachSection(func(chunk int, content *io.SectionReader) error {
 		headers.next = uint32(chunk)
-		return writeAll(to, data)
+		_, err := io.CopyBuffer(to, content, buf)
+		return err
 	})
 	return cmp.Or(err, headers.endHeader())
 }
@@ -49,12 +50,12 @@ func (f OutputOptions) convertToDir(names []string, outputs provenance.Outputs, 
 	for chunk := range outputs.List {
 		files.Reserve(f.To, name(chunk))
 	}
-	return outputs.Each(func(chunk int, data []byte) error {
+	return outputs.EachSection(func(chunk int, content *io.SectionReader) error {
 		path := filepath.Join(f.To, name(chunk))
 		if !f.Archives {
-			return files.Copy(path, bytes.NewReader(data))
+			return files.Copy(path, content)
 		}
-		return walkFiles(data, func(h *tar.Header, content io.Reader) error {
+		return walkFiles(content, func(h *tar.Header, content io.Reader) error {
 			if h.Typeflag == tar.TypeDir {
 				return nil
 			}
@@ -69,11 +70,11 @@ func (o *sweepOutput) convert(outputs provenance.Outputs, files *provenance.File
 		if claimed := outputs.List[task]; claimed.Failure != "" {
 			return tasktable.Outcome{Failure: claimed.Failure, Stderr: claimed.Stderr}, nil
 		}
-		data, err := outputs.Read(task)
+		output, err := outputs.Section(task)
 		if err != nil {
 			return tasktable.Outcome{}, err
 		}
-		return o.table.Success(string(data))
+		return o.success(output)
 	}
 	err := files.Write(o.file, func(w io.Writer) error {
 		_, err := o.table.Write(w, outcome)

@@ -17,7 +17,6 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
-	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 	"github.com/shardy-network/orchestrator/projections/tasktable"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -216,6 +215,13 @@ func (r *Recorder) begin(
 				*sum = sha256.Sum256(data)
 				return data, err
 			}
+			if chunk.Source != nil { // It is not read in order.
+				h := sha256.New()
+				if _, err := chunk.Copy(ctx, h); err != nil {
+					chunk = failedChunk(err)
+				}
+				h.Sum(sum[:0])
+			}
 			if !yield(chunk) {
 				return
 			}
@@ -283,6 +289,9 @@ func (r *Recorder) describeDeployment(ctx context.Context, api *Remote) error {
 	r.Versions.Orchestrator = status.Version
 	r.InputLimit = policy.Policy.GetMaxInputBytes()
 	r.OutputLimit = policy.Policy.GetMaxOutputBytes()
+	if !status.Blocks { // A higher limit of such an orchestrator does not raise the default.
+		r.OutputLimit = min(r.OutputLimit, MaxInput)
+	}
 	r.Resumed = res.Pipeline.GetResumptions() > 0
 	if r.Resumed {
 		r.MaxFailures = res.MaxFailures
@@ -297,7 +306,7 @@ func (r *Recorder) write(ctx context.Context, ws *Workspace, api *Remote, conver
 	if err := r.describeDeployment(ctx, api); err != nil {
 		return err
 	}
-	store, err := sweep.NewStore(DirOf(r.file))
+	store, err := newOutcomeStore(DirOf(r.file))
 	if err != nil {
 		return err
 	}
@@ -305,10 +314,18 @@ func (r *Recorder) write(ctx context.Context, ws *Workspace, api *Remote, conver
 	if err := r.download(ctx, ws, api, store); err != nil {
 		return err
 	}
-	outputs := provenance.Outputs{List: r.Outputs, Read: func(chunk int) ([]byte, error) {
-		texts, err := store.Get(chunk)
-		return []byte(strings.Join(texts, "")), cmp.Or(context.Cause(ctx), err)
-	}}
+	outputs := provenance.Outputs{List: r.Outputs}
+	outputs.Open = func(chunk int) (*io.SectionReader, error) {
+		output, _, err := store.get(chunk)
+		return cmp.Or(output, heldOutput{}.open()), cmp.Or(context.Cause(ctx), err)
+	}
+	outputs.Read = func(chunk int) ([]byte, error) {
+		output, err := outputs.Open(chunk)
+		if err != nil {
+			return nil, err
+		}
+		return readSection(output)
+	}
 	if err := r.findSubjects(ctx, outputs, convert); err != nil {
 		return err
 	}
@@ -323,7 +340,7 @@ func (r *Recorder) write(ctx context.Context, ws *Workspace, api *Remote, conver
 }
 
 // download sets r.Outputs and r.Intermediate, and stores their content by the numbers of Statement.Unstored.
-func (r *Recorder) download(ctx context.Context, ws *Workspace, api *Remote, store *sweep.Store) error {
+func (r *Recorder) download(ctx context.Context, ws *Workspace, api *Remote, store *outcomeStore) error {
 	last := outcomeList{outputs: &r.Outputs, store: store}
 	if err := last.addResults(ctx, api, api.Results(ctx, r.Pipeline)); err != nil {
 		return err
@@ -378,7 +395,7 @@ func (r *Recorder) addFailures(ctx context.Context, api *Remote, to outcomeList)
 		if r.stderr {
 			output.Stderr, _ = link.SplitErrors(c.Stderr)
 		}
-		if err := to.put(*c.InputChunk, output, nil); err != nil {
+		if err := to.put(*c.InputChunk, output, heldOutput{}); err != nil {
 			return err
 		}
 	}
@@ -388,11 +405,11 @@ func (r *Recorder) addFailures(ctx context.Context, api *Remote, to outcomeList)
 // An outcomeList fills one list of a statement.
 type outcomeList struct {
 	outputs *provenance.List[provenance.Output]
-	store   *sweep.Store
+	store   *outcomeStore
 	first   int // the number of the list's first output in store
 }
 
-func (l outcomeList) put(chunk uint32, output provenance.Output, data []byte) error {
+func (l outcomeList) put(chunk uint32, output provenance.Output, content heldOutput) error {
 	if chunk >= MaxChunks {
 		return errors.New("the pipeline has an outcome that belongs to none of its chunks")
 	}
@@ -400,7 +417,7 @@ func (l outcomeList) put(chunk uint32, output provenance.Output, data []byte) er
 		*l.outputs = append(*l.outputs, provenance.Output{})
 	}
 	(*l.outputs)[chunk] = output
-	return l.store.Put(l.first+int(chunk), string(data))
+	return l.store.putOutput(l.first+int(chunk), content)
 }
 
 // addResults numbers the results by the chunks of the input, unless they follow a join.
@@ -409,10 +426,13 @@ func (l outcomeList) addResults(
 ) error {
 	for res, err := range results {
 		output := provenance.Output{Failure: tasktable.UnknownCause}
-		var data []byte
+		var content heldOutput
 		if err == nil && res.Output != nil {
-			data, err = readResult(ctx, api, res)
-			output = provenance.Output{SHA256: sha256.Sum256(data), Size: uint64(len(data))}
+			content, err = readResult(ctx, api, res, l.store.Store)
+			output = provenance.Output{SHA256: sha256.Sum256(content.data), Size: res.Output.Size}
+			if content.section != nil { // readResult has compared it with this hash.
+				copy(output.SHA256[:], res.Output.Sha256)
+			}
 		}
 		if _, replaced := errors.AsType[contentError](err); replaced { // The correction follows.
 			continue
@@ -420,7 +440,7 @@ func (l outcomeList) addResults(
 		if err != nil {
 			return err
 		}
-		if err := l.put(*cmp.Or(res.InputChunk, &res.Chunk), output, data); err != nil {
+		if err := l.put(*cmp.Or(res.InputChunk, &res.Chunk), output, content); err != nil {
 			return err
 		}
 	}
@@ -456,8 +476,11 @@ func (r *Recorder) writeOutputs(ctx context.Context, ws *Workspace, outputs prov
 		return err
 	}
 	for _, chunk := range chunks {
-		data, err := outputs.Read(chunk)
-		if err := cmp.Or(err, writeAll(out, data)); err != nil {
+		content, err := outputs.Section(chunk)
+		if err == nil {
+			_, err = io.Copy(out, content)
+		}
+		if err != nil {
 			return out.Finish(err)
 		}
 	}

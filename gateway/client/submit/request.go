@@ -39,10 +39,14 @@ type Request struct {
 	Recorder   *Recorder // set by StartRecording, if there is such a file
 	Replay     *Replay   // set if the request comes from a provenance file
 	words      []string  // the flags and arguments that define the work; set by StartRecording
+	spooled    Input     // set if a pipe was copied to a temporary file
 }
 
-// Close removes the temporary files that hold the parameters of a sweep.
-func (f *Request) Close() { f.Sweep.close() }
+// Close removes the temporary files that hold the parameters of a sweep or a piped input.
+func (f *Request) Close() {
+	f.Sweep.close()
+	f.spooled.close()
+}
 
 // Validate refuses a run whose options contradict each other or its input.
 func (f *Request) Validate(ws *Workspace) error {

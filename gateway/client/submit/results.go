@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io"
 	"iter"
+	"strings"
 
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -36,20 +40,94 @@ func watchResults(
 	}
 }
 
-// readResult returns the output of a chunk that has one.
-func readResult(ctx context.Context, api *Remote, r *operatorv1.ChunkResult) ([]byte, error) {
+// writeResult writes the output of a chunk that has one. After an error, the caller must discard what was written.
+func writeResult(ctx context.Context, api *Remote, r *operatorv1.ChunkResult, to io.Writer) error {
 	if uint64(len(r.Data)) == r.Output.Size {
-		return r.Data, nil
+		return writeAll(to, r.Data)
 	}
-	var data bytes.Buffer
-	_, err := client.Download(ctx, api.Client, &data, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
-		return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: r.Job})
-	}, (*operatorv1.DownloadResultResponse).GetData)
-	if unlessReason(err, "UNDECIDED") != nil {
-		return nil, err
+	h := sha256.New()
+	_, _, err := api.WriteResult(ctx, r.Job, io.MultiWriter(to, h))
+	if unlessReason(err, "UNDECIDED") != nil && !errors.Is(err, client.ErrResultChanged) {
+		return err
 	}
-	if sum := sha256.Sum256(data.Bytes()); !bytes.Equal(sum[:], r.Output.Sha256) {
-		return nil, contentError{fmt.Errorf("the verdict of job %s has changed: download the output again", r.Job)}
+	if !bytes.Equal(h.Sum(nil), r.Output.Sha256) {
+		return contentError{fmt.Errorf("the verdict of job %s has changed: download the output again", r.Job)}
 	}
-	return data.Bytes(), nil
+	return nil
+}
+
+// readResult returns the output of a chunk that has one. It keeps one above maxLoadedOutput in store.
+func readResult(ctx context.Context, api *Remote, r *operatorv1.ChunkResult, store *sweep.Store) (heldOutput, error) {
+	write := func(to io.Writer) error { return writeResult(ctx, api, r, to) }
+	switch {
+	case uint64(len(r.Data)) == r.Output.Size:
+		return heldOutput{data: r.Data}, nil
+	case r.Output.Size > maxLoadedOutput:
+		section, err := store.Add(write)
+		return heldOutput{section: section}, err
+	}
+	data := bytes.NewBuffer(make([]byte, 0, r.Output.Size))
+	err := write(data)
+	return heldOutput{data: data.Bytes()}, err
+}
+
+// maxLoadedOutput is the size up to which an output passes through memory.
+const maxLoadedOutput = 1 << 20
+
+// A heldOutput is an output in memory, or a large one in a file.
+type heldOutput struct {
+	data    []byte
+	section *io.SectionReader
+}
+
+// open returns a new reader of the output.
+func (o heldOutput) open() *io.SectionReader {
+	if o.section != nil {
+		return io.NewSectionReader(o.section, 0, o.section.Size())
+	}
+	return io.NewSectionReader(bytes.NewReader(o.data), 0, int64(len(o.data)))
+}
+
+// An outcomeStore keeps the outcomes of chunks in a temporary file.
+type outcomeStore struct {
+	*sweep.Store
+	large map[int]*io.SectionReader
+}
+
+func newOutcomeStore(dir string) (*outcomeStore, error) {
+	store, err := sweep.NewStore(dir)
+	return &outcomeStore{Store: store, large: map[int]*io.SectionReader{}}, err
+}
+
+func (s *outcomeStore) reset(chunks int) {
+	s.Reset(chunks)
+	clear(s.large)
+}
+
+// putOutput sets the outcome of a chunk to an output that readResult has returned for this store.
+func (s *outcomeStore) putOutput(chunk int, output heldOutput) error {
+	delete(s.large, chunk)
+	if output.section != nil {
+		s.large[chunk] = output.section
+	}
+	return s.Put(chunk, "", string(output.data))
+}
+
+// get returns the output of a chunk, or else the texts that Put has received for it.
+func (s *outcomeStore) get(chunk int) (output *io.SectionReader, texts []string, err error) {
+	texts, err = s.Get(chunk)
+	switch {
+	case len(texts) < 2 || texts[0] != "":
+		return nil, texts, err
+	case s.large[chunk] != nil:
+		return heldOutput{section: s.large[chunk]}.open(), nil, nil
+	}
+	return io.NewSectionReader(strings.NewReader(texts[1]), 0, int64(len(texts[1]))), nil, nil
+}
+
+// readSection returns all of a section.
+func readSection(section *io.SectionReader) ([]byte, error) {
+	data := make([]byte, section.Size())
+	_, err := io.ReadFull(section, data)
+	return data, err
 }

@@ -160,11 +160,11 @@ func (s *script) request(runtime string) *operatorv1.ResolveRuntimeRequest {
 	return &operatorv1.ResolveRuntimeRequest{Name: runtime, Tenant: s.req.Tenant}
 }
 
-// template uploads the script with its packages and data, and returns the template for its jobs.
-func (s *script) template(ctx context.Context, ws *Workspace, api *Remote) (*eventv1.JobSpec, error) {
+// template uploads the script with its packages and data, and returns the template for its jobs and their memory.
+func (s *script) template(ctx context.Context, ws *Workspace, api *Remote) (_ *eventv1.JobSpec, memory uint64, _ error) {
 	f := s.req
 	if err := s.chooseRuntime(ctx, ws, api); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if len(s.own) > 0 {
 		ws.Logf("sending these files of yours, which workers can read: %s", firstNames(s.own))
@@ -173,13 +173,13 @@ func (s *script) template(ctx context.Context, ws *Workspace, api *Remote) (*eve
 	request := s.request(runtime.Runtime.GetName())
 	bytecode, err := s.bytecode(ctx, ws, api, runtime.Template)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	s.compiled = len(bytecode) > 0
 	packages := append(pythonjob.Encode(s.packages), bytecode...)
 	request.Shared, err = Upload(ctx, api, &f.SharedData)
 	if err != nil {
-		return nil, fmt.Errorf("shared data: %w", err)
+		return nil, 0, fmt.Errorf("shared data: %w", err)
 	}
 	request.Program = s.variant
 	s.variant.MemoryBytes = cmp.Or(s.variant.MemoryBytes, s.memory(runtime.Runtime, len(packages)))
@@ -188,11 +188,11 @@ func (s *script) template(ctx context.Context, ws *Workspace, api *Remote) (*eve
 		return s.variantTemplate(ctx, ws, api, request)
 	})
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	code, err := Upload(ctx, api, s.code(packages))
 	work.Shared = slices.Concat(work.Shared, code)
-	return work, err
+	return work, cmp.Or(s.variant.MemoryBytes, runtime.Runtime.GetMemoryBytes()), err
 }
 
 // variantTemplate returns the template for the runtime with the request's settings, without the script's code.

@@ -1,7 +1,6 @@
 package submit
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -138,22 +137,11 @@ func admitResumable(
 // CheckResumable returns an obstacle unless an admitted module is resumable. The orchestrator checks that too, but one
 // of an earlier release would ignore segment_fuel.
 func CheckResumable(ctx context.Context, api *Remote, module []byte) error {
-	req := &operatorv1.ListModulesRequest{PageSize: 500}
-	for {
-		res, err := api.ListModules(ctx, req)
-		if err != nil {
-			return err
-		}
-		for _, m := range res.Modules {
-			if m.Resumable && bytes.Equal(m.Name, module) {
-				return nil
-			}
-		}
-		if res.NextPageToken == "" {
-			return obstacle("you have not admitted it with shardy module admit --resumable")
-		}
-		req.PageToken = res.NextPageToken
+	m, err := findModule(ctx, api, module)
+	if err == nil && !m.GetResumable() {
+		return obstacle("you have not admitted it with shardy module admit --resumable")
 	}
+	return err
 }
 
 // WarnIfResumedWhole warns if a resumption's --time-limit would imply segments in a new run, and the stage has none.

@@ -99,26 +99,52 @@ func (p *Chunks) Chunk(i int) ([]byte, error) {
 	return p.extents[i].read()
 }
 
+// large returns access to chunk i if that exceeds MaxInput, and otherwise nil.
+func (p *Chunks) large(i int) (io.ReaderAt, error) {
+	switch {
+	case p.pipe != nil || p.Size(i) <= MaxInput:
+		return nil, nil
+	case p.tasks != nil:
+		return p.tasks.Source(i)
+	case p.cut != nil && p.cut.scanner == nil:
+		return p.cut.in.section(p.cut.bounds[i], int64(p.Size(i))), nil
+	case p.extents != nil:
+		return p.extents[i], nil
+	}
+	return nil, nil
+}
+
 func (e extent) read() ([]byte, error) {
-	f, err := os.Open(e.file)
-	if err != nil {
+	out := make([]byte, e.size)
+	if _, err := e.ReadAt(out, 0); err != nil {
 		return nil, err
 	}
+	return out, nil
+}
+
+// ReadAt implements [io.ReaderAt]. It fails if the file has changed.
+func (e extent) ReadAt(p []byte, offset int64) (int, error) {
+	f, err := os.Open(e.file)
+	if err != nil {
+		return 0, err
+	}
 	defer f.Close()
-	out := make([]byte, e.size)
-	n, err := f.ReadAt(out, e.offset)
+	want := int(max(0, min(int64(len(p)), int64(e.size)-offset)))
+	n, err := f.ReadAt(p[:want], e.offset+offset)
 	info, serr := f.Stat()
 	switch {
 	case serr != nil:
-		return nil, serr
-	case n < e.size && !errors.Is(err, io.EOF):
-		return nil, err
-	case n < e.size || info.ModTime().UnixNano() != e.modTime:
-		return nil, Failedf(
+		return 0, serr
+	case n < want && !errors.Is(err, io.EOF):
+		return 0, err
+	case n < want || info.ModTime().UnixNano() != e.modTime:
+		return 0, Failedf(
 			"%s changed while it was being read: copy it first, or pipe it into --input -", e.file,
 		)
+	case n < len(p):
+		return n, io.EOF
 	}
-	return out, nil
+	return n, nil
 }
 
 // all yields the size of each chunk and a function that reads it.
@@ -146,6 +172,10 @@ type Input struct {
 	Size    int64
 	modTime int64     // modification time of file, in Unix nanoseconds
 	rest    io.Reader // remainder of a pipe after Data; nil if Data is complete
+
+	// These are set if a pipe was copied to a temporary file.
+	spooled io.ReaderAt
+	closer  io.Closer
 }
 
 // openInput opens the named input, or stdin for "-". For a regular file it records the size and
@@ -248,6 +278,9 @@ func splitInput(ws *Workspace, f *Request, halvings func(Input) (uint8, error)) 
 	if err == nil && mode != "" && size == 0 && records == 0 {
 		text.Halvings, err = halvings(in)
 	}
+	if err == nil && mode == "" && (size == 0 || size > MaxInput) {
+		in, err = f.spoolInput(ws, in)
+	}
 	switch {
 	case err != nil:
 	case mode == "" && in.rest != nil:
@@ -263,6 +296,22 @@ func splitInput(ws *Workspace, f *Request, halvings func(Input) (uint8, error)) 
 	return p, err
 }
 
+// spoolInput prepares a pipe for chunks above MaxInput. Their size must be known before their upload.
+func (f *Request) spoolInput(ws *Workspace, in Input) (Input, error) {
+	if in.rest == nil {
+		return in, nil
+	}
+	defer ws.Waiting("the end of the input")()
+	limit := max(f.MemoryMiB<<20, minSpoolBytes)
+	in, fits, err := in.spool(limit)
+	f.spooled = in
+	if err == nil && !fits {
+		err = Usagef("the piped input exceeds %s: raise --memory, save it to a file, or make chunks of at most %s with --split or --chunk-size",
+			FormatBytes(limit), FormatBytes(MaxInput))
+	}
+	return in, err
+}
+
 // splitBytes splits the input into chunks of size bytes; the last one may be shorter. A size of 0
 // yields a single chunk.
 func (in Input) splitBytes(size uint64) (p Chunks, err error) {
@@ -270,9 +319,9 @@ func (in Input) splitBytes(size uint64) (p Chunks, err error) {
 		size = uint64(max(in.Size, 1))
 	}
 	switch {
-	case size > MaxInput:
-		return p, Usagef("a chunk of %s exceeds the orchestrator's limit of %s: set a smaller --chunk-size",
-			FormatBytes(size), FormatBytes(MaxInput))
+	case size > maxLargeInput:
+		return p, Usagef("a chunk of %s exceeds the limit of %s: make smaller chunks with --split or --chunk-size",
+			FormatBytes(size), FormatBytes(maxLargeInput))
 	case uint64(in.Size) > size*MaxChunks:
 		return p, Usagef("--chunk-size %d would produce more than 1,000,000 chunks", size)
 	case in.Size == 0:
@@ -301,9 +350,9 @@ func splitDir(ws *Workspace, dir string, hidden bool) (p Chunks, err error) {
 		return p, Usagef("%s contains more than 1,000,000 files", dir)
 	}
 	for _, f := range files {
-		if f.Info.Size() > MaxInput {
+		if f.Info.Size() > maxLargeInput {
 			return p, Usagef("%s is %s, which exceeds the maximum chunk size of %s",
-				f.Path, FormatBytes(uint64(f.Info.Size())), FormatBytes(MaxInput))
+				f.Path, FormatBytes(uint64(f.Info.Size())), FormatBytes(maxLargeInput))
 		}
 		e, err := wholeFile(f)
 		if err != nil {
@@ -324,5 +373,5 @@ func wholeFile(f DirFile) (extent, error) {
 	return extent{file: f.Path, size: int(f.Info.Size()), modTime: f.Info.ModTime().UnixNano()}, opened.Close()
 }
 
-// MaxInput is the maximum size of a chunk, in bytes.
+// MaxInput is the maximum size in bytes of a chunk that is sent in one piece, and of one that is cut from text.
 const MaxInput = 16 << 20

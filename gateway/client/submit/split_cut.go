@@ -1,6 +1,7 @@
 package submit
 
 import (
+	"io"
 	"iter"
 
 	"github.com/shardy-network/orchestrator/gateway/client/submit/split"
@@ -40,6 +41,11 @@ func (c *cutInput) span(i int) span {
 // read returns the input's bytes from the start of chunk i to the start of chunk j.
 func (c *cutInput) read(i, j int) ([]byte, error) {
 	from, to := c.bounds[i], c.bounds[j]
+	if c.in.spooled != nil {
+		data := make([]byte, to-from)
+		_, err := io.ReadFull(io.NewSectionReader(c.in.spooled, from, to-from), data)
+		return data, err
+	}
 	if c.in.file == "" {
 		return c.in.Data[from:to:to], nil
 	}

@@ -21,9 +21,6 @@ type pipe struct {
 
 // splitPipeBytes splits a pipe into chunks of size bytes and reads the first one.
 func (in Input) splitPipeBytes(size uint64) (Chunks, error) {
-	if size == 0 || size > MaxInput {
-		return Chunks{}, Usagef("an input larger than %s must be split into smaller chunks: see --split and --chunk-size", FormatBytes(MaxInput))
-	}
 	r, err := in.open()
 	if err != nil {
 		return Chunks{}, err

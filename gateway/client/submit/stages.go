@@ -95,7 +95,7 @@ func (s *Stage) read(ctx context.Context, ws *Workspace) (w StageWork, err error
 // prepareLaterStages admits the modules and uploads the shared data of all stages after the first,
 // and returns their specs. Their trial runs have an empty input, on which a module may fail.
 func prepareLaterStages(
-	ctx context.Context, ws *Workspace, api *Remote, b Batch, f *Request,
+	ctx context.Context, ws *Workspace, api *Remote, b Batch, f *Request, limits contentLimits,
 ) (all []*eventv1.StageSpec, err error) {
 	for i, w := range b.LaterStages {
 		stage := &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2)}
@@ -109,17 +109,21 @@ func prepareLaterStages(
 			options = s.Request.Options
 			shared = &s.Request.SharedData
 		}
+		var memory uint64
 		if w.local != nil && w.local.script != nil {
-			stage.Template, err = w.local.script.template(ctx, ws, api)
+			stage.Template, memory, err = w.local.script.template(ctx, ws, api)
 		} else {
 			options.Fuel = w.Fuel
 			options.Memory = w.Memory
-			stage.Template, _, err = admitWork(ctx, ws, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module},
+			var admitted *eventv1.ModuleAdmitted
+			stage.Template, admitted, err = admitWork(ctx, ws, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module},
 				shared, &options)
+			memory = admitted.GetMemoryBytes()
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", stage.Name, err)
 		}
+		limits.setDefaultOutput(stage.Template, memory)
 		all = append(all, stage)
 	}
 	return all, nil

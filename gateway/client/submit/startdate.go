@@ -41,7 +41,8 @@ type chunk struct {
 	hash   uint64
 }
 
-// Watch yields the same chunks, and examines each when it is read.
+// Watch yields the same chunks, and examines each when it is read. It skips the large ones, which are too few to
+// share a second.
 func (f *sameSeedFinder) Watch(chunks iter.Seq[client.Chunk]) iter.Seq[client.Chunk] {
 	return func(yield func(client.Chunk) bool) {
 		count := 0

@@ -106,9 +106,9 @@ func (o *sweepOutput) unpackAll(ctx context.Context, dir string) error {
 		return err
 	}
 	for task := range o.table.Tasks.Len {
-		stored, err := o.store.Get(task)
-		if err == nil && stored != nil && stored[0] == "" {
-			err = unpackFiles(filepath.Join(dir, strconv.Itoa(task)), []byte(stored[1]))
+		archive, _, err := o.store.get(task)
+		if archive != nil {
+			err = unpackFiles(filepath.Join(dir, strconv.Itoa(task)), archive)
 		}
 		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 			return fmt.Errorf("%s: %w", o.describe(task), err)

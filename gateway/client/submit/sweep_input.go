@@ -68,7 +68,7 @@ func readSweep(ctx context.Context, ws *Workspace, file string, module []byte, f
 	if err != nil {
 		return p, usage(err)
 	}
-	p.tasks, err = sweep.NewPlan(ctx, grid, r.command, MaxInput-chunkEnvBytes)
+	p.tasks, err = sweep.NewPlan(ctx, grid, r.command, maxLargeInput-chunkEnvBytes)
 	if err != nil {
 		return p, cmp.Or(context.Cause(ctx), usage(err))
 	}
@@ -192,7 +192,7 @@ func (r *sweepReader) readAxes() (axes []sweep.Axis, files []string, err error) 
 		files = dir.Names
 		r.command.Files = map[string]sweep.File{}
 		for i, e := range dir.extents {
-			r.command.Files[filepath.ToSlash(files[i])] = sweep.File{Size: int64(e.size), Read: e.read}
+			r.command.Files[filepath.ToSlash(files[i])] = sweep.File{Size: int64(e.size), Read: e.read, Content: e}
 		}
 		values := func(i int) ([]string, error) { return []string{filepath.ToSlash(dir.Names[i])}, nil }
 		axes = append(axes, sweep.Axis{Names: []string{sweep.FileParam}, Len: len(files), Values: values})
@@ -275,7 +275,7 @@ func (r *sweepReader) open(name string) (files []sweep.File, err error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, sweep.File{Path: filepath.ToSlash(f.Name), Size: f.Info.Size(), Read: e.read})
+		files = append(files, sweep.File{Path: filepath.ToSlash(f.Name), Size: f.Info.Size(), Read: e.read, Content: e})
 	}
 	return files, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 
@@ -27,7 +28,7 @@ type sweepOutput struct {
 	dirs    *taskDirs // in dir
 
 	// store holds for each task the cause of its failure, or "", and then its standard error or its output.
-	store   *sweep.Store
+	store   *outcomeStore
 	summary tasktable.Summary
 }
 
@@ -79,7 +80,7 @@ func (o *sweepOutput) open() (err error) {
 	if to, err := findDestination(o.file); err == nil && !to.Direct && o.file != "-" && o.file != "" {
 		dir = DirOf(to.Name)
 	}
-	o.store, err = sweep.NewStore(dir)
+	o.store, err = newOutcomeStore(dir)
 	return err
 }
 
@@ -182,12 +183,15 @@ func (o *sweepOutput) write(ctx context.Context) error {
 // collect fills the store. It returns a contentError if an outcome has changed while it was read.
 func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 	known := make([]bool, o.table.Tasks.Len)
-	o.store.Reset(len(known))
-	put := func(task *uint32, texts ...string) error {
+	o.store.reset(len(known))
+	put := func(task *uint32, output *heldOutput, texts ...string) error {
 		if task == nil || int64(*task) >= int64(len(known)) {
 			return Failedf("the pipeline has an outcome that belongs to none of the %d tasks", len(known))
 		}
-		known[*task] = texts != nil
+		known[*task] = output != nil || texts != nil
+		if output != nil {
+			return o.store.putOutput(int(*task), *output)
+		}
 		return o.store.Put(int(*task), texts...)
 	}
 	results := s.api.UncheckedResults(ctx, s.id, s.onUnchecked())
@@ -195,16 +199,15 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 		results = watchResults(ctx, s.api, &operatorv1.WatchResultsRequest{Id: s.id, NoWait: true})
 	}
 	for r, err := range results {
-		var texts []string
+		var output *heldOutput
 		if err == nil && r.Output != nil {
-			var data []byte
-			data, err = readResult(ctx, s.api, r)
-			texts = []string{"", string(data)}
+			output = new(heldOutput)
+			*output, err = readResult(ctx, s.api, r, o.store.Store)
 		}
 		if err != nil {
 			return err
 		}
-		if err := put(r.InputChunk, texts...); err != nil {
+		if err := put(r.InputChunk, output); err != nil {
 			return err
 		}
 	}
@@ -218,7 +221,7 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 			return err
 		}
 		failed := tasktable.Failed(c)
-		if err := put(c.InputChunk, failed.Failure, failed.Stderr); err != nil {
+		if err := put(c.InputChunk, nil, failed.Failure, failed.Stderr); err != nil {
 			return err
 		}
 	}
@@ -229,14 +232,26 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 }
 
 func (o *sweepOutput) outcome(task int) (outcome tasktable.Outcome, err error) {
-	stored, err := o.store.Get(task)
+	output, texts, err := o.store.get(task)
 	switch {
 	case err != nil:
 		return outcome, err
-	case stored == nil:
+	case output != nil:
+		return o.success(output)
+	case texts == nil:
 		return tasktable.Outcome{Unfinished: true}, nil
-	case stored[0] != "":
-		return tasktable.Outcome{Failure: stored[0], Stderr: stored[1]}, nil
 	}
-	return o.table.Success(stored[1])
+	return tasktable.Outcome{Failure: texts[0], Stderr: texts[1]}, nil
+}
+
+// success is like tasktable.Table.Success, but does not read the files in an archive.
+func (o *sweepOutput) success(output *io.SectionReader) (tasktable.Outcome, error) {
+	if o.table.Archives {
+		return tasktable.ArchiveOutcome(output, output.Size())
+	}
+	data, err := readSection(output)
+	if err != nil {
+		return tasktable.Outcome{}, err
+	}
+	return o.table.Success(string(data))
 }

@@ -32,7 +32,12 @@ func (p *Chunks) forClient() iter.Seq[client.Chunk] {
 	return func(yield func(client.Chunk) bool) {
 		i := 0
 		for size, read := range p.all() {
-			if !yield(client.Chunk{Size: size, Origin: p.origin(i), Read: read}) {
+			source, err := p.large(i)
+			chunk := client.Chunk{Size: size, Origin: p.origin(i), Read: read, Source: source}
+			if err != nil {
+				chunk = failedChunk(err)
+			}
+			if !yield(chunk) || err != nil {
 				return
 			}
 			i++

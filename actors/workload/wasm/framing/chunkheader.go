@@ -37,11 +37,14 @@ func (h Header) Append(b []byte) []byte {
 		b = appendEntry(b, argumentTag, arg)
 	}
 	for _, f := range h.Files {
-		b = appendEntry(b, fileTag, f.Path)
-		b = binary.LittleEndian.AppendUint32(b, uint32(len(f.Data)))
-		b = append(b, f.Data...)
+		b = append(AppendFileEntry(b, f.Path, uint32(len(f.Data))), f.Data...)
 	}
 	return append(b, 0)
+}
+
+// AppendFileEntry appends the bytes that precede a file's data in a header. The files come last, before a zero byte.
+func AppendFileEntry(b []byte, path string, size uint32) []byte {
+	return binary.LittleEndian.AppendUint32(appendEntry(b, fileTag, path), size)
 }
 
 func appendEntry(b []byte, tag, text string) []byte {

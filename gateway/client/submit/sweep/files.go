@@ -3,6 +3,7 @@ package sweep
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -18,6 +19,8 @@ type File struct {
 	Path string
 	Size int64
 	Read func() ([]byte, error)
+	// Content, if set, gives access to the same bytes as Read, for a file that may be large.
+	Content io.ReaderAt
 
 	source string // the user's file, or "" for a template
 }

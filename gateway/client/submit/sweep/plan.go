@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"strings"
@@ -20,6 +21,8 @@ const (
 	// VariablePrefix begins the variable that holds each parameter. Random numbers derive from the chunk, so without
 	// these variables, replicates whose number is in no placeholder would all be equal.
 	VariablePrefix = "SHARDY_PARAM_"
+	// maxTextBytes limits the parts of a task that are made in memory: its command line, and all its templates.
+	maxTextBytes = 16 << 20
 )
 
 // A Text is the content of a template file.
@@ -62,7 +65,7 @@ type Plan struct {
 	sorted      []int                   // the parameters that are sent, in the order of their names
 	attachments []map[string]attachment // by parameter and value; nil for a parameter that is not a path
 	stdinParam  int                     // the parameter whose file is standard input, or -1
-	sizes       []int32
+	sizes       []uint32
 	maxChunk    int
 }
 
@@ -92,7 +95,7 @@ func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, erro
 			return nil, fmt.Errorf("--local-column %s: the tasks need that value for a placeholder or a file", name)
 		}
 	}
-	p.sizes = make([]int32, g.Len)
+	p.sizes = make([]uint32, g.Len)
 	for i := range g.Len {
 		size, err := p.measure(i)
 		if err == nil && size > int64(maxChunk) {
@@ -101,7 +104,7 @@ func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, erro
 		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 			return nil, fmt.Errorf("%s: %w", g.Describe(i), err)
 		}
-		p.sizes[i] = int32(size)
+		p.sizes[i] = uint32(size)
 	}
 	p.noteUnused()
 	p.noteUnsent()
@@ -182,7 +185,7 @@ func (p *Plan) task(number int) (t task, err error) {
 		}
 		t.Env = append(t.Env, VariablePrefix+p.Names[i]+"="+values[i])
 	}
-	if p.commandSize(values) > p.maxChunk { // Many placeholders for a long value could otherwise fill the memory.
+	if p.commandSize(values) > min(p.maxChunk, maxTextBytes) { // Many placeholders for a long value could otherwise fill the memory.
 		return t, errors.New("the task's arguments and variables exceed the size of a chunk: pass long values as files")
 	}
 	for _, v := range p.env {
@@ -222,6 +225,15 @@ func (p *Plan) measure(number int) (int64, error) {
 		return 0, errors.New("a value or an argument contains a zero byte")
 	}
 	size := int64(len(t.Append(nil))) + t.stdin.Size
+	texts := int64(0)
+	for _, f := range append(t.files, t.stdin) {
+		if f.Content == nil {
+			texts += f.Size
+		}
+	}
+	if texts > maxTextBytes {
+		return 0, fmt.Errorf("the task's templates and input exceed %d MiB: pass large files with --path or --data", maxTextBytes>>20)
+	}
 	for _, f := range t.files {
 		size += f.Size
 	}
@@ -245,6 +257,41 @@ func (p *Plan) Chunk(number int) ([]byte, error) {
 	}
 	input, err := t.stdin.Read()
 	return append(t.Append(make([]byte, 0, p.Size(number))), input...), err
+}
+
+// Parts returns the variables and arguments of a task, its files and its standard input, without reading any of them.
+func (p *Plan) Parts(number int) (env, args []string, files []File, stdin File, _ error) {
+	t, err := p.task(number)
+	return t.Env, t.Args, t.files, t.stdin, err
+}
+
+// Source is like Chunk, but the files are read on demand.
+func (p *Plan) Source(number int) (io.ReaderAt, error) {
+	t, err := p.task(number)
+	if err != nil {
+		return nil, err
+	}
+	chunk := new(Joined)
+	add := func(f File) error {
+		if f.Content != nil {
+			chunk.Add(f.Content, f.Size)
+			return nil
+		}
+		data, err := f.Read()
+		chunk.AddBytes(data)
+		return err
+	}
+	command := framing.Header{Env: t.Env, Args: t.Args}.Append(nil)
+	end := len(command) - 1
+	chunk.AddBytes(command[:end])
+	for _, f := range t.files {
+		chunk.AddBytes(framing.AppendFileEntry(nil, f.Path, uint32(f.Size)))
+		if err := add(f); err != nil {
+			return nil, err
+		}
+	}
+	chunk.AddBytes(command[end:])
+	return chunk, add(t.stdin)
 }
 
 // CommandLine returns a task as it would be typed into a shell, with its values and files in a comment.

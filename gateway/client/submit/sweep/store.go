@@ -3,6 +3,7 @@ package sweep
 import (
 	"encoding/binary"
 	"errors"
+	"io"
 	"os"
 )
 
@@ -45,6 +46,17 @@ func (s *Store) Put(number int, texts ...string) error {
 	s.offsets[number] = s.end
 	s.end += int64(len(record))
 	return nil
+}
+
+// Add appends content that belongs to no list, and returns it. It stays valid until the store is reset.
+func (s *Store) Add(write func(io.Writer) error) (*io.SectionReader, error) {
+	w := io.NewOffsetWriter(s.file, s.end)
+	if err := write(w); err != nil {
+		return nil, err
+	}
+	size, _ := w.Seek(0, io.SeekCurrent) // That cannot fail.
+	s.end += size
+	return io.NewSectionReader(s.file, s.end-size, size), nil
 }
 
 // Get returns the list with a number, or nil if there is none.

@@ -1738,7 +1738,10 @@ type DownloadResultResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	// Sent before the data if the verdict is unchecked, and depends on workers which have since been caught or banned.
-	Warning       string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
+	// The first response with content has its offset, and the hash of the whole output. Earlier releases set neither.
+	At            uint64 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	Sha256        []byte `protobuf:"bytes,4,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1785,6 +1788,20 @@ func (x *DownloadResultResponse) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *DownloadResultResponse) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *DownloadResultResponse) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
 }
 
 type SubmitPipelineRequest struct {
@@ -7280,10 +7297,12 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x05lines\x18\x01 \x03(\tR\x05lines\"?\n" +
 	"\x15DownloadResultRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"F\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"n\n" +
 	"\x16DownloadResultResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x18\n" +
-	"\awarning\x18\x02 \x01(\tR\awarning\"\xb4\x01\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x16\n" +
+	"\x06sha256\x18\x04 \x01(\fR\x06sha256\"\xb4\x01\n" +
 	"\x15SubmitPipelineRequest\x121\n" +
 	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\x120\n" +
 	"\x06chunks\x18\x02 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x126\n" +

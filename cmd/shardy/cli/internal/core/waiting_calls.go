@@ -17,6 +17,8 @@ var callActions = map[string]string{
 	op.RuntimeServiceResolveRuntimeProcedure:  "compile and test the runtime",
 	op.ModuleServicePutBlobProcedure:          "receive the upload",
 	op.ContentServiceFindBlobsProcedure:       "receive the upload",
+	op.BlockServicePutBlocksProcedure:         "receive the upload",
+	op.BlockServiceJoinBlocksProcedure:        "check and store the upload",
 	op.PipelineInputServiceAddChunksProcedure: "receive the upload",
 	op.PipelineServiceSubmitPipelineProcedure: "accept the pipeline",
 	op.JobServiceSubmitJobsProcedure:          "accept the jobs",

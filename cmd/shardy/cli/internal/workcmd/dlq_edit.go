@@ -119,11 +119,21 @@ func (e *editFlags) buildEdit(
 		}
 	}
 	if changed("input") {
-		edit.Payload, err = a.Workspace().ReadInput(e.input, submit.MaxInput)
+		old, err := api.DescribeDeadLetter(ctx, &operatorv1.DescribeDeadLetterRequest{Id: id})
 		if err != nil {
 			return nil, err
 		}
-		if len(edit.Payload) == 0 {
+		work := &eventv1.JobSpec{Module: old.Job.GetSpec().GetModule(), Shared: old.Job.GetSpec().GetShared()}
+		if edit.Module != nil {
+			work.Module = edit.Module
+		}
+		input, err := submit.PrepareJob(ctx, a.Workspace(), Remote(a, api), e.input, work)
+		if err != nil {
+			return nil, err
+		}
+		edit.Payload = input.Payload
+		edit.Input = input.Ref
+		if len(edit.Payload) == 0 && edit.Input == nil {
 			return nil, core.Usagef("--input %s is empty", e.input)
 		}
 	}
@@ -156,6 +166,7 @@ func (e *editFlags) buildEdit(
 			edit.Output = &eventv1.OutputSpec{}
 		}
 		edit.Output.MaxBytes = e.maxOutput
+		edit.Output.MaxBytesIsDefault = false
 	}
 	if proto.Size(&e.overrides) > 0 {
 		edit.Overrides = &e.overrides

@@ -1,7 +1,6 @@
 package workcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -14,7 +13,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/client"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -40,15 +38,11 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			payload, err := a.Workspace().ReadInput(input, submit.MaxInput)
-			if err != nil {
-				return err
-			}
 			module, err := api.ResolveModule(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			job, err := options.NewJob(module, payload)
+			job, err := options.NewJob(module, nil)
 			if err != nil {
 				return err
 			}
@@ -56,6 +50,12 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			prepared, err := submit.PrepareJob(ctx, a.Workspace(), Remote(a, api), input, job.Spec)
+			if err != nil {
+				return err
+			}
+			job.Payload = prepared.Payload
+			job.Spec.Input = prepared.Ref
 			id, err := submitOne(ctx, api, job)
 			if err != nil {
 				return err
@@ -354,14 +354,7 @@ func jobResult(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			warning := "" // A resumed download repeats it.
-			_, err = client.Download(ctx, api.Client, out,
-				func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
-					return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: id})
-				}, func(res *operatorv1.DownloadResultResponse) []byte {
-					warning = cmp.Or(res.Warning, warning)
-					return res.Data
-				})
+			_, warning, err := api.WriteResult(ctx, id, out)
 			if warning != "" {
 				a.Workspace().Warn(warning)
 			}

@@ -33,7 +33,8 @@ func addJobFlags(o *submit.Options, c *cobra.Command, poolName string) {
 		"weight of each job in the allowance for wrong results, 1 to 1000: one wrong result counts as this many; a higher value causes more checks")
 	f.BoolVar(&o.InTurn, "in-turn", false,
 		"assign each replica only after the previous result has arrived; slower, but makes collusion harder")
-	f.Uint64Var(&o.MaxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")
+	f.Uint64Var(&o.MaxOutput, "max-output", 0,
+		"maximum size of each output, in bytes (default: the job's memory, or the deployment's limit if that is lower)")
 	f.StringVar(&o.Title, "title", "",
 		"public title that workers show to their owners, at most 80 characters; names and labels stay private")
 	f.StringArrayVar(&o.Labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")

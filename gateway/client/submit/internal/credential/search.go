@@ -1,6 +1,7 @@
 package credential
 
 import (
+	"io"
 	"slices"
 	"strings"
 
@@ -77,6 +78,48 @@ func (s *Search) Bulk(name string, data []byte, where string) {
 		s.bulkBytes += len(data)
 		s.Add(InFile(name, data), where)
 	}
+}
+
+// Large is like [Search.File] for content that is not in memory. It reads pieces that overlap by more than a credential's size.
+func (s *Search) Large(name string, content io.ReaderAt, size int64, where string) error {
+	if size <= maxSettingsBytes {
+		data, err := io.ReadAll(io.NewSectionReader(content, 0, size))
+		s.File(name, data, where)
+		return err
+	}
+	var buf []byte
+	for at := int64(0); at < size && s.WantsBulk(); at += QuickBytes {
+		n := min(size-at, QuickBytes+maxSettingsBytes)
+		buf = slices.Grow(buf[:0], int(n))[:n]
+		if _, err := io.ReadFull(io.NewSectionReader(content, at, n), buf); err != nil {
+			return err
+		}
+		s.Bulk(name, buf, where)
+	}
+	return nil
+}
+
+// LargeTask is like [Search.Task] for a task whose chunk is not in memory.
+func (s *Search) LargeTask(plan *sweep.Plan, number int) error {
+	env, args, files, stdin, err := plan.Parts(number)
+	if err != nil {
+		return err
+	}
+	s.Command(args, env)
+	examine := func(f sweep.File, where string) error {
+		if f.Content != nil {
+			return s.Large(f.Path, f.Content, f.Size, where)
+		}
+		data, err := f.Read()
+		s.File(f.Path, data, where)
+		return err
+	}
+	for _, f := range files {
+		if err := examine(f, "the file "+f.Path); err != nil {
+			return err
+		}
+	}
+	return examine(stdin, "the standard input of a task")
 }
 
 func (s *Search) isNew(name string, data []byte) bool {
