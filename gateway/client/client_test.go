@@ -35,7 +35,7 @@ func TestDependenciesAreFew(t *testing.T) {
 	}
 	allowed := []string{
 		"connectrpc.com/connect", "github.com/planetscale/vtprotobuf", "github.com/shardy-network/orchestrator", "golang.org/x/sync",
-		"google.golang.org/genproto/googleapis/rpc", "google.golang.org/protobuf",
+		"google.golang.org/genproto/googleapis/rpc", "google.golang.org/protobuf", "github.com/klauspost/compress",
 	}
 	for module := range strings.FieldsSeq(string(out)) {
 		if !slices.Contains(allowed, module) {

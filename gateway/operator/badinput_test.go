@@ -31,6 +31,7 @@ import (
 func TestInvalidJobsAreRefused(t *testing.T) {
 	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
+	limitInputs(t, w, 16<<20)
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	edit := func(change func(*operatorv1.NewJob)) *operatorv1.NewJob {
 		j := newJob(module, "x")

@@ -165,3 +165,17 @@ func TestDownloadResultResumesAtAnOffset(t *testing.T) {
 		}
 	}
 }
+
+// limitInputs lowers the policy's max_input_bytes.
+func limitInputs(t *testing.T, w *operatortest.World, limit uint64) {
+	t.Helper()
+	root := dial(w, "root")
+	res, err := root.GetPolicy(t.Context(), &operatorv1.GetPolicyRequest{})
+	if err == nil {
+		res.Policy.MaxInputBytes = limit
+		_, err = root.ChangePolicy(t.Context(), &operatorv1.ChangePolicyRequest{Policy: res.Policy, Reason: "test"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -93,6 +93,7 @@ func TestEditedJobIsANewJob(t *testing.T) {
 func TestInvalidEdits(t *testing.T) {
 	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
+	limitInputs(t, w, 16<<20)
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
 	ringer := newJob(module, "r")

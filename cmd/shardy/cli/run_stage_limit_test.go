@@ -23,8 +23,8 @@ func TestStageAboveTheInputLimitFails(t *testing.T) {
 		w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(output))})
 	})
 	s.expect(t, 0, "max_output_bytes", "policy", "show")
-	outputLimit := regexp.MustCompile(`("max_output_bytes":\s*)"\d+"`)
-	s.write("policy.json", outputLimit.ReplaceAll([]byte(s.out), []byte(`$1"20000000"`)))
+	inputLimit := regexp.MustCompile(`("max_input_bytes":\s*)"\d+"`)
+	s.write("policy.json", inputLimit.ReplaceAll([]byte(s.out), []byte(`$1"16777216"`)))
 	s.expect(t, 0, "", "policy", "set", "policy.json", "--reason", "test", "--yes")
 	s.write("in.txt", []byte("a\n"))
 	run := func(code int, want, feed string) {

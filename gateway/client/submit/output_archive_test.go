@@ -6,6 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func archiveOf(t testing.TB, headers ...*tar.Header) []byte {
@@ -29,7 +32,7 @@ func newArchiveWriter(t *testing.T) *dirWriter {
 
 func TestBadArchiveLeavesEarlierOutput(t *testing.T) {
 	w := newArchiveWriter(t)
-	if err := w.write(t.Context(), "0", "task", archiveOf(t, &tar.Header{Name: "old"})); err != nil {
+	if err := writeArchive(t, w, archiveOf(t, &tar.Header{Name: "old"})); err != nil {
 		t.Fatal(err)
 	}
 	for name, archive := range map[string][]byte{
@@ -39,7 +42,7 @@ func TestBadArchiveLeavesEarlierOutput(t *testing.T) {
 		"a link":         archiveOf(t, &tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: ".."}),
 		"one name twice": archiveOf(t, &tar.Header{Name: "a"}, &tar.Header{Name: "./a"}),
 	} {
-		err := w.write(t.Context(), "0", "task", archive)
+		err := writeArchive(t, w, archive)
 		top, _ := filepath.Glob(filepath.Join(w.dir, "*")) // The output and the directory of records.
 		below, _ := filepath.Glob(filepath.Join(w.dir, "0", "*"))
 		if err == nil || len(top) != 2 || len(below) != 1 || filepath.Base(below[0]) != "old" {
@@ -51,13 +54,13 @@ func TestBadArchiveLeavesEarlierOutput(t *testing.T) {
 func TestArchiveDoesNotReplaceAnInput(t *testing.T) {
 	w := newArchiveWriter(t)
 	input := filepath.Join(w.dir, "0", "input")
-	if err := w.write(t.Context(), "0", "task", archiveOf(t, &tar.Header{Name: "input"})); err != nil {
+	if err := writeArchive(t, w, archiveOf(t, &tar.Header{Name: "input"})); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.ws.DeclareInput(input); err != nil {
 		t.Fatal(err)
 	}
-	err := w.write(t.Context(), "0", "task", archiveOf(t, &tar.Header{Name: "new"}))
+	err := writeArchive(t, w, archiveOf(t, &tar.Header{Name: "new"}))
 	if _, statErr := os.Stat(input); err == nil || statErr != nil {
 		t.Errorf("writing: %v; the input: %v", err, statErr)
 	}
@@ -69,4 +72,9 @@ func TestOriginsOutsideTheDirectoryAreRefused(t *testing.T) {
 			t.Errorf("the origin %q gives the name %q", origin, name)
 		}
 	}
+}
+
+func writeArchive(t *testing.T, w *dirWriter, archive []byte) error {
+	r := &operatorv1.ChunkResult{Origin: "task", Data: archive, Output: &eventv1.BlobRef{Size: uint64(len(archive))}}
+	return w.writeResult(t.Context(), "0", r)
 }

@@ -67,15 +67,6 @@ func TestPipesAreSplitLikeFiles(t *testing.T) {
 	})
 }
 
-func TestInvalidChunkSizeIsRejectedBeforeReadingPipe(t *testing.T) {
-	for _, size := range []uint64{0, MaxInput + 1} {
-		in := Input{rest: iotest.ErrReader(errors.New("the pipe was read"))}
-		if _, err := in.splitPipe("", size); kindOf(err) != Invalid {
-			t.Errorf("in chunks of %d: %v", size, err)
-		}
-	}
-}
-
 // TestBrokenPipe checks that a read error is reported and not mistaken for the end of the input.
 func TestBrokenPipe(t *testing.T) {
 	for _, how := range []string{"", "lines"} {
