@@ -95,7 +95,7 @@ func specChanges(blob, verificationKey *eventv1.BlobRef) []specChange {
 		{"output.shape", output(&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{1 << 30}})},
 		{"output.shape", output(&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{1 << 32, 1 << 32}})},
 		{"output.shape", output(&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{4}, MaxBytes: 15})},
-		{"output.max_bytes", output(&eventv1.OutputSpec{MaxBytes: 1 << 30})},
+		{"output.max_bytes", output(&eventv1.OutputSpec{MaxBytes: 4 << 30})},
 		{"output.max_bytes", output(&eventv1.OutputSpec{MaxBytes: job.MaxOutput + 1})},
 		{"proof.system", proof(99, nil)},
 		{"proof.verification_key", proof(groth16, nil)},

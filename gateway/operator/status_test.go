@@ -35,6 +35,7 @@ func TestStatusCountsOnlyAClientsOwnWork(t *testing.T) {
 		}
 		got.Head = 0
 		got.MaxPipelineChunks = 0
+		got.Blocks = false
 		if !proto.Equal(got, want) {
 			t.Errorf("%s sees %v, want %v", token, got, want)
 		}
