@@ -107,6 +107,27 @@ func TestVoteDoesNotDependOnSaves(t *testing.T) {
 	}
 }
 
+func TestLargestMemoryIsSaved(t *testing.T) {
+	soaktest.Only(t)
+	j := pagesJob(t, compilePages(t), link.MaxMemory, 1, "400000 0")
+	engines := sandbox.Engines()
+	want := Fastest(t)(j.Resumable, append(j.Shared, j.Chunk...), Fuel)
+	k := new(stopper)
+	task := sandbox.Task{Module: wasm.Name(j.Resumable), Input: append(j.Shared, j.Chunk...), FuelLimit: Fuel, Keeper: k}
+	var got sandbox.Result
+	err := errStopped
+	for errors.Is(err, errStopped) {
+		box := Open(t, engines[k.stops%len(engines)])
+		check(t, box.Load(t.Context(), task.Module, j.Resumable))
+		got, err = box.Run(t.Context(), task)
+	}
+	check(t, err)
+	Equal(t, "the saved run", got, want)
+	if k.stops == 0 || got.Status != sandbox.OK {
+		t.Errorf("%s after %d stops", describe(got), k.stops)
+	}
+}
+
 func TestDamagedImageIsRefused(t *testing.T) {
 	j, boxes := openNosy(t)
 	k := new(stopper)
