@@ -62,6 +62,7 @@ func TestClientLinksFewPackages(t *testing.T) {
 		"connectrpc.com/connect", "github.com/planetscale/vtprotobuf", "golang.org/x/sync",
 		"google.golang.org/genproto/googleapis/rpc/errdetails", "google.golang.org/protobuf", module + "/proto",
 		module + "/events/ctxtime", module + "/events/manifest", module + "/gateway/apischema",
+		module + "/events/blocks", "github.com/klauspost/compress", // for uploads in blocks
 	}
 	out, err := exec.Command("go", "list", "-deps", "-f", "{{if and .DepOnly (not .Standard)}}{{.ImportPath}}{{end}}",
 		"../gateway/client").Output()

@@ -167,7 +167,7 @@ func (w *bundleWriter) content(ctx context.Context, from Blobs, sum [32]byte) (b
 		if length > MaxBundleBytes {
 			return false, nil
 		}
-		data, err = io.ReadAll(content)
+		data, err = io.ReadAll(io.LimitReader(content, length+1))
 	}
 	if err != nil {
 		return false, fmt.Errorf("content %x: %w", sum, err)

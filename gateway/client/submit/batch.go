@@ -126,7 +126,7 @@ func (b *Batch) readCanary(ws *Workspace, f *Request) ([]byte, error) {
 		return nil, err
 	}
 	if source != nil {
-		return io.ReadAll(io.NewSectionReader(source, 0, MaxCanary))
+		return readSection(io.NewSectionReader(source, 0, MaxCanary))
 	}
 	return b.Chunk(0)
 }

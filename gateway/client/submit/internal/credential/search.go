@@ -83,7 +83,8 @@ func (s *Search) Bulk(name string, data []byte, where string) {
 // Large is like [Search.File] for content that is not in memory. It reads pieces that overlap by more than a credential's size.
 func (s *Search) Large(name string, content io.ReaderAt, size int64, where string) error {
 	if size <= maxSettingsBytes {
-		data, err := io.ReadAll(io.NewSectionReader(content, 0, size))
+		data := make([]byte, size)
+		_, err := io.ReadFull(io.NewSectionReader(content, 0, size), data)
 		s.File(name, data, where)
 		return err
 	}
