@@ -2,7 +2,6 @@ package cli
 
 import (
 	"crypto/sha256"
-	"regexp"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -22,10 +21,7 @@ func TestStageAboveTheInputLimitFails(t *testing.T) {
 	s.world.Do(func(w *operatortest.World, task actors.Task) {
 		w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(output))})
 	})
-	s.expect(t, 0, "max_output_bytes", "policy", "show")
-	inputLimit := regexp.MustCompile(`("max_input_bytes":\s*)"\d+"`)
-	s.write("policy.json", inputLimit.ReplaceAll([]byte(s.out), []byte(`$1"16777216"`)))
-	s.expect(t, 0, "", "policy", "set", "policy.json", "--reason", "test", "--yes")
+	s.world.LimitStageInputs(16 << 20)
 	s.write("in.txt", []byte("a\n"))
 	run := func(code int, want, feed string) {
 		t.Helper()

@@ -26,6 +26,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -53,6 +54,7 @@ type World struct {
 	Deleter *deleter.Deleter
 
 	reuses atomic.Bool
+	policy atomic.Pointer[eventv1.Policy] // that of the host, which does not follow the API
 
 	mu     sync.Mutex
 	answer Answer
@@ -80,6 +82,7 @@ func StartWithReferee(t testing.TB, cfg operator.Config, referee host.Referee) *
 func start(t testing.TB, cfg operator.Config, more func(*operator.Deps), referee host.Referee) *World {
 	t.Helper()
 	w := &World{Log: memlog.New(), answer: Echo}
+	w.policy.Store(policy.Default())
 	var err error
 	if w.Blobs, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.Log}); err != nil {
 		t.Fatal(err)
@@ -90,7 +93,7 @@ func start(t testing.TB, cfg operator.Config, more func(*operator.Deps), referee
 		t.Fatal(err)
 	}
 	w.Host, err = host.New(host.Config{
-		Gate: gate, AdmitChunks: w.Quotas.AdmitChunks, Referee: referee,
+		Gate: gate, AdmitChunks: w.Quotas.AdmitChunks, Referee: referee, Policy: w.policy.Load,
 		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
 		Logger: slog.New(slog.DiscardHandler), FlushEvery: time.Millisecond, CountEvery: time.Millisecond,
 	})
@@ -149,6 +152,13 @@ func start(t testing.TB, cfg operator.Config, more func(*operator.Deps), referee
 		}
 	})
 	return w
+}
+
+// LimitStageInputs sets the max_input_bytes that the host applies to the stages after the first.
+func (w *World) LimitStageInputs(bytes uint64) {
+	p := policy.Default()
+	p.MaxInputBytes = bytes
+	w.policy.Store(p)
 }
 
 // Key returns the key of fake worker i.
