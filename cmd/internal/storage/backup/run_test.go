@@ -204,7 +204,7 @@ func TestWrongDestinationsAreRefused(t *testing.T) {
 	}
 
 	name := filepath.Join(to, "shardy-backup.json")
-	check(t, os.WriteFile(name, bytes.Replace(before[name], []byte(":1,"), []byte(":3,"), 1), 0o600))
+	check(t, os.WriteFile(name, bytes.Replace(before[name], []byte(":1,"), []byte(":4,"), 1), 0o600))
 	_, err = w.tryBackup(to, "")
 	wantError(t, err, ErrRefused, "newer release")
 }
