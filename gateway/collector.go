@@ -67,7 +67,7 @@ type collector struct {
 	// open has the blocks whose outcome has not been received from handled. The value tells whether they have arrived.
 	open      map[uint32]bool
 	receiving bool      // a requested block is arriving
-	calls     int       // calls of the store in progress
+	calls     int       // calls of advance in progress
 	activeAt  time.Time // when the last of those ended
 }
 
@@ -95,7 +95,9 @@ func (s *session) collectResult(m *workerv1.TaskResult) (err error) {
 }
 
 func signed(m *workerv1.TaskResult) tasktable.Signed {
-	return tasktable.Signed{Token: m.GetToken(), Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256()))}
+	checksum := proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256()))
+	content := fmt.Appendf(checksum[:], "%d %x", m.GetOutputSize(), sha256.Sum256(m.GetBlockSha256()))
+	return tasktable.Signed{Token: m.GetToken(), Checksum: sha256.Sum256(content)}
 }
 
 // run stores the output, and then passes the result on like any other.
@@ -119,7 +121,7 @@ func (c *collector) run(ctx context.Context) {
 	}
 	p.receivedAt = time.Now()
 	p.output = payload{stored: c.output}
-	if fate, _ := s.offerResult(p, tasktable.Result{}); fate != resultAccepted { // The reader notices a backlog.
+	if fate, _ := s.offerResult(p, tasktable.Result{Collected: true}); fate != resultAccepted { // The reader notices a backlog.
 		return
 	}
 	if err == nil {
@@ -175,7 +177,7 @@ func (c *collector) storeOutput(ctx context.Context) (checkOutcome, error) {
 	}
 	var outcome checkOutcome
 	if want := c.task.Spec.GetOutput(); err == nil && want.GetDtype() != eventv1.ElementType_ELEMENT_TYPE_UNSPECIFIED {
-		err = c.call(ctx, func(ctx context.Context) error {
+		err = c.advance(ctx, func(ctx context.Context) error {
 			content, _, err := c.store.Open(ctx, [32]byte(c.output.Sha256))
 			if err != nil {
 				return err
@@ -202,7 +204,7 @@ func (c *collector) fetchAndJoin(ctx context.Context) error {
 			return err
 		}
 		if len(missing) == 0 {
-			err = c.call(ctx, func(ctx context.Context) error { return c.store.JoinBlocks(ctx, c.scope, c.output) })
+			err = c.advance(ctx, func(ctx context.Context) error { return c.store.JoinBlocks(ctx, c.scope, c.output) })
 			if !errors.Is(err, blocks.ErrIncomplete) {
 				return err
 			}
@@ -320,14 +322,20 @@ func (c *collector) awaitBlock(ctx context.Context, tick <-chan time.Time) error
 	}
 }
 
-// call calls the store. It retries for Config.SettleTimeout, unless the error is one that would only be repeated.
-func (c *collector) call(ctx context.Context, f func(context.Context) error) error {
+// advance is like call for work that extends the task's deadline. A worker can cause other calls without any effort, by
+// repeating its result.
+func (c *collector) advance(ctx context.Context, f func(context.Context) error) error {
 	c.change(func() { c.calls++ })
 	defer c.change(func() {
 		c.calls--
 		c.activeAt = time.Now()
 	})
 	c.session.watch.start()
+	return c.call(ctx, f)
+}
+
+// call calls the store. It retries for Config.SettleTimeout, unless the error is one that would only be repeated.
+func (c *collector) call(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, blockStoreTimeout)
 	defer cancel()
 	lasting := []error{blocks.ErrInvalid, blocks.ErrIncomplete, blocks.ErrMismatch, diskspace.ErrFull}
@@ -388,7 +396,7 @@ func (c *collector) put(ctx context.Context, index uint32, coded []byte) error {
 	if err := blocks.Hashes(c.meta.GetBlockSha256()).Check(c.output.Size, index, coded); err != nil {
 		return fmt.Errorf("block %d: %w", index, err)
 	}
-	return c.call(ctx, func(ctx context.Context) error { return c.store.PutBlock(ctx, c.scope, c.output, index, coded) })
+	return c.advance(ctx, func(ctx context.Context) error { return c.store.PutBlock(ctx, c.scope, c.output, index, coded) })
 }
 
 // progressing returns the collector's token if its task's deadline may be extended, and otherwise 0. keepsPace tells

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -125,7 +126,9 @@ func (w replica) sign(output, listed []byte) {
 func (w replica) serve(output []byte, limit int) (sent []uint32, _ *workerv1.TaskSettled) {
 	w.t.Helper()
 	for len(sent) < limit {
-		m, _ := w.await("request", func(m *workerv1.FromOrchestrator) bool { return m.GetBlockRequest() != nil || m.GetTaskSettled() != nil })
+		m, _ := w.await("request", func(m *workerv1.FromOrchestrator) bool {
+			return m.GetBlockRequest() != nil || m.GetTaskSettled() != nil
+		})
 		if settled := m.GetTaskSettled(); settled != nil {
 			return sent, settled
 		}
@@ -211,17 +214,34 @@ func TestWrongBlocksCannotSpoilAnUpload(t *testing.T) {
 
 // The requests for blocks show whether the other replica has the same output.
 func TestWorkerCannotSignASecondGuess(t *testing.T) {
-	r := newBlockRig(t)
-	r.deliver(r.replica(0))
-	guesser := r.replica(1)
-	guess := reversed(r.output)
-	guesser.sign(guess, guess)
-	guesser.serve(guess, 1)
-	guesser.sign(r.output, r.output)
-	factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress("job", 1), nil)
-	if settled := guesser.outcome(guesser.task.Token); settled.GetOutcome() == workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
-		t.Errorf("settled: %v", settled)
+	for name, guessAgain := range map[string]func(w replica, first, second []byte){
+		"in blocks":    func(w replica, _, second []byte) { w.sign(second, second) },
+		"whole":        func(w replica, _, second []byte) { w.sendResult(w.result(w.task, second), second) },
+		"another list": func(w replica, first, second []byte) { w.sign(first, second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newBlockRig(t)
+			r.deliver(r.replica(0))
+			guesser := r.replica(1)
+			guess := reversed(r.output)
+			guesser.sign(guess, guess)
+			guesser.serve(guess, 1)
+			guessAgain(guesser, guess, r.output)
+			factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress("job", 1), nil)
+			if settled := guesser.outcome(guesser.task.Token); settled.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_STALE {
+				t.Errorf("settled: %v", settled)
+			}
+		})
 	}
+}
+
+func TestUploadInBlocksSurvivesAStall(t *testing.T) {
+	r := newBlockRig(t)
+	r.host.executionTimeout = 30 * time.Second
+	r.replica(0).sign(r.output, r.output)
+	factOf(t, r.host, actors.SlotAddress("job", 0), func(f *eventv1.DeadlineExtended) bool {
+		return time.Until(time.UnixMicro(f.DeadlineUs)) > 2*time.Minute
+	})
 }
 
 func TestOutputInBlocksIsComparedWithItsSpec(t *testing.T) {

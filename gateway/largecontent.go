@@ -30,6 +30,20 @@ func (c *workerConn) largestInput(admitted uint64) uint64 {
 	return min(cmp.Or(c.profile.GetMaxChunkBytes(), blocks.MaxBytes), blocks.MaxBytes)
 }
 
+// Fits reports whether a connected worker claims the memory for a job, and can transfer its content. That is assumed until it
+// is admitted. The method is meant for the referee, and is not offered to other programs.
+func (g *Gateway) Fits(key []byte, spec *eventv1.JobSpec) bool {
+	s := g.workers.session(key)
+	if s == nil {
+		return false
+	}
+	s.work.lock()
+	defer s.work.unlock()
+	w := s.work.status.worker
+	w.ChunkBytes = s.work.status.admittedChunk
+	return w.Tier == 0 || w.Fits(spec)
+}
+
 // downloadsInput reports whether the worker fetches an input in blocks, instead of receiving it with its task.
 func (c *workerConn) downloadsInput(input *eventv1.BlobRef) bool {
 	return c.blocks && input.GetSize() > min(blocks.Threshold, c.in.maxFrame.Load())

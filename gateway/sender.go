@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/gateway/internal/tasktable"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -185,7 +186,7 @@ func (q *taskSender) assign(w *workerEntry, t actors.Task, input taskInput, now 
 		FuelLimit: spec.GetFuelLimit(), Output: q.outputSpec(spec.GetOutput()), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
 		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset, Title: spec.GetTitle(),
-		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool), SaveIntervalFuel: spec.GetSegment().GetSaveIntervalFuel(),
+		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool), SaveIntervalFuel: segment.SaveIntervalOf(spec),
 	}}}
 	if input.place == inputInBlocks {
 		m.GetTaskAssign().InputTicket = q.gw.tickets.ticket(blobTicket, spec.GetInput().GetSha256(), today())

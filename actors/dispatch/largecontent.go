@@ -28,6 +28,14 @@ func (j *job) largestContent() uint64 {
 	return j.input
 }
 
+// Fits reports whether the worker claims the memory for a job, and can transfer its content. It is meant for the gateway,
+// and is not offered to other programs.
+func (w Worker) Fits(spec *eventv1.JobSpec) bool {
+	j := job{terms: &terms{termsKey: termsKey{largeOutput: expectsLargeOutput(spec.GetOutput())}}, input: spec.GetInput().GetSize()}
+	hasMemory := memoryClassFloor(max(w.MemoryBytes, w.ClaimedMemoryBytes)) >= memoryClassCeil(spec.GetMinMemoryBytes())
+	return hasMemory && sizeClassFloor(w.ChunkBytes) >= sizeClassCeil(j.largestContent())
+}
+
 // outputSpec returns an output spec that has the same effect on another matcher.
 func (j *job) outputSpec() *eventv1.OutputSpec {
 	if j.hasLargeOutput() {

@@ -87,7 +87,7 @@ func (c Chain) NextSpec(input *eventv1.BlobRef) *eventv1.JobSpec {
 	s := c.Spec
 	of := &eventv1.SegmentOf{Job: c.Job, Index: c.Len(), AtLimit: c.fuelLimit() == c.RemainingFuel()}
 	settings := c.settings()
-	if settings.MinLength != s.SegmentFuel {
+	if settings.MinLength != s.SegmentFuel || settings.MaxBytes > SmallStateBytes {
 		of.SaveIntervalFuel = s.SegmentFuel
 	}
 	output := &eventv1.OutputSpec{

@@ -16,6 +16,12 @@ import (
 // maxRequestedBlocks limits the requests that wait for the connection. An orchestrator has only a few open.
 const maxRequestedBlocks = 256
 
+const (
+	// maxUploadWait is how long tasks wait for an upload whose output keeps them from starting.
+	maxUploadWait = 5 * time.Second
+	uploadHold    = "a large result is being uploaded"
+)
+
 // largeResults is the state of a session's results in blocks. taskTable.mu guards it.
 type largeResults struct {
 	waiting   []*heldTask // oldest first
@@ -56,6 +62,31 @@ func (l *largeResults) next(now time.Time) *workerv1.TaskResult {
 		}
 	}
 	return nil
+}
+
+// holdForUpload stops asking for tasks if none can start until a result is settled, which may take hours. checkPace then
+// hands back those that wait.
+func (tt *taskTable) holdForUpload(it *heldTask) {
+	tt.changePause(func(p *pauseState) {
+		if !it.cancelled && tt.outputs > maxSpareBytes {
+			p.holds[uploadHold] = uploadHold
+		}
+	})
+}
+
+// waitsForUpload reports whether that hold keeps a task from starting. The caller holds mu.
+func (tt *taskTable) waitsForUpload(it *heldTask) bool {
+	return tt.pause.holds[uploadHold] != "" && !it.running() && !it.saved()
+}
+
+// endUploadHold ends that hold once tasks can start. The caller holds mu.
+func (tt *taskTable) endUploadHold() {
+	if tt.outputs <= maxSpareBytes && tt.pause.holds[uploadHold] != "" {
+		delete(tt.pause.holds, uploadHold)
+		if s := tt.session; s != nil && s.offer.limit > 0 {
+			tt.sendCredits(s, tt.wantedCredits(s))
+		}
+	}
 }
 
 // handleBlockRequest queues a block, unless the request has crossed the end of its task.

@@ -172,7 +172,7 @@ func (tt *taskTable) checkPace(s *session) (leave bool, again <-chan time.Time) 
 		tt.agent.cfg.Log.Info("handing back tasks that would be late", "tasks", len(late))
 	}
 	// Other operators and programs can begin to delay a task at any time.
-	if delayed || tt.draining || p.pace != sharing.Full || tt.agent.pool != nil && len(tt.byToken) > 0 {
+	if delayed || tt.draining || p.pace != sharing.Full || p.holds[uploadHold] != "" || tt.agent.pool != nil && len(tt.byToken) > 0 {
 		again = time.After(paceInterval)
 	}
 	facts := sharing.Session{
@@ -202,7 +202,7 @@ func (tt *taskTable) lateTasks(now time.Time) (late []*heldTask, slowed bool) {
 			Displaced: it.arrived.Before(displaced),
 		}
 		slowed = slowed || progress.Slowed
-		if progress.Late() {
+		if progress.Late() || tt.waitsForUpload(it) {
 			late = append(late, it)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -311,7 +312,7 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 	switch {
 	case it.cancelled:
 		return
-	case errors.Is(o.err, errNotRestored):
+	case it.mustHandBack(o.err):
 		tt.agent.cfg.Log.Warn("handing back a task", "job", it.assign.GetJob(), "cause", o.err)
 		it.failure = o.err
 	case o.err != nil:
@@ -324,6 +325,9 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 		it.output = o.result.Output
 		it.blockHashes = o.blocks
 		tt.outputs += len(it.output)
+		if it.blockHashes != nil {
+			time.AfterFunc(maxUploadWait, func() { tt.holdForUpload(it) })
+		}
 		tt.outbox.put(it.assign.GetToken(), o.sent)
 		if payment := tt.agent.cfg.Payment; payment != nil {
 			payment.Record(it.assign.GetJob(), o.result.Fuel)
@@ -336,10 +340,17 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 	}
 }
 
+// mustHandBack reports whether a task's failure is not the worker's fault.
+func (it *heldTask) mustHandBack(err error) bool {
+	const ticketLife = 24 * time.Hour
+	ticketExpired := errors.Is(err, refusal{status: http.StatusForbidden}) && time.Since(it.arrived) > ticketLife
+	return ticketExpired || errors.Is(err, errNotRestored)
+}
+
 // report queues a task's result or failure, or else its acknowledgement. The caller holds mu.
 func (tt *taskTable) report(s *session, it *heldTask) {
 	switch token := it.assign.GetToken(); {
-	case errors.Is(it.failure, errNotRestored):
+	case it.mustHandBack(it.failure):
 		tt.handBack(s, it, failureText(it.failure))
 	case it.failure != nil:
 		s.returnTasks(failureText(it.failure), token)
@@ -461,6 +472,7 @@ func (tt *taskTable) remove(token uint64) {
 	}
 	tt.outputs -= len(it.output)
 	it.output = nil
+	tt.endUploadHold()
 	if it.stop != nil {
 		it.stop()
 	} else {

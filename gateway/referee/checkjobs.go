@@ -40,7 +40,7 @@ type checkJobs struct {
 	host          Host // set by Referee.Attach
 	trusted       [][]byte
 	secret        []byte
-	connected     func(worker []byte, pool string) bool
+	connected     func(worker []byte, spec *eventv1.JobSpec) bool // and able to compute the job
 	policy        func() *eventv1.Policy
 	logger        *slog.Logger
 	localCPU      func() time.Duration    // see Config.CPUPerMinute
@@ -54,8 +54,11 @@ type checkJobs struct {
 }
 
 func newCheckJobs(cfg Config) *checkJobs {
+	connected := func(worker []byte, spec *eventv1.JobSpec) bool {
+		return cfg.Connected(worker, spec.GetPool()) && (cfg.Fits == nil || cfg.Fits(worker, spec))
+	}
 	return &checkJobs{
-		trusted: cfg.TrustedWorkers, connected: cfg.Connected, policy: cfg.Policy, logger: cfg.Logger,
+		trusted: cfg.TrustedWorkers, connected: connected, policy: cfg.Policy, logger: cfg.Logger,
 		localCPU: cfg.CPUPerMinute, secret: cfg.Secret, waiting: map[string][]chan struct{}{},
 		countWatchers: cfg.CountWatchers,
 	}
@@ -111,7 +114,7 @@ func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpe
 }
 
 func (j *checkJobs) hasTrustedWorker(spec *eventv1.JobSpec) bool {
-	return slices.ContainsFunc(j.trusted, func(worker []byte) bool { return j.connected(worker, spec.GetPool()) })
+	return slices.ContainsFunc(j.trusted, func(worker []byte) bool { return j.connected(worker, spec) })
 }
 
 // compute submits a check and waits for it for as long as connected reports that an eligible worker

@@ -56,6 +56,9 @@ type Config struct {
 	// Connected reports whether a worker is connected to this process, and may compute the jobs of
 	// the named pool. The empty name stands for unrestricted jobs.
 	Connected func(worker []byte, pool string) bool
+	// Fits reports whether a connected worker has the memory for a job, and can transfer its content. Optional: the
+	// default is that it has and can.
+	Fits func(worker []byte, spec *eventv1.JobSpec) bool
 	// Policy returns the deployment's current policy.
 	Policy func() *eventv1.Policy
 	// CountWatchers is the method of host.Host. It is needed if the host reports only the verdicts that are watched.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/stored"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -59,10 +60,11 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	return a
 }
 
-// timeLimitOf returns the limit for a trusted worker. After a state that was too large, one segment is the whole rest of
-// its chunk.
+// timeLimitOf returns the limit for a trusted worker. A segment with a large state can last for a day, and one after a
+// state that was too large is the whole rest of its chunk.
 func timeLimitOf(q sample.Request) timeLimit {
-	if _, t, ok := framing.CutTrailer(q.Input); ok && t.MinLength == framing.Endless && q.Spec.GetSegment() != nil {
+	_, t, ok := framing.CutTrailer(q.Input)
+	if ok && q.Spec.GetSegment() != nil && (t.MinLength == framing.Endless || t.MaxBytes > segment.SmallStateBytes) {
 		return byFuel
 	}
 	return byPolicy

@@ -72,7 +72,7 @@ func (c traceRunner) Ask(ctx context.Context, worker []byte, k *wgsl.Kernel) (sa
 	spec := proto.CloneOf(c.spec)
 	spec.Module, spec.FuelLimit, spec.Only = ref.Sha256, k.Cost(), worker
 	spec.Output = &eventv1.OutputSpec{MaxBytes: uint64(k.Output())}
-	ruling, job := c.r.jobs.compute(ctx, spec, byPolicy, func() bool { return c.r.jobs.connected(worker, spec.Pool) })
+	ruling, job := c.r.jobs.compute(ctx, spec, byPolicy, func() bool { return c.r.jobs.connected(worker, spec) })
 	if ruling == nil {
 		return said, "", errNoAnswer
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/saves"
 	"github.com/shardy-network/orchestrator/gateway/referee"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 const (
@@ -90,5 +91,6 @@ func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.R
 		Secret:         secret,
 		TrustedWorkers: o.cfg.Door.Referees,
 		Connected:      func(worker []byte, pool string) bool { return o.gateway.Serves(worker, pool) },
+		Fits:           func(worker []byte, spec *eventv1.JobSpec) bool { return o.gateway.Fits(worker, spec) },
 	}), nil
 }

@@ -12,6 +12,9 @@ import (
 const (
 	// A deadline that is less than extensionMargin away is moved to Extension from now.
 	extensionMargin, Extension = 5 * time.Second, 15 * time.Second
+	// These take their place for a task whose output arrives in blocks. Such an upload can take hours, and must survive a
+	// link that stalls until it is found dead.
+	collectingMargin, collectingExtension = 2 * time.Minute, 5 * time.Minute
 	// GiveBackMargin is how long before its acknowledgement deadline a task that could not be sent is given back, so
 	// that the missed deadline is not blamed on the worker.
 	GiveBackMargin = time.Second
@@ -44,6 +47,12 @@ func (tb *Table) extend(t *task, timeout time.Duration) {
 	t.deadline.set(tb.now.Add(timeout), tb.now)
 	if t.slot == slotCurrent {
 		tb.emit(Action{Kind: Extend, Task: t.current(), Timeout: timeout})
+	}
+}
+
+func (tb *Table) extendForBlocks(t *task) {
+	if t.deadline.at.Sub(tb.now) < collectingMargin {
+		tb.extend(t, collectingExtension)
 	}
 }
 
@@ -96,9 +105,11 @@ func (tb *Table) transfers(e Transfers) {
 	for t := range tb.in(flightStates...) {
 		inputOnItsWay := t.state == Queued || t.state == Loading || tokenSet(e.InTransit).has(t.Token)
 		switch {
+		case t.Token == e.Collecting: // Its blocks are requested once each, so their number limits the time.
+			tb.extendForBlocks(t)
+			continue
 		case tb.now.Before(t.deadline.extendAt):
 			continue
-		case t.Token == e.Collecting: // Its blocks are requested once each, so their number limits the time.
 		// A worker cannot acknowledge a task until its input has arrived.
 		case e.Sending && t.ack == unacked && inputOnItsWay:
 		// The task's acknowledgement or result may be queued behind the results of the tasks that the worker holds now.
