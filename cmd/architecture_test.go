@@ -22,6 +22,7 @@ const module = "github.com/shardy-network/orchestrator"
 // layers assigns each package to a layer. The longest matching prefix applies.
 var layers = map[string]int{
 	"proto":                 0,
+	"events/blocks":         0,
 	"events":                1,
 	"gateway/wire":          1,
 	"gateway/written":       1,

@@ -9,7 +9,7 @@ import (
 )
 
 func TestLongUploadHoldsNoWaitingTasks(t *testing.T) {
-	tt := queueTinyTasks(t, Config{Runner: &SandboxPool{}, Runners: 1}, [32]byte{}, 2)
+	tt := queueTinyTasks(t, Config{Runner: &stubRunner{}, Runners: 1}, [32]byte{}, 2)
 	uploading, waiting := tt.byToken[0], tt.byToken[1]
 	uploading.result = new(workerv1.TaskResult)
 	uploading.output = make([]byte, maxSpareBytes+1)
