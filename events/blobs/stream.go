@@ -67,7 +67,7 @@ func (s *Store) putSmall(ctx context.Context, from source) error {
 		return err
 	}
 	defer r.Close()
-	data, err := io.ReadAll(r)
+	data, err := io.ReadAll(io.LimitReader(r, from.size+1)) // A source is verified at its end.
 	if err != nil {
 		return err
 	}

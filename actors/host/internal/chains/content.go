@@ -135,7 +135,7 @@ func (r *Runner) derive(ctx context.Context, ref, from *eventv1.BlobRef, change 
 		return err
 	}
 	defer content.Close()
-	data, err := io.ReadAll(content)
+	data, err := io.ReadAll(io.LimitReader(content, int64(ref.Size)))
 	if err == nil {
 		_, err = r.cfg.Blobs.Put(ctx, data)
 	}
