@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"io"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -138,6 +139,8 @@ func (c *chunkRunner) checkVerdict(id string) error {
 	if state.Verdict.Output.GetSize() == 0 {
 		return nil
 	}
-	_, err = c.get(state.Verdict.Output)
+	output := joinedOutputs{runner: c, outputs: []*eventv1.BlobRef{state.Verdict.Output}}
+	defer output.close()
+	_, err = io.Copy(io.Discard, &output)
 	return err
 }
