@@ -41,6 +41,8 @@ type Program struct {
 	memory uint64
 	// usualOutput is the size of the largest output for which memory is reserved.
 	usualOutput uint64
+	// inputLimit is the max_input_bytes of the deployment whose run is repeated, or 0.
+	inputLimit uint64
 }
 
 // Prepare validates and meters the program's module, as an orchestrator does.
@@ -212,7 +214,10 @@ func (l *level) outputs() (all [][]byte) {
 }
 
 // groupLimit returns the size at which a group of a reduction ends.
-func (p *Program) groupLimit() uint64 { return cmp.Or(p.ChunkBytes, groupBytes) }
+func (p *Program) groupLimit() uint64 {
+	size := cmp.Or(p.ChunkBytes, groupBytes)
+	return min(size, cmp.Or(p.inputLimit, size))
+}
 
 // feed returns the stage's chunks for the outputs of the previous level.
 func (p *Program) feed(outputs [][]byte) (chunks [][]byte, err error) {

@@ -117,6 +117,7 @@ func (v *verifier) findReasons() {
 		v.otherLimit = fmt.Sprintf("the deployment has limited each output to %d bytes", s.OutputLimit)
 	}
 	for _, p := range v.work.Stages {
+		p.inputLimit = max(s.InputLimit, maxChunkBytes)
 		recorded := min(cmp.Or(p.ChunkBytes, groupBytes), cmp.Or(s.InputLimit, maxChunkBytes))
 		if p.Feed == eventv1.StageFeed_STAGE_FEED_REDUCE && recorded != p.groupLimit() {
 			v.otherGroups = fmt.Sprintf("the deployment has limited each group of a reduction to %d bytes", recorded)
