@@ -39,6 +39,9 @@ func (r *sandboxFlags) readTask(ctx context.Context, a *core.App) (*localTask, e
 	if err := r.readModule(ctx, a, t); err != nil {
 		return nil, err
 	}
+	if !r.changed("max-output") {
+		t.MaxOutput = max(t.MaxOutput, t.memory)
+	}
 	input, err := a.Workspace().ReadInput(r.input, maxInput)
 	t.Input = r.WithChunkEnv(input, submit.InputName(r.input), 0)
 	return t, err

@@ -116,7 +116,8 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	workcmd.AddHiddenFlag(c)
 	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "maximum fuel per run; one unit is about one instruction")
-	c.Flags().Uint64Var(&r.maxOutput, "max-output", sandbox.DefaultMaxOutput, "maximum size of the output, in bytes")
+	c.Flags().Uint64Var(&r.maxOutput, "max-output", sandbox.DefaultMaxOutput,
+		"maximum size of the output, in bytes; if it is not given, an output may also fill the module's memory")
 	addSandboxFlags(c, &r.engine, &r.cacheDir, &r.timeout)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
 	workcmd.AddTimeLimitFlag(c.Flags())
