@@ -23,6 +23,8 @@ type Stats struct {
 	InFlight     int    // slots held by connected workers, or by workers that may reconnect after a restart
 	Placed       uint64 // placements so far
 	Tiers        []TierStats
+	// VoteMemoryBytes is the most memory that connected workers of two networks claim.
+	VoteMemoryBytes uint64
 	// LacksLargeContent is set if the workers that cannot transfer large content suffice for a vote, and the others do not.
 	LacksLargeContent bool
 	// TaskTarget is a run time for which most workers stay, and TaskTargetFuel is the work of the median core in that
@@ -50,6 +52,7 @@ func (m *Matcher) Stats() Stats {
 		Workers: m.roster.connected, Draining: m.roster.draining, Jobs: len(m.jobs),
 		WaitingSlots: m.backlog.waiting, InFlight: m.roster.inflight, Placed: m.placed,
 	}
+	s.VoteMemoryBytes = m.voteMemory()
 	s.LacksLargeContent = m.lacksLargeContent()
 	s.TaskTarget = m.stays.taskTarget()
 	s.TaskTargetFuel = uint64(s.TaskTarget.Milliseconds()) * m.fleet.medianSpeed

@@ -80,7 +80,7 @@ func (m *Matcher) hasVoters(suits func(capacity) bool) bool {
 	here := make(map[string]bool)
 	for _, w := range m.roster.workers {
 		if w.connected && !w.cap.borrowed && suits(w.cap) {
-			here[cmp.Or(quorum.PrimaryPart(w.group), w.key)] = true
+			here[w.network()] = true
 		}
 		if len(here) == 2 {
 			break
@@ -88,6 +88,30 @@ func (m *Matcher) hasVoters(suits func(capacity) bool) bool {
 	}
 	return elsewhere+float64(len(here)) >= 2
 }
+
+// voteMemory returns Stats.VoteMemoryBytes.
+func (m *Matcher) voteMemory() uint64 {
+	var most, second uint64
+	var first string // the network with the most
+	for _, w := range m.roster.workers {
+		if !w.connected || w.cap.borrowed || w.cap.referee {
+			continue
+		}
+		switch network, memory := w.network(), maxMemoryOf(w.claimedMemory); {
+		case network == first:
+			most = max(most, memory)
+		case memory > most:
+			second = most
+			most = memory
+			first = network
+		default:
+			second = max(second, memory)
+		}
+	}
+	return second
+}
+
+func (w *worker) network() string { return cmp.Or(quorum.PrimaryPart(w.group), w.key) }
 
 // lacksLargeContent returns Stats.LacksLargeContent.
 func (m *Matcher) lacksLargeContent() bool {

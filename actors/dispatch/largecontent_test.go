@@ -58,3 +58,19 @@ func TestJobMovesToWorkersWithBlocksOnlyIfThereAreEnough(t *testing.T) {
 		}
 	}
 }
+
+func TestVoteMemoryNeedsTwoNetworks(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	for i, c := range []struct {
+		network      string
+		memory, want uint64
+	}{{"home", 2048 * mib, 0}, {"home", 2048 * mib, 0}, {"lab", 512 * mib, 512 * mib}, {"office", 3584 * mib, 2048 * mib}} {
+		w := worker(string(rune('a' + i)))
+		w.Group = c.network
+		w.ClaimedMemoryBytes = c.memory
+		m.Ready(w)
+		if got := m.Stats().VoteMemoryBytes; got != c.want {
+			t.Errorf("after %d workers: got %d, want %d", i+1, got, c.want)
+		}
+	}
+}

@@ -443,6 +443,7 @@ func (s *system) checkStats(t *rapid.T) {
 	got := s.a.Stats()
 	got.Placed, got.Tiers = 0, nil
 	got.LacksLargeContent = false
+	got.VoteMemoryBytes = 0
 	got.TaskTarget = 0
 	got.TaskTargetFuel = 0
 	if fmt.Sprint(got) != fmt.Sprint(want) {

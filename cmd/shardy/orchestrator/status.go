@@ -76,6 +76,9 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if d := stats.Dispatch; d.TaskTarget > 0 {
 		res.TaskTarget = &operatorv1.TaskTarget{Seconds: uint32(d.TaskTarget / time.Second), Fuel: d.TaskTargetFuel}
 	}
+	if o.cluster == nil {
+		res.VoteMemoryBytes = stats.Dispatch.VoteMemoryBytes
+	}
 	for _, t := range stats.Dispatch.Tiers {
 		x := &operatorv1.TierCount{Tier: t.Tier, Connected: uint32(t.Workers), Idle: uint32(t.Idle)}
 		if o.cluster == nil {

@@ -215,8 +215,10 @@ class Runtime:
         """Return the memory with which to repeat a call that ran out of it under a template, or 0 if it cannot get more."""
         if self._memory_bytes or not (sizes := larger_sizes(memory_of(template))):
             return 0
-        tiers = self._channel.call("SystemService/GetStatus", {}, stop=stop, patient=True).get("workers", ())
-        offered = max((int(tier.get("maxMemoryBytes", 0)) for tier in tiers), default=0)
+        status = self._channel.call("SystemService/GetStatus", {}, stop=stop, patient=True)
+        offered = max((int(tier.get("maxMemoryBytes", 0)) for tier in status.get("workers", ())), default=0)
+        if status.get("blocks"):  # Earlier releases do not say whether a second worker could confirm the result.
+            offered = int(status.get("voteMemoryBytes", 0))
         for size in sizes:
             if size <= offered:
                 with contextlib.suppress(APIError):  # The deployment or the token may not allow it.

@@ -11,7 +11,7 @@ from .._api._wire import BlobRef, Buffer, Message, to_base64
 from .._errors import APIError, InvalidArgumentError
 from . import _blocks
 from ._inputs import Chunk, LargeChunk, with_header
-from ._limits import WHOLE_BYTES
+from ._limits import WHOLE_BYTES, has_blocks
 
 T = TypeVar("T")
 
@@ -67,7 +67,7 @@ def _put(channel: Channel, blobs: Sequence[Buffer], stop: Stop, pipeline: str) -
     groups: list[list[Buffer]] = []
     size = 0
     for blob in blobs:
-        if len(blob) > WHOLE_BYTES:
+        if len(blob) > WHOLE_BYTES or (len(blob) > PIECE_BYTES and has_blocks(channel, stop)):
             _blocks.upload(channel, _blocks.Content([blob]), stop, pipeline)
             continue
         if not groups or size + len(blob) > PUT_BYTES or len(groups[-1]) == MAX_BLOBS_PER_CALL:
