@@ -160,7 +160,7 @@ class ExecutorTest(unittest.TestCase):
                 os._exit(0)
             return len(bytes(1 << 30)) if n == 210 else n
 
-        with self.executor(options=shardy.Options(fuel=3e9)) as pool:
+        with self.executor(memory_bytes=128 << 20, options=shardy.Options(fuel=3e9)) as pool:
             futures = pool.submit_all(work, range(300))
         errors = {n: error for n, future in enumerate(futures) if (error := future.exception())}
         self.assertEqual(list(errors), [150, 170, 190, 210])
