@@ -205,6 +205,19 @@ func TestPlanProvesTheNeededMemoryAtAnySpeed(t *testing.T) {
 	}
 }
 
+func TestPlanProvesLargeMemoryInAscendingOrder(t *testing.T) {
+	for _, mflops := range []uint64{300, 100_000} { // The claim of the highest tier includes 1 GiB by itself.
+		claim := &eventv1.Profile{Mflops: mflops, MaxAllocationBytes: 3584 * mib}
+		var sizes []uint64
+		for _, c := range admission.PlanForMemory(claim, policy(), 3584*mib)[admission.ComputeRounds:] {
+			sizes = append(sizes, c.Size/mib)
+		}
+		if !slices.Equal(sizes, []uint64{64, 256, 512, 1024, 1792}) {
+			t.Errorf("at %d MFLOPS, the challenges have %v MiB", mflops, sizes)
+		}
+	}
+}
+
 func TestChunkBytes(t *testing.T) {
 	for _, c := range []struct{ mflops, memory, most, want uint64 }{
 		{250, 64 * mib, 0, 512 << 10},

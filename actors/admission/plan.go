@@ -1,7 +1,9 @@
 package admission
 
 import (
+	"cmp"
 	"math/bits"
+	"slices"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -104,26 +106,26 @@ func memorySizes(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []uint
 // largeMemorySizes are the sizes of the challenges that prove 1, 2 and 3.5 GiB; see [MemoryBelief].
 var largeMemorySizes = [...]uint64{512 << 20, 1 << 30, 1792 << 20}
 
-// PlanForMemory is like [Plan], and adds a challenge if that would not prove the memory that some work needs, as far
-// as the claim includes it. The challenge takes seconds, so workers receive it only where there is such work.
+// PlanForMemory is like [Plan], and adds challenges up to the memory that some work needs, as far as the claim includes
+// it. They take seconds, so workers receive them only where there is such work. Their sizes ascend, so that a worker
+// which fails one has proven the smaller ones.
 func PlanForMemory(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy, needed uint64) []Challenge {
 	plan := Plan(claim, policy)
 	needed = min(needed, claim.GetMaxAllocationBytes())
 	if len(plan) == 0 || needed <= MaxMemoryChallenge*MemoryBelief {
 		return plan
 	}
-	var size uint64
-	for _, size = range largeMemorySizes {
+	for _, size := range largeMemorySizes {
+		c := Challenge{Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Size: size, DeadlineMs: MemoryDeadlineMs(size, claim.Mflops)}
+		if !slices.Contains(plan, c) {
+			plan = append(plan, c)
+		}
 		if size*MemoryBelief >= needed {
 			break
 		}
 	}
-	if size <= plan[len(plan)-1].Size {
-		return plan
-	}
-	return append(plan, Challenge{
-		Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Size: size, DeadlineMs: MemoryDeadlineMs(size, claim.Mflops),
-	})
+	slices.SortFunc(plan[ComputeRounds:], func(a, b Challenge) int { return cmp.Compare(a.Size, b.Size) })
+	return plan
 }
 
 // MemoryDeadlineMs returns the time that a machine of the given speed has for a memory challenge.
