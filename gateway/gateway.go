@@ -113,6 +113,9 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		deps.Pools.OnChange(g.ReviewMemberships)
 	}
 	g.spawn(g.sweep)
+	if source, ok := deps.Orchestrator.(demandSource); ok {
+		g.spawn(func() { g.watchMemoryDemand(source) })
+	}
 	if deps.PaidBeforeRestore != nil {
 		g.spawn(g.checkHeldResults)
 	}

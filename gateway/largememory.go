@@ -1,12 +1,16 @@
 package gateway
 
 import (
+	"time"
+
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// This file makes workers prove more than 512 MiB of memory once a module needs that. All workers do so, and not only
-// while jobs wait, because the first to prove it would otherwise receive all such jobs.
+// This file makes workers prove more than 512 MiB of memory once a module or a job needs that. All workers do so, and not
+// only while jobs wait, because the first to prove it would otherwise receive all such jobs.
 
 // maxEarlierMemory limits the workers that do not support blocks. Those with wazero are of a release that miscompiles
 // some accesses above 2 GiB; see wasm.HideHighAddresses.
@@ -25,6 +29,19 @@ func (g *Gateway) ExpectMemory(bytes uint64) {
 		}
 	}
 	g.trySpawn(func() { g.workers.eachSession(func(s *session) { s.qualifier.recheckMemory() }) })
+}
+
+// memoryDemandInterval is how often the gateway asks for the memory that waiting jobs need.
+const memoryDemandInterval = 5 * time.Second
+
+// watchMemoryDemand runs until the gateway stops. A job may require more memory than any module has. The dispatcher also
+// knows the jobs that were submitted before a restart, which an observer of facts would miss.
+func (g *Gateway) watchMemoryDemand(source demandSource) {
+	for ctxtime.Sleep(g.ctx, memoryDemandInterval) == nil {
+		if demand, err := source.DemandFor(g.ctx, dispatch.Worker{}); err == nil {
+			g.ExpectMemory(demand.LargeMemory)
+		}
+	}
 }
 
 // usableMemory returns the part of a worker's memory that its tasks may have.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -32,5 +33,25 @@ func TestLargeMemoryIsProvenOnceAModuleNeedsIt(t *testing.T) {
 		admit(3000) // Without support for blocks, a worker's release is too old for more than 2 GiB.
 		expect(w, 2048)
 		expect(r.introduce(t, p), 2048)
+	})
+}
+
+func TestLargeMemoryIsProvenForAWaitingJob(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		var h *demandHost
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			c.PingInterval = time.Hour
+			h = withDemand(d, dispatch.Demand{})
+		})
+		p := honestProfile()
+		p.MaxAllocationBytes = 2 << 30
+		w := r.introduce(t, p)
+		for _, want := range []uint64{512 << 20, 2 << 30} {
+			if m := w.answerChallenges(rightAnswer); m.GetAdmitted().GetProven().GetMemoryBytes() != want {
+				t.Fatalf("got %v, want an admission with %d bytes", m, want)
+			}
+			h.demand.Store(&dispatch.Demand{Higher: true, LargeMemory: 1536 << 20})
+		}
 	})
 }

@@ -6,6 +6,9 @@ type Demand struct {
 	Current bool
 	// Higher is set if a job waits for which the worker lacks only the tier, the memory or the chunk size.
 	Higher bool
+	// LargeMemory is the most memory in bytes that a waiting job needs, if that is from 768 MiB to 4 GiB, and otherwise 0.
+	// It does not depend on the worker.
+	LargeMemory uint64
 }
 
 // Demand returns the demand for a worker, whatever its credits are. It visits each class of jobs, and ignores the
@@ -14,6 +17,9 @@ func (m *Matcher) Demand(r Worker) Demand {
 	d := Demand{Current: m.InFlight(r.Key) >= max(r.Cores, 1) || m.continuations.byWorker[string(r.Key)] != nil}
 	current := capacityOf(r)
 	for _, q := range m.index.order {
+		if q.jobs > 0 && q.need.memory > firstStepClass && q.need.memory <= lastStepClass {
+			d.LargeMemory = max(d.LargeMemory, maxMemoryOf(q.need.memory))
+		}
 		enlarged := current
 		enlarged.tier = q.need.tier
 		enlarged.memory = q.need.memory

@@ -1,6 +1,7 @@
 package dispatch_test
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/dispatch"
@@ -43,4 +44,16 @@ func TestExplanationNamesTheReasonForNoCredits(t *testing.T) {
 	m.Ready(w)
 	m.Credits(w.Key, 0)
 	expectExplanation(t, m, prefix+"asking for no tasks (paused, on a busy machine, or objecting to the pay)")
+}
+
+func TestDemandReportsTheMemoryOfWaitingJobs(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	for i, c := range []struct{ job, want uint64 }{{512, 0}, {1500, 1536}, {600, 1536}, {65536, 1536}} {
+		s := seek(strconv.Itoa(i), 0)
+		s.Spec.MinMemoryBytes = c.job << 20
+		m.Seek(s)
+		if got := m.Demand(dispatch.Worker{}).LargeMemory >> 20; got != c.want {
+			t.Errorf("%+v: got %d MiB", c, got)
+		}
+	}
 }
