@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -54,6 +55,8 @@ type Result struct {
 	Proof  []byte // optional evidence for an additional proof system; at most 64 KiB
 	// Cause and Stderr optionally explain a Status other than OK. They are clipped before they are sent.
 	Cause, Stderr string
+
+	release func() // nil unless Output counts against the memory budget; see releaseOutput
 }
 
 // Runner runs modules. Its methods MUST be safe for concurrent use: up to Config.Runners tasks run
@@ -88,6 +91,9 @@ func newPoolModule(code []byte) poolModule {
 	}
 	return poolModule{code: code, memory: uint64(pages) << 16}
 }
+
+// largeModule is the memory above which a module may need more than a sandbox's part of the budget.
+const largeModule = 512 * mebibyte
 
 // These constants limit the modules that a pool remembers.
 const (
@@ -158,15 +164,30 @@ func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
 	run := func(ctx context.Context, s *sandbox.Sandbox) (err error) {
 		t.wait.end()
 		r, err = p.runIn(ctx, s, t)
+		if !urgent && len(r.Output) > maxSpareBytes { // This precedes the end of the call, which frees the task's budget.
+			r.release = p.member.HoldOutput(uint64(len(r.Output)))
+		}
 		return err
 	}
 	var err error
 	if urgent {
-		err = p.member.Do(ctx, sharing.UrgentCall, run)
+		err = p.member.DoBenchmark(ctx, p.memoryOf(t.Module), run)
 	} else {
 		err = p.member.DoTask(ctx, p.memoryOf(t.Module), run)
 	}
 	return r, err
+}
+
+// releaseOutput returns the memory of a dropped output to the system, and then calls its Result.release, which may be nil.
+// An idle worker allocates too little to start a collection. releaseOutput does not block.
+func releaseOutput(release func()) {
+	if release == nil {
+		return
+	}
+	go func() {
+		debug.FreeOSMemory()
+		release()
+	}()
 }
 
 // memoryOf returns the most memory in bytes that a module can take. A task's own statement could be false.
@@ -185,6 +206,9 @@ func (p *SandboxPool) runIn(ctx context.Context, s *sandbox.Sandbox, t Task) (Re
 	p.mu.Unlock()
 	if !ok {
 		return Result{}, fmt.Errorf("%w: %x", sandbox.ErrNotLoaded, t.Module)
+	}
+	if module.memory > largeModule { // The task's budget does not cover the shared data of an earlier one.
+		s.Trim(maxSpareBytes, t.Shared)
 	}
 	if !s.Loaded(t.Module) { // Load hashes the module, which takes longer than a small task
 		if err := s.Load(ctx, t.Module, module.code); err != nil {

@@ -80,6 +80,7 @@ type heldTask struct {
 	stop      context.CancelFunc   // cancels the run; nil unless running; guarded by taskTable.mu
 	result    *workerv1.TaskResult // nil until there is one; guarded by taskTable.mu
 	output    []byte               // guarded by taskTable.mu
+	release   func()               // the Result.release of output; guarded by taskTable.mu
 	// blockHashes is set if the output may be sent in blocks; guarded by taskTable.mu.
 	blockHashes blocks.Hashes
 	sentAt      time.Time  // when the result was last passed to a connection; guarded by taskTable.mu
@@ -309,6 +310,9 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 		o.message, o.sent, o.err = tt.signResult(it, it.assign, o.result)
 	}
 	it.input = nil
+	if it.cancelled || o.err != nil {
+		defer releaseOutput(o.result.release)
+	}
 	switch {
 	case it.cancelled:
 		return
@@ -323,6 +327,7 @@ func (tt *taskTable) record(o outcome, took time.Duration) {
 	default:
 		it.result = o.message
 		it.output = o.result.Output
+		it.release = o.result.release
 		it.blockHashes = o.blocks
 		tt.outputs += len(it.output)
 		if it.blockHashes != nil {
@@ -472,6 +477,7 @@ func (tt *taskTable) remove(token uint64) {
 	}
 	tt.outputs -= len(it.output)
 	it.output = nil
+	releaseOutput(it.release)
 	tt.endUploadHold()
 	if it.stop != nil {
 		it.stop()

@@ -138,6 +138,7 @@ type Sandbox struct {
 	group   *processGroup
 	modules *moduleSet
 	used    atomic.Int64                         // in nanoseconds; see TimeUsed
+	shared  atomic.Uint64                        // see SharedBytes
 	meter   atomic.Pointer[func() time.Duration] // see TimeRunning; nil between requests
 
 	mu     sync.Mutex
@@ -315,6 +316,23 @@ func (s *Sandbox) Loaded(name [32]byte) bool { return s.modules.has(name) }
 // Forget unloads a module. The child frees it when it next compiles a module.
 func (s *Sandbox) Forget(name [32]byte) { s.modules.remove(name) }
 
+// SharedBytes returns the size of the shared data that the child keeps between tasks. It does not wait for a running task.
+func (s *Sandbox) SharedBytes() uint64 { return s.shared.Load() }
+
+// Trim ends the child if it keeps more than limit bytes of shared data other than needed, which may be nil. The modules
+// stay loaded. Trim does nothing while another call is in progress.
+func (s *Sandbox) Trim(limit uint64, needed *Shared) {
+	select {
+	case <-s.token:
+	default:
+		return
+	}
+	defer func() { s.token <- struct{}{} }()
+	if s.SharedBytes() > limit && (needed == nil || needed.Name != s.child.shared) {
+		s.stopChild()
+	}
+}
+
 // Close kills the child. A call in progress, and every later Load or Run, returns ErrClosed. Close
 // may be called more than once.
 func (s *Sandbox) Close() error {
@@ -417,6 +435,7 @@ func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 		return nil
 	}
 	s.child.shared = [32]byte{} // the child discards its old data now
+	s.shared.Store(x.Size)
 	if _, err := s.exchange(ctx, frameShare, binary.LittleEndian.AppendUint64(nil, x.Size)); err != nil {
 		return fmt.Errorf("shared data: %w", err)
 	}
@@ -504,5 +523,6 @@ func (s *Sandbox) stopChild() {
 	if s.child != nil {
 		s.child.stop()
 		s.child = nil
+		s.shared.Store(0)
 	}
 }

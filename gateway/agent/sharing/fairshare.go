@@ -49,7 +49,7 @@ const (
 // A Call is a request for a core. The caller sets Kind and MiB, and Plan sets the other fields.
 type Call struct {
 	Kind      CallKind
-	MiB       uint64 // the result of TaskMiB, or 0 for a call that never waits for memory
+	MiB       uint64 // its part of the Budget, or 0 for a call that never waits for memory
 	Started   bool   // it has a sandbox
 	Runs      bool   // it has a core
 	Preferred bool   // it is urgent, and within its operator's budget
@@ -80,6 +80,7 @@ type Operator struct {
 	promised int     // the value of reserved in the last plan
 
 	latestMiB uint64 // that of its latest task
+	heldMiB   uint64 // see Member.HoldOutput
 
 	used        float64       // its virtual time: core seconds divided by share
 	expected    time.Duration // the remaining time for which cores may be reserved; 0 if it seems to have no further task
@@ -102,7 +103,7 @@ type Scheduler struct {
 	Spare     int
 	Suspended bool // no call makes progress
 	Budget    Budget
-	usedMiB   uint64 // the sum over the started calls
+	usedMiB   uint64 // the sum over the started calls and the held outputs
 	operators []*Operator
 	free      int // the cores that the plan has not assigned
 }
@@ -116,6 +117,7 @@ func (s *Scheduler) Join(share int) *Operator {
 
 // Leave removes an operator.
 func (s *Scheduler) Leave(o *Operator) {
+	s.setHeld(o, 0)
 	s.operators = slices.DeleteFunc(s.operators, func(x *Operator) bool { return x == o })
 }
 
@@ -233,7 +235,8 @@ func (o *Operator) short() bool { return o.run < shortTask }
 // ShouldYield reports whether a running task should be saved, and be added again as a new call. canWait says
 // whether it has time for other operators' tasks.
 func (s *Scheduler) ShouldYield(o *Operator, c *Call, canWait bool) bool {
-	if slices.ContainsFunc(o.calls, func(other *Call) bool { return other.Preferred && !other.Started }) {
+	lacksSandbox := func(other *Call) bool { return other.Preferred && !other.Started && s.hasMemoryFor(o, other) }
+	if slices.ContainsFunc(o.calls, lacksSandbox) {
 		return true
 	}
 	isDue := func(p *Operator) bool { return p.wantsMore() && p.usedAfter(p.cores) < o.usedAfter(o.cores-1) }

@@ -171,6 +171,7 @@ func (s *Set) change(edit func()) {
 		m.grow()
 		m.publish()
 	}
+	s.trimSharedData()
 	s.weight.setUrgent(slices.ContainsFunc(s.members, (*Member).runsUrgentCall))
 	if expires && s.timer == nil {
 		s.timer = time.AfterFunc(Tick, func() { s.change(func() { s.timer = nil }) })
@@ -266,6 +267,14 @@ func (m *Member) Do(ctx context.Context, kind CallKind, f func(context.Context, 
 // DoTask is like Do for a task, which also waits for the memory of its module, in bytes.
 func (m *Member) DoTask(ctx context.Context, memory uint64, f func(context.Context, *sandbox.Sandbox) error) error {
 	return m.do(ctx, Call{Kind: TaskCall, MiB: TaskMiB(memory)}, f)
+}
+
+// DoBenchmark is like Do for an urgent call, which also waits for the memory of its module if that is large.
+func (m *Member) DoBenchmark(ctx context.Context, memory uint64, f func(context.Context, *sandbox.Sandbox) error) error {
+	m.set.mu.Lock()
+	budget := m.set.scheduler.Budget
+	m.set.mu.Unlock()
+	return m.do(ctx, Call{Kind: UrgentCall, MiB: budget.benchmarkMiB(memory)}, f)
 }
 
 func (m *Member) do(ctx context.Context, request Call, f func(context.Context, *sandbox.Sandbox) error) error {
