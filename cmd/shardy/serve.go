@@ -141,7 +141,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20,
 		"maximum size of an API request in bytes, at least 65536")
 	flags.Uint64Var(&f.moduleMiB, "module-memory", 0,
-		"maximum memory that a program may use, in MiB, at most 3584; each of the referee's sandboxes may need this much "+
+		"maximum memory that a program may use, in MiB, at most 3584; the referee's checks of programs above 512 MiB share this much "+
 			"(default: half of this machine's memory, and at least 512)")
 	daemon.ConfinementFlag(flags, &f.requireConfinement)
 	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024,

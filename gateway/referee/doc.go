@@ -29,6 +29,9 @@
 // A run stops waiting if the referee is too busy to continue the check within about a minute. The check stays queued.
 // The check of a GPU kernel can take far longer than its task, so a run without a bound does not wait for its end.
 //
+// The local runs of modules above 512 MiB also share a budget of memory (memory.go). A run that lacks memory moves to the
+// long sandbox, and waits there before it reads its input. A dispute interrupts the runs on idle cores for that.
+//
 // # GPU kernels
 //
 // For a kernel that is too expensive to repeat, the referee computes only a few workgroups, with the algorithms of

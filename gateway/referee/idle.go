@@ -77,12 +77,22 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 	if hasBudget() && (q.Interrupted || !mayBeLong && !r.isOccupied()) {
 		return a, false
 	}
+	need := r.memoryNeed(ctx, q.Spec)
+	if need > 0 && q.Interrupted { // It must run to its end, and at this priority it could keep a dispute waiting without limit.
+		return a, false
+	}
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	release, ok := r.memory.tryAcquire(need, stop)
+	if !ok {
+		return a, false
+	}
+	defer release()
 	core := r.idle.take(hasBudget() || q.Interrupted)
 	if core == nil {
 		return a, false
 	}
 	box := r.sandboxFor(q, core)
-	running, stop := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	began := time.Now()
 	before := box.TimeUsed()

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -48,6 +49,8 @@ type Config struct {
 	Blobs host.Blobs
 	// CPUPerMinute returns how long each of the two sandboxes may run per minute, on average.
 	CPUPerMinute func() time.Duration
+	// MemoryBytes is the budget that the local runs of modules above 512 MiB share. With 0, they run one at a time.
+	MemoryBytes uint64
 	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
 	// for the referee.
 	TrustedWorkers [][]byte
@@ -93,6 +96,9 @@ type Referee struct {
 	faster     map[*sandbox.Sandbox]*sandbox.Sandbox
 	loadFailed *lru.Cache[string, struct{}] // the modules that a sample could not load
 
+	memory *memoryBudget
+	boxes  []*sandbox.Sandbox // all sandboxes
+
 	idle  *idleCores
 	cache CodeCache
 	saves *saves.Dir
@@ -114,7 +120,9 @@ func New(cfg Config) *Referee {
 		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
 		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), kinds: kinds,
 		cache: cfg.Cache, saves: cfg.Saves, faster: cfg.Faster, loadFailed: loadFailed,
-		idle: &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
+		memory: newMemoryBudget(cfg.MemoryBytes),
+		boxes:  slices.AppendSeq(append([]*sandbox.Sandbox{cfg.Sandbox, cfg.LongSandbox}, cfg.IdleSandboxes...), maps.Values(cfg.Faster)),
+		idle:   &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
 	}
 }
 
@@ -186,6 +194,12 @@ func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bo
 	if !r.budget.await(ctx, wait, reserve) {
 		return budgetExhausted(), true
 	}
+	release, ok := r.memory.tryAcquire(r.memoryNeed(ctx, spec), nil)
+	if !ok { // A wait in this sandbox would hold up small chunks.
+		return newRuling(spec, sandbox.Result{}, errNoMemory), false
+	}
+	defer release()
+	defer func() { freeContent(spec, ruling) }()
 	before := r.box.TimeUsed()
 	res, err := r.runInSandbox(ctx, r.box, spec, limit)
 	final = !errors.Is(err, sandbox.ErrTimeout) && !mayPass(err)
@@ -212,14 +226,25 @@ func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.R
 		return ruling
 	}
 	for pause := time.Second; r.longBudget.await(ctx, untilRefilled, 0); pause *= 2 {
-		charge := r.longBudget.meter(r.longBox)
-		res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun(spec))
-		charge()
+		ruling, err := r.runLongOnce(ctx, spec)
 		if !mayPass(err) || pause > maxRetryPause || ctxtime.Sleep(ctx, pause) != nil {
-			return newRuling(spec, res, err)
+			return ruling
 		}
 	}
 	return budgetExhausted()
+}
+
+// runLongOnce waits for memory, and computes a chunk in the long sandbox. It also returns the run's error.
+func (r *Referee) runLongOnce(ctx context.Context, spec *eventv1.JobSpec) (ruling *eventv1.RecordReferee, err error) {
+	release, ok := r.memory.acquire(ctx, r.memoryNeed(ctx, spec), true)
+	if !ok {
+		return newRuling(spec, sandbox.Result{}, ctx.Err()), ctx.Err()
+	}
+	defer release()
+	defer func() { freeContent(spec, ruling) }()
+	defer r.longBudget.meter(r.longBox)()
+	res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun(spec))
+	return newRuling(spec, res, err), err
 }
 
 // longRun returns the time limit of a long run.
@@ -280,6 +305,9 @@ func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *
 func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec) error {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return errors.New("job names no module or input")
+	}
+	if r.memoryNeed(ctx, spec) > 0 {
+		r.trimSandboxes(box, r.sharedData(spec.Shared))
 	}
 	name := [32]byte(spec.Module)
 	if err := box.Reload(ctx, name); !errors.Is(err, sandbox.ErrNotLoaded) {

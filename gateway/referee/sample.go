@@ -49,6 +49,12 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	if wait > 0 || wanted.Err() != nil {
 		return q.Later(wait)
 	}
+	release, ok := r.memoryForSample(ctx, wanted, q)
+	if !ok {
+		q.Long = true // Only the long sandbox waits for memory.
+		return q.Later(0)
+	}
+	defer release()
 	box = r.sandboxFor(q, box)
 	a, err := r.runSample(ctx, wanted, box, q, limit, func(loadTime time.Duration) time.Duration { return r.graceFor(q, loadTime) })
 	if !q.Long && errors.Is(err, sandbox.ErrTimeout) {
@@ -109,6 +115,7 @@ func (r *Referee) runSample(
 	ctx, wanted context.Context, box *sandbox.Sandbox, q sample.Request, limit time.Duration,
 	grace func(loadTime time.Duration) time.Duration,
 ) (a sample.Answer, err error) {
+	defer func() { freeContent(q.Spec, a.Ruling) }()
 	r.announce(ctx, q)
 	began := time.Now()
 	before := box.TimeUsed()
@@ -129,11 +136,10 @@ func (r *Referee) runSample(
 		return a, err
 	}
 	a.Ruling = newRuling(q.Spec, res, err)
-	a.Output = res.Output
-	a.Store = func() error { // It may be called long after this run.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
-		defer cancel()
-		return r.store(ctx, res)
+	a.Store = func() error { return errNotKept }
+	if q.Input != nil || len(res.Output) <= maxKeptBytes { // An answer outlasts the run's part of the memory budget.
+		a.Output = res.Output
+		a.Store = r.storeLater(ctx, res)
 	}
 	if err == nil && !q.Early && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
 		if err := r.store(ctx, res); err != nil {
@@ -141,6 +147,15 @@ func (r *Referee) runSample(
 		}
 	}
 	return a, err
+}
+
+// storeLater returns a function that stores an output, and that may be called long after the run.
+func (r *Referee) storeLater(ctx context.Context, res sandbox.Result) func() error {
+	return func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
+		defer cancel()
+		return r.store(ctx, res)
+	}
 }
 
 // graceFor returns how long a run continues when it is no longer wanted. Stopping it discards the compiled module, so

@@ -5,6 +5,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/gateway/referee/dispute"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -15,7 +17,8 @@ const maxKinds = 1024
 
 type moduleKind struct {
 	kernel    bool
-	divisible bool // its workgroups can be computed individually
+	divisible bool   // its workgroups can be computed individually
+	memory    uint64 // in bytes; 0 if it is unknown
 }
 
 // HasSpots reports whether [Referee.Spot] can check a job, that is, whether its module is a GPU
@@ -36,6 +39,10 @@ func (r *Referee) kindOf(ctx context.Context, spec *eventv1.JobSpec) (kind modul
 	module, err := r.blobs.Get(ctx, name)
 	if err != nil {
 		return kind
+	}
+	kind.memory = link.MaxMemory
+	if pages, bounded := wasm.MemoryPages(module); bounded {
+		kind.memory = uint64(pages) << 16
 	}
 	if k := wgsl.Of(module); k != nil {
 		kind.kernel = true

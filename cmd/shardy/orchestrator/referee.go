@@ -19,7 +19,7 @@ import (
 
 const (
 	idleNice = 19
-	// maxIdleCores limits the referee's sandboxes for idle cores, each of which may take the memory of a job.
+	// maxIdleCores limits the referee's sandboxes for idle cores, each of which may take the memory of a small job.
 	maxIdleCores = 4
 	// maxSaveBytes limits the referee's saves, which also leave half of the disk's spare space.
 	maxSaveBytes = 8 << 30
@@ -82,6 +82,7 @@ func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.R
 		CPUPerMinute: func() time.Duration {
 			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond
 		},
+		MemoryBytes:    o.cfg.API.MaxModuleMemory,
 		Cache:          o.refereeCache(),
 		Saves:          o.refereeSaves,
 		Blobs:          content,
