@@ -40,7 +40,7 @@ func queueTinyTasks(t *testing.T, cfg Config, module [32]byte, n int) *taskTable
 		input := binary.LittleEndian.AppendUint64(make([]byte, 8), token+1) // the primes up to token
 		sum := sha256.Sum256(input)
 		m := &workerv1.TaskAssign{Token: token, Module: module[:], InputSha256: sum[:], FuelLimit: 1 << 30}
-		it := &heldTask{first: m, assign: m, input: input}
+		it := &heldTask{table: tt, first: m, assign: m, input: input}
 		tt.byToken[token] = it
 		tt.heldBytes += taskBytes(m)
 		tt.queue = append(tt.queue, it)
