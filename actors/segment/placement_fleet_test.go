@@ -148,10 +148,10 @@ func (f *fleet) after(us float64, do func()) {
 func (f *fleet) connect(network string, colludes bool) {
 	w := &machine{colludes: colludes, Worker: dispatch.Worker{
 		Key: []byte(f.name()), Group: network, Tier: 1, Cores: 1, Credits: 64, FuelPerMs: 1000 * chunkFuel / chunkUs,
+		ChunkBytes: blocks.MaxBytes,
 	}}
 	if f.volunteers {
 		w.FuelPerMs = fuelPerS / 1000
-		w.ChunkBytes = blocks.MaxBytes
 	}
 	if !colludes {
 		w.Credits = 2
