@@ -131,7 +131,7 @@ func TestSegmentsAreAsSafeAsWholeChunksOnAStableFleet(t *testing.T) {
 		var whole, segmented float64
 		wrong := map[attack]float64{}
 		for _, a := range soaktest.Size(nil, []attack{stay, dawdle, leave, stall}, attacks) {
-			s := scenario{chunks: soaktest.Size(0, 300, 1000), open: open, stay: 4, attack: a}
+			s := scenario{chunks: 1000, open: open, stay: 4, attack: a} // With fewer, chance alone exceeds the margin below.
 			wrong[a] = simulate(t, s)
 			segmented = max(segmented, wrong[a])
 			s.whole = true
