@@ -23,7 +23,10 @@ func TestReleasedPolicyFileStillParses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p, err := ParsePolicy(data); err != nil || !proto.Equal(p, policy.Default()) {
+	released := policy.Default()
+	released.MaxInputBytes = 16 << 20
+	released.MaxOutputBytes = 16 << 20
+	if p, err := ParsePolicy(data); err != nil || !proto.Equal(p, released) {
 		t.Fatalf("%v, %v", p, err)
 	}
 	var whole map[string]any
