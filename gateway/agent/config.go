@@ -85,7 +85,7 @@ type Config struct {
 	// MaxPayload is the largest input that is accepted in one message, in bytes. Default 64 MiB.
 	MaxPayload uint64
 	// Blocks allows inputs and outputs up to MaxAllocation, of which the large ones are transferred in blocks. The Runner
-	// must then be a SandboxPool whose sandboxes have a MaxPayload of at least that size.
+	// MUST then be a SandboxPool, or pass each Task to one, whose sandboxes have a MaxPayload of at least that size.
 	Blocks bool
 	// MaxBlob is the largest module or part of shared data that is downloaded, in bytes. Default 64
 	// MiB.
@@ -201,7 +201,6 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.Version, "shardy")
 	setDefault(&c.MaxPayload, 64*mebibyte)
 	setDefault(&c.MaxBlob, 64*mebibyte)
-	_, pooled := c.Runner.(*SandboxPool)
 	setDefault(&c.CacheBytes, 64*mebibyte)
 	setDefault(&c.DiskBytes, 1024*mebibyte)
 	setDefault(&c.MinBackoff, 250*time.Millisecond)
@@ -222,8 +221,8 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%w: HandshakeTimeout and DrainTimeout must not be negative", ErrConfig)
 	case c.SaveBytes < 0:
 		return c, fmt.Errorf("%w: SaveBytes must not be negative", ErrConfig)
-	case c.Blocks && (!pooled || c.MaxPayload < blocks.MaxWhole):
-		return c, fmt.Errorf("%w: Blocks needs a SandboxPool, and a MaxPayload of at least 64 MiB", ErrConfig)
+	case c.Blocks && c.MaxPayload < blocks.MaxWhole:
+		return c, fmt.Errorf("%w: Blocks needs a MaxPayload of at least 64 MiB", ErrConfig)
 	case c.MaxPayload > 1024*mebibyte || c.MaxBlob > 1024*mebibyte:
 		return c, fmt.Errorf("%w: MaxPayload and MaxBlob must be at most 1 GiB", ErrConfig)
 	}
