@@ -188,7 +188,9 @@ func (l *linker) checkStack() {
 }
 
 // hasHighStack reports whether the addresses of the stack can be negative as signed numbers.
-func (l *linker) hasHighStack() bool { return l.stack.kind == movedStack && l.size > wasm.MaxSignedPages }
+func (l *linker) hasHighStack() bool {
+	return l.stack.kind == movedStack && l.size > wasm.MaxSignedPages
+}
 
 // appendBelowLimit appends a test of whether an address is too low for the stack. Unless the stack is high, an address
 // that has passed 0 is negative.
