@@ -98,7 +98,7 @@ type Store struct {
 	packs  *packStore
 	loose  *looseStore
 
-	joins   keyLocks // by the directory of an upload
+	joins   *keyLocks // by the directory of an upload
 	joiners *semaphore.Weighted
 
 	verifying     sync.Mutex // makes looking up and adding a verification one step
@@ -128,7 +128,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	// With an embedded log, erasures have no fence, and a sweep renames the files of a directory instead of marking them.
 	_, embedded := opts.Log.(events.Ahead)
 	b.needsReserve = opts.Log != nil && (!embedded || b.slack > 0)
-	s := &Store{max: opts.MaxBytes, readers: opts.Readers, backend: b}
+	s := &Store{max: opts.MaxBytes, readers: opts.Readers, backend: b, joins: new(keyLocks)}
 	s.joiners = semaphore.NewWeighted(parallelJoins)
 	s.verifications = newCache[[32]byte, *verification](maxVerifications)
 	s.verifiers = semaphore.NewWeighted(parallelVerifications)

@@ -69,7 +69,8 @@ func (b *batch) Take() []sandbox.Task {
 	b.members = slices.Grow(b.members, n)
 	for _, it := range tt.queue[:n] {
 		size += len(it.input)
-		if it.cancelled || it.save != nil || it.first.GetInputTicket() != "" || size > sandbox.BatchBytes || !sameProgram(it.first, first.held.first) {
+		runsAlone := it.save != nil || it.first.GetInputTicket() != ""
+		if it.cancelled || runsAlone || size > sandbox.BatchBytes || !sameProgram(it.first, first.held.first) {
 			break
 		}
 		it.started = now
