@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -87,6 +88,7 @@ func (s *scene) payMinute(named, paid uint64) {
 		hashes = append(hashes, hash[:])
 	}
 	time.Sleep(time.Minute)
+	synctest.Wait() // A period of the watcher can end at this very instant. Without an order, the range would fall into either.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	root := seal.Root(hashes)
