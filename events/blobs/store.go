@@ -104,9 +104,9 @@ type Store struct {
 	verifying     sync.Mutex // makes looking up and adding a verification one step
 	verifications *lru.Cache[[32]byte, *verification]
 	verifiers     *semaphore.Weighted
-	background    sync.WaitGroup  // the goroutines of verifications
-	ctx           context.Context // ends them
-	stop          context.CancelFunc
+	background    sync.WaitGroup      // the goroutines of verifications
+	ctx           context.Context     // ends them
+	stop          *context.CancelFunc // a pointer, because a Store must stay comparable
 }
 
 // Open opens the store at the given address, which is one of:
@@ -132,7 +132,8 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	s.joiners = semaphore.NewWeighted(parallelJoins)
 	s.verifications = newCache[[32]byte, *verification](maxVerifications)
 	s.verifiers = semaphore.NewWeighted(parallelVerifications)
-	s.ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
+	s.stop = new(context.CancelFunc)
+	s.ctx, *s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	s.stager, _ = opts.Log.(events.Stager)
 	s.loose = newLooseStore(b, opts.MaxBytes)
 	s.packs = newPackStore(b, s.loose, opts.Log, opts.IndexDir)
@@ -147,7 +148,7 @@ func newCache[K comparable, V any](size int) *lru.Cache[K, V] {
 
 // Close closes the bucket. It does not close the log.
 func (s *Store) Close() error {
-	s.stop()
+	(*s.stop)()
 	s.background.Wait()
 	return errors.Join(s.packs.close(), s.backend.bucket.Close())
 }
