@@ -75,6 +75,13 @@ func TrailerOf(tail []byte, size uint64) (t Trailer, ok bool) {
 	return t, ok && uint64(t.BodyBytes)+uint64(TrailerSize) == size
 }
 
+// IsRelocatable reports whether a state, given the end of its body, is the same in any larger memory. A module that
+// differs only by having more memory can continue from it. States from before wasm.RewriterVersion 14 never are.
+func IsRelocatable(body []byte) bool {
+	const flag = 0x80
+	return len(body) > 0 && body[len(body)-1]&flag != 0
+}
+
 func decodeTrailer(data []byte) (t Trailer, ok bool) {
 	end := len(data) - TrailerSize
 	if end < 0 || string(data[len(data)-len(TrailerMagic):]) != TrailerMagic {

@@ -228,8 +228,9 @@ func TestComplexFunctionPostponesStops(t *testing.T) {
 		code = code.Get(local).Op(op.Drop)
 	}
 	j := NewJob(t, programOf(newModule(), code, wasmbin.Locals{Count: locals, Type: wasmbin.I32}), link.Settings{})
-	if growth := len(j.Resumable) - len(j.Ordinary); growth > 10_000 {
-		t.Errorf("the module grows by %d bytes", growth)
+	empty := NewJob(t, programOf(newModule(), nil), link.Settings{})
+	if growth := len(j.Resumable) - len(j.Ordinary) - (len(empty.Resumable) - len(empty.Ordinary)); growth > 500 {
+		t.Errorf("the module grows by %d bytes more than an empty one", growth)
 	}
 }
 
@@ -255,16 +256,17 @@ func TestRefusals(t *testing.T) {
 
 func TestInvalidStatesAreNamed(t *testing.T) {
 	soaktest.SkipShort(t)
-	const footer = 16
+	const footer = 28
 	run := Fastest(t)
 	j := Generate(t, 0)
 	state, in, _ := framing.CutTrailer(j.Segment(t, Start(10_000), j.Chunk, run).Output)
 	end := len(state) - footer
-	bitmap := 4096 * int(binary.LittleEndian.Uint32(state[end+8:]))
-	frame := end - int(binary.LittleEndian.Uint32(state[end+12:]))
+	bitmap := 4096 * int(binary.LittleEndian.Uint32(state[end+20:]))
+	frame := end - int(binary.LittleEndian.Uint16(state[end+24:]))
 	for field, at := range map[string]int{
-		"shared size": end, "chunk size": end + 7, "page count": end + 8, "size of the frames": end + 12,
-		"bitmap": bitmap + 50, "function": frame + 1, "site": frame + 6, "frame size": frame + 8,
+		"memory size": end + 2, "size of the low bitmap": end + 4, "size of the high bitmap": end + 8,
+		"shared size": end + 12, "chunk size": end + 19, "page count": end + 20, "size of the frames": end + 24,
+		"bitmap": bitmap, "function": frame + 1, "site": frame + 6, "frame size": frame + 8,
 	} {
 		damaged := slices.Clone(state)
 		damaged[at] ^= 4

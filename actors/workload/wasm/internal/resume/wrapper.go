@@ -15,7 +15,7 @@ import (
 //go:embed wrapper/wrapper.wasm
 var wrapper []byte
 
-// These are the offsets in struct frame, and MAX_FRAME, of wrapper.c.
+// These are the offsets in struct frame of wrapper.c, and MAX_FRAME of wrapper.h.
 const (
 	frameFunction    = 0
 	frameSite        = 4
@@ -29,6 +29,7 @@ func resultOffset(n int) uint32 { return maxFrameBytes + uint32(n)*wasmbin.SizeO
 
 // WorkspacePages returns the part of a memory that the wrapper needs, both in pages of 64 KiB. Ten pages hold the
 // frames, which are smaller than those on the engine's stack. Every 4 KiB also need a digest of 8 bytes and one bit.
+// It must equal WORKSPACE_SIZE of wrapper.h.
 func WorkspacePages(memory uint32) uint32 { return 10 + memory/500 + 1 }
 
 func (r *rewriter) addProcedure(params int, code asm, locals ...wasmbin.Locals) uint32 {
@@ -148,7 +149,7 @@ func (r *rewriter) addWrapper() {
 		"enter":          asm{}.Call(r.addEnter()),
 		"base":           r.HostState,
 		"image":          r.HostImage,
-		"refuse":         asm{}.Call(r.refuse),
+		"reject":         asm{}.Call(r.refuse),
 	}
 	w := wasmbin.Decode(wrapper, wasmbin.Dialect{})
 	shift := uint32(len(r.Functions) - len(w.Imports))

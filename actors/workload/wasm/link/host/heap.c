@@ -40,8 +40,9 @@ void release(u32 owner) {
 }
 
 // compact makes space for the heap to grow by extra bytes, and their spare capacity, without reaching below limit. If that is
-// impossible, it changes nothing and returns 0.
+// impossible, it leaves the heap unchanged and returns 0.
 static u32 compact(u32 limit, u32 extra) {
+  S->cramped = 1;
   u64 used = extra;
   for (u32 end = S->ceiling; end > S->floor; end -= TRAILER + TRAILER_AT(end - TRAILER)->capacity) {
     u32 owner = TRAILER_AT(end - TRAILER)->owner;
@@ -143,14 +144,16 @@ void resize(u32 owner, u64 size) {
 EXPORT("memory.size") u32 memory_size(void) { return S->pages; }
 
 EXPORT("memory.grow") u32 memory_grow(u32 n) {
-  u32 before = S->pages, end = (before + n) << 16;
-  if (before > S->most || n > S->most - before || !vacate(end)) {
+  u32 before = S->pages, end = (before + n) << 16, most = min(S->most, most_pages() ? most_pages() : ~0u);
+  if (before > most || n > most - before || !vacate(end)) {
+    S->cramped = 1;
     note(most_pages() && (u64)before + n > most_pages()
              ? TEXT("memory.grow failed: the program has reached the maximum memory that it was linked with")
              : TEXT("memory.grow failed: the program is out of memory; raise --memory"));
     return ~0u;
   }
   if (end > S->dirty) { // new memory must be zero
+    S->cramped = 1;
     zero(S->dirty, end - S->dirty);
     S->dirty = end;
   }

@@ -32,11 +32,9 @@ static void divide_memory(u32 end) {
   if (S->ceiling < reserved + (S->pages << 16)) refuse_chunk();
   S->most = (S->ceiling - reserved + 0xffff) >> 16;
   allocate(content_of(STDOUT), S->ceiling - (S->most << 16) - 16);
-  if (most_pages()) S->most = min(S->most, most_pages());
 }
 
-// shardy_run runs the program on a chunk.
-EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
+static NOINLINE void prepare(u32 input, u32 n) {
   if (IMAGE->shared > n) refuse(NO_SHARED_DATA, TEXT("the job's shared data is missing or does not match the files given with --data"));
   S->shared = input;
   S->input = input + IMAGE->shared;
@@ -51,11 +49,20 @@ EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
   open_as(2, STDERR, 0, 1);
   open_as(PREOPENED, ROOT, 1, 0);
   S->fds[PREOPENED].preopened = 1;
-  start();
+}
+
+static NOINLINE u64 finish(void) {
   if (!(IMAGE->flags & OUTPUT_FILES)) report_discarded_files();
   if (IMAGE->flags & (OUTPUT_FILES | KEEP_STDERR)) return write_archive();
   remove_excerpt();
   return (u64)N(STDOUT)->content.at << 32 | N(STDOUT)->content.size;
+}
+
+// shardy_run runs the program on a chunk. Its frame is a part of every state, so it must not keep an address.
+EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
+  prepare(input, n);
+  start();
+  return finish();
 }
 
 EXPORT("proc_exit") void proc_exit(u32 status) {

@@ -17,6 +17,7 @@ typedef long long i64;
 #define CONSTANT(name) IMPORT(name) __attribute__((const))
 #define EXPORT(name) __attribute__((export_name(name)))
 #define INLINE static inline __attribute__((always_inline))
+#define NOINLINE __attribute__((noinline))
 #define NORETURN __attribute__((noreturn))
 
 // The linker replaces calls to these imports with constants or inline code, such as a call to the program's _start.
@@ -101,6 +102,7 @@ struct __attribute__((packed, aligned(4))) descriptor {
   u32 node : 26, append : 1, nonblock : 1, readable : 1, writable : 1, preopened : 1; // 3.5 GiB hold fewer than 2^26 nodes
 };
 
+// A new field that holds an address must be added to wrapper/relocate.c of package resume.
 // Workers of every release read exited, code, errors, refused, head, tail and cause (state.go), so those must stay where they are.
 struct state {
   u32 exited, code;   // whether proc_exit was called with a failing status, and the status
@@ -109,7 +111,7 @@ struct state {
   u32 input, size;    // address and size of the chunk, including its header
   u32 floor, ceiling; // bounds of the heap
   u32 dirty;          // the lowest floor so far; free space below it is still zero
-  u32 pages, most;    // current and maximum memory size as the program sees it
+  u32 pages, most;    // the memory size as the program sees it, and the size that the host has space for
   u32 refused;        // failure reason if the host itself trapped, or 0
   u64 elapsed, seed;  // nanoseconds since the start, as of the last use of a clock; the state of random_get
   u8 head[KEEP], tail[KEEP];
@@ -129,7 +131,8 @@ struct state {
   u64 hash;              // of the chunk, or 0 before it is needed
   u8 read_date;          // whether an initialiser has been warned of that
   struct strings args;   // the chunk's arguments
-  u8 padding[380];
+  u8 cramped;            // whether the size of the memory has affected the program or the heap
+  u8 padding[379];
   u32 cause_size;
   u8 cause[CAUSE_MAX];
 };

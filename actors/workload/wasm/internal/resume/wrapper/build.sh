@@ -3,4 +3,4 @@
 set -e
 cd "$(dirname "$0")"
 clang-19 --target=wasm32 -Os -mbulk-memory -ffreestanding -nostdlib -fno-jump-tables -fno-delete-null-pointer-checks \
-	-fno-strict-aliasing -Wall -Werror -Wl,--no-entry,--import-memory,--strip-all -o wrapper.wasm heap.c wrapper.c
+	-fno-strict-aliasing -Wall -Werror -Wl,--no-entry,--import-memory,--strip-all -o wrapper.wasm heap.c relocate.c wrapper.c

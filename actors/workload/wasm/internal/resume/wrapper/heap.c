@@ -9,6 +9,8 @@
 // content of the memory.
 #include "../../../link/host/host.h"
 
+#include "wrapper.h"
+
 static void clear(u32 from, u32 end) {
   if (from < end) zero(from, end - from);
 }

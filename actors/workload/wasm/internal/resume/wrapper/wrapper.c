@@ -4,7 +4,7 @@
 // The baseline is the memory of a new instance, with the shared data in its place. A state consists of the pages that
 // differ from it, a bitmap of those pages, the globals, the frames from the innermost outwards, and a footer. There is
 // no space for a copy of the baseline, so pages are compared by their digests, and are packed and unpacked in place.
-// Package actors/segment/diagnosis reads the last pages of a state.
+// Package actors/segment/longchunk reads the last pages of a state. See relocate.c for states that suit a larger memory.
 //
 // The program can read and write all memory. Nothing that depends on the fuel limit may thus be stored there, and each
 // frame is checked just before it is resumed.
@@ -16,47 +16,28 @@ typedef unsigned int u32;
 typedef unsigned long long u64;
 typedef long long i64;
 
-#define IMPORT(name) __attribute__((import_module("resume"), import_name(#name))) name
 #define INLINE static inline __attribute__((always_inline))
 #define AT(type, address) (*(type *)(address))
 
-// wrapper.go replaces the calls of these imports.
-u32 IMPORT(alloc)(u32 size);           // the program's shardy_alloc
-u64 IMPORT(run)(u32 input, u32 size);  // its shardy_run
-u32 IMPORT(run_number)(void);          // the number of that function in a frame
-u32 IMPORT(data_end)(void);            // a new instance's memory is zero from here to the end of the workspace
-u32 IMPORT(workspace)(void);           // its address, which is also the end of the input
-i64 IMPORT(fuel)(void);
-void IMPORT(set_fuel)(i64);
-i64 IMPORT(alloc_fuel)(void);
-void IMPORT(set_alloc_fuel)(i64);
-void IMPORT(set_stop)(i64);
-u32 IMPORT(stopped)(void);
-void IMPORT(set_stopped)(u32);
-u32 IMPORT(cursor)(void);
-void IMPORT(set_cursor)(u32);
-u32 IMPORT(globals_size)(void);
-void IMPORT(save_globals)(void);       // to CURRENT
-void IMPORT(load_globals)(void);       // from CURRENT
-void IMPORT(enter)(u32 function, u32 site); // resumes the frame in CURRENT, and stores its results in RESULTS
-__attribute__((noreturn)) void IMPORT(refuse)(void);
+#include "wrapper.h"
 
-// heap.c
-void pack_heap(void);
-void unpack_heap(void);
-
-enum { KIB = 1024, PAGE = 4 * KIB, MAX_FRAME = 32 * KIB, MAX_FRAMES = 600 * KIB };
-#define PAGES ((u32)__builtin_wasm_memory_size(0) * (64 * KIB / PAGE))
-#define BITMAP_SIZE (PAGES / 8)
-
-// These are the parts of the workspace; see WorkspacePages. New frames are written from the start of FRAMES, and those
-// that have yet to be resumed lie at its end.
-#define CURRENT workspace()
-#define RESULTS (CURRENT + MAX_FRAME)
-#define FRAMES (RESULTS + PAGE)
-#define FRAMES_END (FRAMES + MAX_FRAMES)
-#define DIGEST(page) AT(u64, FRAMES_END + 8 * (page))
-#define BITMAP (FRAMES_END + 8 * PAGES)
+u32 RESUME(alloc)(u32 size);           // the program's shardy_alloc
+u64 RESUME(run)(u32 input, u32 size);  // its shardy_run
+u32 RESUME(run_number)(void);          // the number of that function in a frame
+u32 RESUME(data_end)(void);            // a new instance's memory is zero from here to the end of the workspace
+i64 RESUME(fuel)(void);
+void RESUME(set_fuel)(i64);
+i64 RESUME(alloc_fuel)(void);
+void RESUME(set_alloc_fuel)(i64);
+void RESUME(set_stop)(i64);
+u32 RESUME(stopped)(void);
+void RESUME(set_stopped)(u32);
+u32 RESUME(cursor)(void);
+void RESUME(set_cursor)(u32);
+u32 RESUME(globals_size)(void);
+void RESUME(save_globals)(void);       // to CURRENT
+void RESUME(load_globals)(void);       // from CURRENT
+void RESUME(enter)(u32 function, u32 site); // resumes the frame in CURRENT, and stores its results in RESULTS
 
 // The fuel between two pauses is a part of the fuel so far, within these bounds. A worker that is told to stop waits for
 // the next pause. The calls that were open at a pause continue in slower code, so short calls should seldom meet one.
@@ -77,7 +58,12 @@ struct __attribute__((packed)) trailer {
 };
 
 struct __attribute__((packed)) footer {
-  u32 shared, chunk, pages, frames; // pages is a count, and the others are sizes
+  u32 memory;        // the size of the memory that the state needs, or 0 if it is relocatable
+  u32 low, high;     // the sizes of the first two parts of the bitmap
+  u32 shared, chunk; // the sizes of both parts of the input
+  u32 pages;         // their number
+  u32 frames : 31;   // their size
+  u32 relocatable : 1; // see framing.IsRelocatable
 };
 
 struct __attribute__((packed)) frame {
@@ -96,8 +82,7 @@ INLINE u32 page_ceiling(u32 address) { return page_floor(address + PAGE - 1); }
 INLINE u64 max(u64 a, u64 b) { return a > b ? a : b; }
 INLINE u32 min(u32 a, u32 b) { return a < b ? a : b; }
 INLINE u64 clamp(u64 a, u64 least, u64 most) { return a > most ? most : max(a, least); }
-INLINE u32 is_marked(u32 page) { return AT(u8, BITMAP + page / 8) >> page % 8 & 1; }
-INLINE u32 is_workspace(u32 page) { return page * PAGE >= workspace() && page * PAGE < BITMAP + BITMAP_SIZE; }
+INLINE u32 is_workspace(u32 page) { return page * PAGE >= workspace() && (page + 1) * PAGE <= workspace() + WORKSPACE_SIZE; }
 
 // usual_address is the result of alloc, unless the program chooses one. alloc cannot be called again, because it may
 // run the program's code, whose variables can lie under the input.
@@ -178,8 +163,24 @@ INLINE u32 mark_changes(struct layout l) {
   return count;
 }
 
-INLINE u64 body_size(u64 pages, u64 frames) {
-  return pages * PAGE + BITMAP_SIZE + globals_size() + frames + sizeof(struct footer);
+// A state has three parts of the bitmap, whose sizes do not depend on that of the memory. The low part begins at address
+// 0, the high part ends in the workspace, and the top part begins there. The bytes between them are zero.
+#define BYTE_OF(address) (BITMAP + (address) / PAGE / 8)
+#define HIGH_END (BYTE_OF(workspace()) + 1)
+#define TOP BYTE_OF(workspace() + WORKSPACE_SIZE)
+#define TOP_SIZE (BITMAP + BITMAP_SIZE - TOP)
+
+// describe fills the bitmap, and returns the footer of a state.
+INLINE struct footer describe(struct layout l, u32 frames) {
+  u32 pages = mark_changes(l), low_end = BYTE_OF(host_start()), high = low_end;
+  while (low_end > BITMAP && !AT(u8, low_end - 1)) low_end--;
+  while (high < HIGH_END && !AT(u8, high)) high++;
+  u32 relocatable = is_relocatable(l.in_place ? l.input + l.shared + l.chunk : 0);
+  return (struct footer){relocatable ? 0 : MEMORY_SIZE, low_end - BITMAP, HIGH_END - high, l.shared, l.chunk, pages, frames, relocatable};
+}
+
+INLINE u64 body_size(struct footer f) {
+  return (u64)f.pages * PAGE + f.low + f.high + TOP_SIZE + globals_size() + f.frames + sizeof f;
 }
 
 // fits reports whether a new instance can receive and unpack a state without overwriting the program's data.
@@ -188,16 +189,19 @@ INLINE u32 fits(struct layout l, u64 body) {
 }
 
 // pack writes a state's body to address 0. The instance ends afterwards, and no page moves upwards.
-INLINE void pack(struct layout l, u32 pages, u32 pending) {
+INLINE void pack(struct footer f, u32 pending) {
+  if (f.relocatable) relocate(TO_STATE);
   u32 end = 0;
   for (u32 page = 0; page < PAGES; page++)
     if (is_marked(page)) end = copy(end, page * PAGE, PAGE);
-  end = copy(end, BITMAP, BITMAP_SIZE);
+  end = copy(end, BITMAP, f.low);
+  end = copy(end, HIGH_END - f.high, f.high);
+  end = copy(end, TOP, TOP_SIZE);
   save_globals();
-  u32 frames = copy(end, CURRENT, globals_size());
-  end = copy(frames, FRAMES, cursor() - FRAMES);
+  end = copy(end, CURRENT, globals_size());
+  end = copy(end, FRAMES, cursor() - FRAMES);
   end = copy(end, pending, FRAMES_END - pending);
-  AT(struct footer, end) = (struct footer){l.shared, l.chunk, pages, end - frames};
+  AT(struct footer, end) = f;
 }
 
 // separate moves the shared data of an input to its place, and the pages that follow it to the gap.
@@ -218,11 +222,11 @@ static void distribute(u32 first, u32 count) {
   u32 from = first;
   for (u32 page = 0; page < PAGES; page++) {
     if (!is_marked(page)) continue;
-    if (is_workspace(page) || from == first + count) refuse();
+    if (is_workspace(page) || from == first + count) reject();
     if (page < from) move(page * PAGE, from * PAGE, PAGE);
     from++;
   }
-  if (from != first + count) refuse();
+  if (from != first + count) reject();
   for (u32 page = PAGES; page--;)
     if (is_marked(page) && page > --from) move(page * PAGE, from * PAGE, PAGE);
 }
@@ -231,9 +235,13 @@ static void distribute(u32 first, u32 count) {
 INLINE u32 unpack(struct layout l, u32 input, u32 body) {
   u32 end = input + l.shared + body;
   struct footer f = AT(struct footer, end - sizeof f);
-  if (!f.frames || f.frames > MAX_FRAMES || body != body_size(f.pages, f.frames) || !fits(l, body)) refuse();
-  u32 bitmap = input + l.shared + f.pages * PAGE, globals = bitmap + BITMAP_SIZE;
-  copy(BITMAP, bitmap, BITMAP_SIZE);
+  if (!f.frames || f.frames > MAX_FRAMES || body != body_size(f) || !fits(l, body)) reject();
+  if (f.memory != (f.relocatable ? 0 : MEMORY_SIZE) || (u64)f.low + f.high > HIGH_END - BITMAP) reject();
+  u32 bitmap = input + l.shared + f.pages * PAGE, globals = bitmap + f.low + f.high + TOP_SIZE;
+  clear(BITMAP, TOP);
+  copy(BITMAP, bitmap, f.low);
+  copy(HIGH_END - f.high, bitmap + f.low, f.high);
+  copy(TOP, bitmap + f.low + f.high, TOP_SIZE);
   copy(CURRENT, globals, globals_size());
   load_globals();
   clear(CURRENT, RESULTS);
@@ -242,6 +250,7 @@ INLINE u32 unpack(struct layout l, u32 input, u32 body) {
   separate(l, input, f.pages * PAGE);
   record_baseline(l);
   distribute(l.gap / PAGE, f.pages);
+  if (f.relocatable) relocate(FROM_STATE);
   unpack_heap();
   return FRAMES_END - f.frames;
 }
@@ -250,10 +259,10 @@ INLINE u32 unpack(struct layout l, u32 input, u32 body) {
 static u32 resume(u32 pending) {
   while (pending < FRAMES_END && !stopped()) {
     struct frame f = AT(struct frame, pending);
-    if (!f.site || f.size < sizeof f || f.size > min(MAX_FRAME, FRAMES_END - pending)) refuse();
+    if (!f.site || f.size < sizeof f || f.size > min(MAX_FRAME, FRAMES_END - pending)) reject();
     move(CURRENT, pending, f.size);
     pending += f.size;
-    if ((pending == FRAMES_END) != (f.function == run_number())) refuse();
+    if ((pending == FRAMES_END) != (f.function == run_number())) reject();
     enter(f.function, f.site);
   }
   return pending;
@@ -274,9 +283,9 @@ INLINE u64 overhead(struct layout l) {
 // chunk_size returns the size of the chunk from which a body derives.
 INLINE u32 chunk_size(struct trailer t, u32 shared, u32 end) {
   if (t.kind == CHUNK) return t.body;
-  if (t.kind != STATE || t.body < sizeof(struct footer)) refuse();
+  if (t.kind != STATE || t.body < sizeof(struct footer)) reject();
   struct footer f = AT(struct footer, end - sizeof f);
-  if (f.shared != shared || f.chunk > t.body) refuse();
+  if (f.shared != shared || f.chunk > t.body) reject();
   return f.chunk;
 }
 
@@ -287,7 +296,7 @@ INLINE struct trailer copy_trailer(const struct trailer *t) {
 
 // output appends the trailer to a body, and returns their range.
 INLINE u64 output(struct trailer t, u32 kind, u32 body, u32 size) {
-  if ((u64)body + size > workspace()) refuse();
+  if ((u64)body + size > workspace()) reject();
   t.kind = kind;
   t.body = size;
   AT(struct trailer, body + size) = t;
@@ -296,13 +305,13 @@ INLINE u64 output(struct trailer t, u32 kind, u32 body, u32 size) {
 
 INLINE u64 output_state(struct trailer t, struct layout l, u32 pending) {
   pack_heap();
-  u32 pages = mark_changes(l);
-  u64 body = body_size(pages, cursor() - FRAMES + FRAMES_END - pending);
+  struct footer f = describe(l, cursor() - FRAMES + FRAMES_END - pending);
+  u64 body = body_size(f);
   if (body + sizeof t > t.max_size || !fits(l, body) || cursor() > pending) {
     t.state_size = body + sizeof t;
     return output(t, TOO_LARGE, 0, 0);
   }
-  pack(l, pages, pending);
+  pack(f, pending);
   return output(t, STATE, 0, body);
 }
 
@@ -325,7 +334,7 @@ INLINE void schedule_stop(struct context c) {
 
 // pause puts the new frames before the pending ones, and moves all other state into the memory.
 INLINE u64 pause(struct context c) {
-  if (cursor() > c.pending) refuse();
+  if (cursor() > c.pending) reject();
   u32 size = cursor() - FRAMES;
   c.pending -= size;
   move(c.pending, FRAMES, size);
