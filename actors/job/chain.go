@@ -1,6 +1,8 @@
 package job
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
@@ -80,6 +82,18 @@ func (s *State) recordSegments(c *eventv1.RecordSegments, atUs int64) ([]events.
 	return append(facts, s.ballot(atUs).chainVerdict(after)), nil
 }
 
+// withoutRelocation returns a command as rules version 7 reads it. Its releases keep no state for a larger memory.
+func withoutRelocation(cmd *eventv1.Command) *eventv1.Command {
+	if cmd.GetRecordSegments() == nil {
+		return cmd
+	}
+	cmd = proto.CloneOf(cmd)
+	for _, s := range cmd.GetRecordSegments().Segments {
+		s.Relocatable = false
+	}
+	return cmd
+}
+
 func checkSegments(segments []*eventv1.Segment) error {
 	if n := len(segments); n == 0 || n > segment.MaxBatch {
 		return malformed("segments: want 1 to %d, got %d", segment.MaxBatch, n)
@@ -153,10 +167,12 @@ func (b ballot) chainVerdict(c segment.Chain) events.Fact {
 	return b.agreedFailure(&w, "the last segment returned", nil)
 }
 
-// MayTakeOver reports whether a chain may take over this job's segments, if it trusts their workers.
+// MayTakeOver reports whether a chain may take over segments of this job, if it trusts their workers.
+// [segment.Chain.Inheritance] says which.
 func (s *State) MayTakeOver(c segment.Chain) bool {
 	return s.chain != nil && s.Deleted == nil && !s.DeadLetter.GetCorrects() &&
-		s.Spec.Pool == c.Spec.Pool && sameComputation(s.Spec, c.Spec) &&
+		s.Spec.Pool == c.Spec.Pool && sameInput(s.Spec, c.Spec) &&
+		(slices.Equal(s.Spec.Module, c.Spec.Module) || segment.HasLessMemory(s.Spec.Module, c.Spec)) &&
 		s.Spec.SegmentFuel == c.Spec.SegmentFuel && s.Spec.MaxStateBytes == c.Spec.MaxStateBytes &&
 		atLeastAsStrict(s.Policy, c.Policy)
 }

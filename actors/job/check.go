@@ -281,6 +281,8 @@ func checkChain(s *eventv1.JobSpec) error {
 		return invalidField("segment", "must name a job, and cannot be combined with segment_fuel or replaces")
 	case s.Continues != "" && (s.Recomputation == 0 || events.CheckEntityID(s.Continues) != nil):
 		return invalidField("continues", "is allowed only in a recomputation, and must name a job")
+	case len(s.SmallerModules) > segment.MaxSmallerModules:
+		return invalidField("smaller_modules", "must have at most %d entries", segment.MaxSmallerModules)
 	case !segment.Chained(s):
 	case kindOf(s) != eventv1.JobKind_JOB_KIND_STANDARD || s.Proof.GetSystem() != 0:
 		return invalidField("segment_fuel", "is allowed only in a standard job without a proof")

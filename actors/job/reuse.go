@@ -95,9 +95,12 @@ func (s *State) recomputed() bool {
 }
 
 func sameComputation(a, b *eventv1.JobSpec) bool {
+	return slices.Equal(a.Module, b.Module) && sameInput(a, b)
+}
+
+func sameInput(a, b *eventv1.JobSpec) bool {
 	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
-	return a.Tenant == b.Tenant && slices.Equal(a.Module, b.Module) && sameBlob(a.Input, b.Input) &&
-		slices.EqualFunc(a.Shared, b.Shared, sameBlob)
+	return a.Tenant == b.Tenant && sameBlob(a.Input, b.Input) && slices.EqualFunc(a.Shared, b.Shared, sameBlob)
 }
 
 // allowsOutput reports whether an output that has passed the requirements had also passes want.

@@ -15,6 +15,8 @@ const (
 	MaxBatch = 256
 	// MaxUndecided is the number of jobs in a row that may end without a verdict before the chunk fails.
 	MaxUndecided = 3
+	// MaxSmallerModules limits JobSpec.smaller_modules.
+	MaxSmallerModules = 16
 )
 
 // These are short names for the ends of a segment.
@@ -71,10 +73,13 @@ func (c Chain) States() uint32 {
 	return n
 }
 
+// Crashed reports whether the program has failed, which includes running out of memory.
+func (c Chain) Crashed() bool { return c.Last().GetStatus() == eventv1.ResultStatus_RESULT_STATUS_TRAP }
+
 // Continuable returns the number of segments from which another attempt may continue. A crash may be the effect of a
 // forged state, so nothing is kept after one. Keeping the confirmed segments would show that the chunk is in the sample.
 func (c Chain) Continuable() uint32 {
-	if c.Last().GetStatus() == eventv1.ResultStatus_RESULT_STATUS_TRAP {
+	if c.Crashed() {
 		return 0
 	}
 	return c.States()

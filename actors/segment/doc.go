@@ -18,8 +18,8 @@
 //     workers. It blames only the first segment that differs, because the later workers have computed correctly from a
 //     wrong state.
 //   - A job holds only the states that it may need again (keep.go), so its storage does not grow with its length.
-//     Nothing is continued after a crash of the program, which may be the effect of a forged state, or with another
-//     module or length.
+//     Nothing is continued with another program or length. After a crash, which may be the effect of a forged state,
+//     only a job with more memory continues, from a state that it would have computed too (takeover.go).
 //
 // # Long segments
 //

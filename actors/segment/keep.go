@@ -10,7 +10,7 @@ import (
 // This file builds the facts of a chain, which say what states the job holds.
 
 // keeps reports whether the state at the end of segment i is still needed: to continue the chunk or its check, to review
-// a dispute, or to compute the work of one set of workers again.
+// a dispute, to compute the work of one set of workers again, or to continue with more memory.
 func (c Chain) keeps(i uint32) bool {
 	s, next := c.At(i), c.At(i+1)
 	switch {
@@ -21,7 +21,7 @@ func (c Chain) keeps(i uint32) bool {
 	case s.Released:
 		return false
 	}
-	return next.GetEnd() != State || next.Disputed || !SameWorkers(s.Workers, next.Workers)
+	return next.GetEnd() != State || next.Disputed || !SameWorkers(s.Workers, next.Workers) || s.Relocatable && !next.Relocatable
 }
 
 // SameWorkers reports whether two lists name the same workers, in any order.

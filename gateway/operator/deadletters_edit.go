@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -160,6 +161,7 @@ func standalone(spec *eventv1.JobSpec) *eventv1.JobSpec {
 	spec.Sampling = 0
 	spec.Recomputation = 0
 	spec.Continues = ""
+	spec.SmallerModules = nil
 	spec.Barred = nil
 	return spec
 }
@@ -184,8 +186,9 @@ func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.J
 	if edit == nil {
 		return spec
 	}
-	if edit.Module != nil {
+	if edit.Module != nil && !bytes.Equal(edit.Module, spec.Module) {
 		spec.Module = edit.Module
+		spec.SmallerModules = nil
 	}
 	if edit.Input != nil {
 		spec.Input = edit.Input

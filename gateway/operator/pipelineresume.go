@@ -110,6 +110,7 @@ func (svc *pipelineOutcomeService) changeTemplate(
 			longchunk.Time(old.FuelLimit), longchunk.Time(most)))
 	}
 	work := proto.CloneOf(old)
+	work.SmallerModules = nil // checkSpec refuses them.
 	work.FuelLimit = cmp.Or(req.FuelLimit, work.FuelLimit)
 	if req.MaxOutputBytes > 0 {
 		work.Output = cmp.Or(work.Output, new(eventv1.OutputSpec))
@@ -122,6 +123,7 @@ func (svc *pipelineOutcomeService) changeTemplate(
 	if err := c.checkSpec(work, current.policy); err != nil {
 		return nil, err
 	}
+	work.SmallerModules = old.SmallerModules
 	if req.MemoryBytes > 0 {
 		admitted, err := svc.admitter.withMemory(ctx, work, req.MemoryBytes)
 		if err != nil {
@@ -131,6 +133,7 @@ func (svc *pipelineOutcomeService) changeTemplate(
 			work.MinMemoryBytes = 0
 		}
 		work.Module, work.MinMemoryBytes = admitted.Name, max(work.MinMemoryBytes, workerMemory(admitted))
+		work.SmallerModules = svc.modules.smallerModules(old, admitted)
 	}
 	return work, nil
 }

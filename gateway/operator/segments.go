@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -44,6 +45,22 @@ func maxStateBytes(p *eventv1.Policy, large bool) uint32 {
 		offered = math.MaxUint32
 	}
 	return uint32(min(p.GetMaxInputBytes(), p.GetMaxOutputBytes(), offered))
+}
+
+// smallerModules returns JobSpec.smaller_modules for work whose program has been admitted again with another memory
+// setting. Another rewriter may give the same program other states.
+func (mr *moduleRegistry) smallerModules(work *eventv1.JobSpec, admitted *eventv1.ModuleAdmitted) (names [][]byte) {
+	if !segment.Chained(work) {
+		return nil
+	}
+	for _, name := range append(slices.Clone(work.SmallerModules), work.Module) {
+		m := mr.find(name)
+		sameCode := m != nil && m.Rewriter == admitted.Rewriter && m.CanonicalNan == admitted.CanonicalNan
+		if sameCode && m.MemoryBytes < admitted.MemoryBytes {
+			names = append(names, name)
+		}
+	}
+	return names[max(len(names)-segment.MaxSmallerModules, 0):]
 }
 
 // refuseSegment returns an error if a job is a segment, which only its chunk's job controls. verb names the request.

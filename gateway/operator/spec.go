@@ -114,6 +114,8 @@ func (c *caller) checkSpec(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 		return invalidField("sampling", "must not be set: the orchestrator sets sampling and recomputation")
 	case spec.Segment != nil || spec.Continues != "":
 		return invalidField("segment", "must not be set: the orchestrator sets segment and continues; use segment_fuel")
+	case len(spec.SmallerModules) > 0:
+		return invalidField("smaller_modules", "must not be set: the orchestrator sets it when a pipeline is resumed with more memory")
 	case len(spec.Barred) > 0 && spec.Kind != eventv1.JobKind_JOB_KIND_LITE_TEST:
 		return invalidField("barred", "is allowed only in a job of kind lite_test")
 	}

@@ -93,8 +93,12 @@ func (x *evidenceVerifier) segmentFault(ctx context.Context, c segment.Chain, s 
 	}
 	spec := outcomes[0].Spec
 	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
+	sameProgram := bytes.Equal(spec.Module, c.Spec.Module)
+	if s.LessMemory {
+		sameProgram = segment.HasLessMemory(spec.Module, c.Spec) && (s.Relocatable || s.End == segment.TooLarge)
+	}
 	if spec.GetSegment() == nil || spec.Segment.Index != c.Len() || spec.Pool != c.Spec.Pool ||
-		!bytes.Equal(spec.Module, c.Spec.Module) || !slices.EqualFunc(spec.Shared, c.Spec.Shared, sameBlob) {
+		!sameProgram || !slices.EqualFunc(spec.Shared, c.Spec.Shared, sameBlob) {
 		return "was submitted for another computation", nil
 	}
 	input, err := x.nextInput(ctx, c)
@@ -181,6 +185,8 @@ func hasOutcome(j *job.State, c segment.Chain, recorded *eventv1.Segment, output
 	}
 	want, _ := j.AsSegment(c, output)
 	want.Released = recorded.Released
+	want.LessMemory = recorded.LessMemory
+	want.Relocatable = recorded.Relocatable && (want.Relocatable || !known) // Rules before version 8 do not record it.
 	if !known {
 		want.Output = recorded.Output
 		want.End = recorded.End

@@ -57,6 +57,7 @@ func Apply(p *operatorv1.ChunkProgress, fact events.Fact) {
 	case *eventv1.SegmentsDropped:
 		p.Segments = f.Length
 		p.Fuel = f.Used
+		p.RelocatableFuel = min(p.RelocatableFuel, f.Used)
 		p.StateBytes = 0
 		p.Warning = ""
 	case *eventv1.TaskVerified: // The referee may have computed the chunk.
@@ -69,6 +70,9 @@ func add(p *operatorv1.ChunkProgress, s *eventv1.Segment) {
 	switch s.GetEnd() {
 	case segment.State:
 		p.StateBytes = s.Output.GetSize()
+		if s.Relocatable {
+			p.RelocatableFuel = p.Fuel
+		}
 	case segment.Overrun:
 		p.Warning = "the program cannot stop in one of its calls, so that whole call runs as one task, " +
 			"which starts again if its worker leaves: divide its work into shorter calls, or into more chunks"

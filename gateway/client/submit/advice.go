@@ -77,8 +77,8 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 func (r failureReport) printRemedy(repeating *operatorv1.FailedChunk, limit raisedLimit, others bool) {
 	ws, p := r.ws, r.pipeline
 	switch {
-	case limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks && p.Stage+1 == p.Stages && r.mayOmit(repeating):
-		ws.Logf("more memory would restart all unfinished chunks, so the command for it is printed once they have ended")
+	case limit.mayRestart() && p.Settled < p.Chunks && p.Stage+1 == p.Stages && r.mayOmit(repeating):
+		ws.Logf("more memory might restart the unfinished chunks, so the command for it is printed once they have ended")
 		ws.Logf("to compute the other chunks first: %s", r.omitCommand())
 	case limit.flag != "":
 		r.printWithLimit("to compute the rest", limit)
@@ -122,8 +122,12 @@ func (r failureReport) printWithLimit(purpose string, limit raisedLimit) {
 		if r.attach != "" {
 			ws.Logf("  a later run with other values needs%s too, and no --request-id", limit)
 		}
-		if limit.flag == "--memory" && limit.segmented && p.Settled < p.Chunks {
-			ws.Logf("  with other memory, the unfinished chunks of this stage start again")
+		switch {
+		case limit.mayRestart() && p.Settled < p.Chunks:
+			ws.Logf("  with other memory, the unfinished chunks of this stage may start again")
+		case limit.flag == "--memory" && limit.relocatableFuel > 0:
+			ws.Logf("  each chunk continues from its last state before it came close to the limit; the failed one keeps %s",
+				longchunk.Time(limit.relocatableFuel))
 		}
 		return
 	case r.impliesSegments && limit.long && !limit.segmented && !p.HasTable:
@@ -171,6 +175,14 @@ type raisedLimit struct {
 	long        bool // it is a time limit that implies segments
 	segmented   bool // the chunk has run in segments
 	stage       uint32
+	// relocatableFuel is the part of the chunk's work that a resumption with more memory keeps.
+	relocatableFuel uint64
+}
+
+// mayRestart reports whether a resumption with the limit may lose the states of all chunks. If the failed one has none
+// that suits more memory, the program or the orchestrator may be unable to produce them.
+func (l raisedLimit) mayRestart() bool {
+	return l.flag == "--memory" && l.segmented && l.relocatableFuel == 0
 }
 
 // String returns the flag and its value with a leading space, or "" for the zero value.
@@ -211,6 +223,8 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 			long:      flag == "--time-limit" && value > maxWholeFuel,
 			segmented: segmented,
 			stage:     c.Stage,
+
+			relocatableFuel: job.Job.GetProgress().GetRelocatableFuel(),
 		}
 	}
 	switch {

@@ -18,6 +18,9 @@ func TestAdviceKeepsProgress(t *testing.T) {
 	}{
 		"a crash":                           {want: omit},
 		"memory, while long tasks are open": {limit: raisedLimit{flag: "--memory", value: "256", segmented: true}, want: omit},
+		"memory, with states that suit more": {
+			limit: raisedLimit{flag: "--memory", value: "256", segmented: true, relocatableFuel: 1e10}, want: "resume p --memory 256",
+		},
 		"memory, after the others": {
 			limit: raisedLimit{flag: "--memory", value: "256", segmented: true}, settled: 8, want: "resume p --memory 256",
 		},

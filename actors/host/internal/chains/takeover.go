@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events/logread"
@@ -16,7 +17,8 @@ import (
 )
 
 // This file lets a job take over the segments of an earlier job of its chunk: one that was edited, that belongs to the
-// pipeline before a resumption, or that is computed again because one of its workers was caught.
+// pipeline before a resumption, or that is computed again because one of its workers was caught. A resumption may have
+// raised the memory.
 
 // maxEarlierJobs limits the search for that job.
 const maxEarlierJobs = 16
@@ -30,7 +32,7 @@ func (r *Runner) takeOver(ctx context.Context, c segment.Chain) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	stored, err := r.upToStored(ctx, earlier.Segments[:earlier.Continuable()])
+	stored, err := r.upToStored(ctx, earlier.Segments)
 	if err != nil {
 		return false, err
 	}
@@ -51,7 +53,7 @@ func (r *Runner) takeOver(ctx context.Context, c segment.Chain) (bool, error) {
 		serial++
 		index += uint32(len(batch))
 	}
-	if n := earlier.Confirmed; c.Len() < n && n <= index && !segments[n-1-c.Len()].Released {
+	if n := min(earlier.Confirmed, index); c.Len() < n && !segments[n-1-c.Len()].Released {
 		confirm := &eventv1.ConfirmSegments{Length: n, State: earlier.Segments[n-1].Output}
 		return true, r.command(ctx, c.Job, &eventv1.Command{Kind: &eventv1.Command_ConfirmSegments{ConfirmSegments: confirm}})
 	}
@@ -77,21 +79,22 @@ func (r *Runner) dropCorrected(ctx context.Context, c segment.Chain) (bool, erro
 }
 
 // earlierChain returns the longest chain that c may take over, or the zero value.
-func (r *Runner) earlierChain(ctx context.Context, c segment.Chain) (longest segment.Chain, err error) {
+func (r *Runner) earlierChain(ctx context.Context, c segment.Chain) (segment.Chain, error) {
+	var chains []segment.Chain
 	ids := earlierJobs(c.Spec)
 	for i := 0; i < min(len(ids), 2*maxEarlierJobs); i++ {
 		j, err := r.inspect(ctx, ids[i])
 		if err != nil {
-			return longest, err
+			return segment.Chain{}, err
 		}
 		if j.ReplacedBy != "" && j.ReplacedBy != c.Job {
 			ids = append(ids, j.ReplacedBy)
 		}
-		if j.MayTakeOver(c) && j.Chain().Continuable() > longest.Continuable() {
-			longest = j.Chain()
+		if j.MayTakeOver(c) {
+			chains = append(chains, j.Chain())
 		}
 	}
-	return longest, nil
+	return c.Inheritance(chains), nil
 }
 
 func earlierJobs(spec *eventv1.JobSpec) (ids []string) {
@@ -110,9 +113,15 @@ func earlierJobs(spec *eventv1.JobSpec) (ids []string) {
 func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*eventv1.Segment, error) {
 	var segments []*eventv1.Segment
 	n := 0
-	for _, s := range earlier.Segments[c.Len():earlier.Continuable()] {
-		trusted, err := r.trusts(ctx, c.Spec, s)
-		if err != nil || !trusted || s.Used > c.Spec.FuelLimit {
+	for _, s := range earlier.Segments[c.Len():] {
+		j, err := r.inspect(ctx, s.Job)
+		if err != nil {
+			return nil, err
+		}
+		trusted, err := r.trusts(ctx, c.Spec, s, &j)
+		lessMemory := segment.HasLessMemory(j.Spec.GetModule(), c.Spec)
+		fits := s.Used <= c.Spec.FuelLimit && (lessMemory || bytes.Equal(j.Spec.GetModule(), c.Spec.Module))
+		if err != nil || !trusted || !fits {
 			return segments[:n], err
 		}
 		stored, err := r.hasState(ctx, s)
@@ -121,6 +130,7 @@ func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*event
 		}
 		s = proto.CloneOf(s)
 		s.Released = !stored
+		s.LessMemory = lessMemory
 		segments = append(segments, s)
 		if stored {
 			n = len(segments)
@@ -130,8 +140,8 @@ func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*event
 }
 
 // trusts reports whether a segment's verdict stands, is not under review, and depends on no worker that is barred,
-// banned or caught.
-func (r *Runner) trusts(ctx context.Context, spec *eventv1.JobSpec, s *eventv1.Segment) (bool, error) {
+// banned or caught. j is the segment's job.
+func (r *Runner) trusts(ctx context.Context, spec *eventv1.JobSpec, s *eventv1.Segment, j *job.State) (bool, error) {
 	submission, _, err := logread.Required(r.cfg.Log, actors.JobAddress(s.Job).Stream()).First(ctx)
 	if err != nil {
 		return false, err
@@ -143,6 +153,5 @@ func (r *Runner) trusts(ctx context.Context, spec *eventv1.JobSpec, s *eventv1.S
 	if !s.Checked && slices.ContainsFunc(s.Workers, distrusted) {
 		return false, nil
 	}
-	j, err := r.inspect(ctx, s.Job)
-	return proto.Equal(j.Verdict.GetOutput(), s.Output) && !j.Refereeing, err
+	return proto.Equal(j.Verdict.GetOutput(), s.Output) && !j.Refereeing, nil
 }

@@ -60,6 +60,7 @@ type world struct {
 	host     *host.Host
 	segments uint64                          // the length of the program
 	program  func(*answer)                   // changes the answers of the workers and the referee
+	module   func(name []byte, a *answer)    // does that before program, depending on the module
 	lie      func(*eventv1.JobSpec, *answer) // changes those of the workers
 	// rotate replaces all workers after each segment.
 	rotate      bool
@@ -83,7 +84,7 @@ func run(t *testing.T, test func(*testing.T, *world)) {
 		w := &world{
 			t: t, log: memlog.New(), segments: 5, refereeTime: segmentTime,
 			blobs: map[[32]byte][]byte{}, holds: map[[32]byte]map[string]bool{}, open: map[string]bool{},
-			program: func(*answer) {}, lie: func(*eventv1.JobSpec, *answer) {},
+			program: func(*answer) {}, module: func([]byte, *answer) {}, lie: func(*eventv1.JobSpec, *answer) {},
 		}
 		w.start(host.Open{})
 		defer w.stop()
@@ -212,6 +213,7 @@ func (w *world) put(data []byte) *eventv1.BlobRef {
 func (w *world) compute(spec *eventv1.JobSpec, input []byte) answer {
 	body, t, fuel := story.AdvanceSegment(input, w.segments*length)
 	a := answer{Trailer: t, body: string(body), status: ok, fuel: fuel}
+	w.module(spec.Module, &a)
 	w.program(&a)
 	switch {
 	case a.fuel > spec.FuelLimit:

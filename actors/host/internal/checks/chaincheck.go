@@ -219,9 +219,10 @@ func (c *chainCheck) compare(ctx context.Context, a sample.Answer) error {
 	return c.blame(ctx, theirs.Segments[agreed], a)
 }
 
-// sameSegment ignores the fuel of a failure, which may depend on the limit.
+// sameSegment ignores the fuel of a failure, which may depend on the limit, and that of a segment with less memory,
+// whose price of saving is lower.
 func sameSegment(a, b *eventv1.Segment) bool {
-	return a.Status == b.Status && proto.Equal(a.Output, b.Output) && (a.Output == nil || a.Fuel == b.Fuel)
+	return a.Status == b.Status && proto.Equal(a.Output, b.Output) && (a.Output == nil || a.LessMemory || a.Fuel == b.Fuel)
 }
 
 // confirm ignores errors, because a confirmation only saves work after a restart.
@@ -239,47 +240,51 @@ func (c *chainCheck) confirm(ctx context.Context, n uint32) {
 
 // blame has the first wrong segment corrected, and removes it from the chain.
 func (c *chainCheck) blame(ctx context.Context, wrong *eventv1.Segment, a sample.Answer) error {
-	if err := c.review(ctx, wrong, a); err != nil {
+	refuted, err := c.review(ctx, wrong, a)
+	if err != nil {
 		return err
 	}
 	for _, w := range wrong.Workers {
-		c.caught = append(c.caught, w.Worker)
+		if refuted {
+			c.caught = append(c.caught, w.Worker)
+		}
 	}
 	// The segment tells only the job that has submitted it, and only if it had a verdict.
 	drop := &eventv1.DropSegments{Index: c.own.Len() - 1, Job: wrong.Job}
-	_, err := c.referees.host.Perform(ctx, actors.JobAddress(c.job), &eventv1.Command{
+	_, err = c.referees.host.Perform(ctx, actors.JobAddress(c.job), &eventv1.Command{
 		Kind: &eventv1.Command_DropSegments{DropSegments: drop},
 	})
 	return err
 }
 
-// review gives the referee's result to the job of the first wrong segment.
-func (c *chainCheck) review(ctx context.Context, wrong *eventv1.Segment, a sample.Answer) error {
+// review gives the referee's result to the job of the first wrong segment, and reports whether that refutes its
+// workers. It need not if they had less memory, because a program that reads beyond its own can see the size.
+func (c *chainCheck) review(ctx context.Context, wrong *eventv1.Segment, a sample.Answer) (refuted bool, err error) {
 	state, _, err := c.referees.host.Inspect(ctx, actors.JobAddress(wrong.Job))
 	if err != nil {
-		return err
+		return false, err
 	}
 	j := state.(job.State)
 	if !j.RecordsRuling(a.Ruling) { // No fact would refer to the stored output.
-		return nil
+		return !wrong.LessMemory, nil
 	}
-	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit { // The workers had a lower limit.
+	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit || wrong.LessMemory { // The workers had a lower limit.
 		a = c.referees.runSample(ctx, ctx, sample.Request{
 			Spec: spec, Input: c.input, Chunk: c.own.Spec.Input, Early: true, Long: true, Overdraws: true,
 		})
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
-			return events.ErrUnavailable
+			return false, events.ErrUnavailable
 		}
 	}
 	if _, err := c.referees.cfg.Blobs.Put(ctx, a.Output); err != nil {
-		return err
+		return false, err
 	}
 	review := &eventv1.ReviewJob{Sample: cmp.Or(c.request.Spec.Pipeline, c.job), Ruling: a.Ruling}
 	_, err = c.referees.host.Perform(ctx, actors.JobAddress(wrong.Job), &eventv1.Command{
 		Kind: &eventv1.Command_ReviewJob{ReviewJob: review},
 	})
 	if err != nil && !errors.Is(err, actors.ErrDeleted) {
-		return err
+		return false, err
 	}
-	return nil
+	return !wrong.LessMemory || !proto.Equal(a.Ruling.Output, wrong.Output), nil
 }

@@ -56,7 +56,7 @@ func (r *Referees) runSample(ctx, wanted context.Context, q sample.Request) (a s
 		}
 	}
 	queues := r.short
-	if q.Long {
+	if _, served := r.cfg.Referee.(LongRunner); q.Long && served {
 		queues = r.long
 	}
 	answer := make(chan sample.Answer, 1)

@@ -1094,8 +1094,11 @@ type JobSpec struct {
 	MaxStateBytes uint32     `protobuf:"varint,27,opt,name=max_state_bytes,json=maxStateBytes,proto3" json:"max_state_bytes,omitempty"` // With segment_fuel, the largest input of a segment. The orchestrator sets this.
 	Segment       *SegmentOf `protobuf:"bytes,28,opt,name=segment,proto3" json:"segment,omitempty"`                                     // Set if the job is a segment. The orchestrator sets this.
 	Continues     string     `protobuf:"bytes,29,opt,name=continues,proto3" json:"continues,omitempty"`                                 // For a recomputation, the job whose segments it may take over. The orchestrator sets this.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// With segment_fuel, the modules of earlier resumptions that differ from this one only by having less memory. The job
+	// may take over their relocatable states. The orchestrator sets this.
+	SmallerModules [][]byte `protobuf:"bytes,31,rep,name=smaller_modules,json=smallerModules,proto3" json:"smaller_modules,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -1336,6 +1339,13 @@ func (x *JobSpec) GetContinues() string {
 		return x.Continues
 	}
 	return ""
+}
+
+func (x *JobSpec) GetSmallerModules() [][]byte {
+	if x != nil {
+		return x.SmallerModules
+	}
+	return nil
 }
 
 // SegmentOf places a job in the chain of another.
@@ -4028,7 +4038,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\tR\x06stderr\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\xbb\b\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xe4\b\n" +
 	"\aJobSpec\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05input\x12\x1d\n" +
@@ -4064,7 +4074,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\fsegment_fuel\x18\x1a \x01(\x04R\vsegmentFuel\x12&\n" +
 	"\x0fmax_state_bytes\x18\x1b \x01(\rR\rmaxStateBytes\x124\n" +
 	"\asegment\x18\x1c \x01(\v2\x1a.shardy.event.v1.SegmentOfR\asegment\x12\x1c\n" +
-	"\tcontinues\x18\x1d \x01(\tR\tcontinues\"\xae\x01\n" +
+	"\tcontinues\x18\x1d \x01(\tR\tcontinues\x12'\n" +
+	"\x0fsmaller_modules\x18\x1f \x03(\fR\x0esmallerModules\"\xae\x01\n" +
 	"\tSegmentOf\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x120\n" +

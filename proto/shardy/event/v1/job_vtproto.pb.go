@@ -363,6 +363,17 @@ func (m *JobSpec) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.SmallerModules) > 0 {
+		for iNdEx := len(m.SmallerModules) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.SmallerModules[iNdEx])
+			copy(dAtA[i:], m.SmallerModules[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.SmallerModules[iNdEx])))
+			i--
+			dAtA[i] = 0x1
+			i--
+			dAtA[i] = 0xfa
+		}
+	}
 	if len(m.Pool) > 0 {
 		i -= len(m.Pool)
 		copy(dAtA[i:], m.Pool)
@@ -1604,6 +1615,12 @@ func (m *JobSpec) SizeVT() (n int) {
 	l = len(m.Pool)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if len(m.SmallerModules) > 0 {
+		for _, b := range m.SmallerModules {
+			l = len(b)
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n

@@ -104,6 +104,8 @@ type Segment struct {
 	Released   bool                   `protobuf:"varint,15,opt,name=released,proto3" json:"released,omitempty"`                                   // The segment is taken over from an earlier job, which had already released its state.
 	// For TOO_LARGE: the next segment is a long one, which may end in a large state. Otherwise it runs to the program's end.
 	Grows         bool `protobuf:"varint,16,opt,name=grows,proto3" json:"grows,omitempty"`
+	Relocatable   bool `protobuf:"varint,17,opt,name=relocatable,proto3" json:"relocatable,omitempty"`                 // For STATE: a module that differs only by having more memory returns the same state.
+	LessMemory    bool `protobuf:"varint,18,opt,name=less_memory,json=lessMemory,proto3" json:"less_memory,omitempty"` // The segment is taken over, and its job had one of JobSpec.smaller_modules.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +248,20 @@ func (x *Segment) GetReleased() bool {
 func (x *Segment) GetGrows() bool {
 	if x != nil {
 		return x.Grows
+	}
+	return false
+}
+
+func (x *Segment) GetRelocatable() bool {
+	if x != nil {
+		return x.Relocatable
+	}
+	return false
+}
+
+func (x *Segment) GetLessMemory() bool {
+	if x != nil {
+		return x.LessMemory
 	}
 	return false
 }
@@ -634,7 +650,7 @@ var File_shardy_event_v1_segment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/event/v1/segment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xd2\x04\n" +
+	"\x1dshardy/event/v1/segment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\x95\x05\n" +
 	"\aSegment\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12-\n" +
 	"\x03end\x18\x02 \x01(\x0e2\x1b.shardy.event.v1.SegmentEndR\x03end\x125\n" +
@@ -653,7 +669,10 @@ const file_shardy_event_v1_segment_proto_rawDesc = "" +
 	"\x06reason\x18\r \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x0e \x01(\tR\x06detail\x12\x1a\n" +
 	"\breleased\x18\x0f \x01(\bR\breleased\x12\x14\n" +
-	"\x05grows\x18\x10 \x01(\bR\x05grows\"\xfe\x01\n" +
+	"\x05grows\x18\x10 \x01(\bR\x05grows\x12 \n" +
+	"\vrelocatable\x18\x11 \x01(\bR\vrelocatable\x12\x1f\n" +
+	"\vless_memory\x18\x12 \x01(\bR\n" +
+	"lessMemory\"\xfe\x01\n" +
 	"\x10SegmentsRecorded\x124\n" +
 	"\bsegments\x18\x01 \x03(\v2\x18.shardy.event.v1.SegmentR\bsegments\x128\n" +
 	"\tdiagnosis\x18\x02 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12,\n" +

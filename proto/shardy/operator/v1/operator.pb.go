@@ -662,9 +662,10 @@ type ChunkProgress struct {
 	Warning    string                 `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`                          // Set if that state was too large or the program could not stop, with the remedy.
 	// The fuel including the current segment, as the slowest of its reporting workers claims. It is not verified, and is
 	// 0 without such a report.
-	ReportedFuel  uint64 `protobuf:"varint,8,opt,name=reported_fuel,json=reportedFuel,proto3" json:"reported_fuel,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReportedFuel    uint64 `protobuf:"varint,8,opt,name=reported_fuel,json=reportedFuel,proto3" json:"reported_fuel,omitempty"`
+	RelocatableFuel uint64 `protobuf:"varint,9,opt,name=relocatable_fuel,json=relocatableFuel,proto3" json:"relocatable_fuel,omitempty"` // The part of fuel that a resumption with more memory keeps.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ChunkProgress) Reset() {
@@ -749,6 +750,13 @@ func (x *ChunkProgress) GetWarning() string {
 func (x *ChunkProgress) GetReportedFuel() uint64 {
 	if x != nil {
 		return x.ReportedFuel
+	}
+	return 0
+}
+
+func (x *ChunkProgress) GetRelocatableFuel() uint64 {
+	if x != nil {
+		return x.RelocatableFuel
 	}
 	return 0
 }
@@ -7218,7 +7226,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\bended_by\x18\x0e \x01(\tR\aendedBy\x12!\n" +
 	"\fended_reason\x18\x0f \x01(\tR\vendedReason\x128\n" +
 	"\tdiagnosis\x18\x10 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12=\n" +
-	"\bprogress\x18\x11 \x01(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\"\xe6\x01\n" +
+	"\bprogress\x18\x11 \x01(\v2!.shardy.operator.v1.ChunkProgressR\bprogress\"\x91\x02\n" +
 	"\rChunkProgress\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\rR\x05chunk\x12\x1a\n" +
@@ -7229,7 +7237,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\vstate_bytes\x18\x06 \x01(\x04R\n" +
 	"stateBytes\x12\x18\n" +
 	"\awarning\x18\a \x01(\tR\awarning\x12#\n" +
-	"\rreported_fuel\x18\b \x01(\x04R\freportedFuel\"z\n" +
+	"\rreported_fuel\x18\b \x01(\x04R\freportedFuel\x12)\n" +
+	"\x10relocatable_fuel\x18\t \x01(\x04R\x0frelocatableFuel\"z\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +

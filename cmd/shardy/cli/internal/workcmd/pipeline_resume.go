@@ -23,7 +23,8 @@ func pipelineResume(a *core.App) *cobra.Command {
 		Long: "Keep the verified outputs of the pipeline's current stage, compute its other chunks again, and continue with the later\n" +
 			"stages. --fuel, --memory and --max-output change the limits of the current stage. The pipeline keeps its ID.\n" +
 			"A pipeline that has completed without some chunks of its last stage retries those.\n" +
-			"A chunk that runs in segments continues from its last state, unless it has crashed or --memory is changed.",
+			"A chunk that runs in segments continues from its last state, unless it has crashed. With more --memory, it\n" +
+			"continues from its last state before it came close to the old limit, also after running out of memory.",
 		Example: "  shardy pipeline resume 01k9x2 --fuel 1e12 --output counts.txt\n  shardy pipeline resume 01k9x2 --max-failures 10 --detach",
 	}
 	c.RunE = core.RunWithID(a, (*core.Client).ResolvePipeline,

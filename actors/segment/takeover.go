@@ -1,0 +1,55 @@
+package segment
+
+import (
+	"bytes"
+	"slices"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// This file decides which segments of the earlier jobs of a chunk a new job may continue from.
+
+// HasLessMemory reports whether a module differs from that of a spec only by having less memory.
+func HasLessMemory(module []byte, than *eventv1.JobSpec) bool {
+	return slices.ContainsFunc(than.GetSmallerModules(), func(smaller []byte) bool { return bytes.Equal(smaller, module) })
+}
+
+// Inheritance returns the longest beginning of an earlier chain from which c may continue, or the zero value. It ends in
+// a state. The chains are ordered from the latest, and each has the module of c or one with less memory.
+//
+// More memory may prevent a crash, so the relocatable states before one count. If the chunk has crashed with this
+// memory too, one of them may be forged, and it starts again.
+func (c Chain) Inheritance(earlier []Chain) (longest Chain) {
+	crashed := false
+	for _, e := range earlier {
+		n := e.Continuable()
+		switch {
+		case bytes.Equal(e.Spec.Module, c.Spec.Module):
+			crashed = crashed || e.Crashed()
+		case crashed:
+			continue
+		default:
+			n = e.relocatable()
+		}
+		if n > longest.Len() {
+			longest = e
+			longest.Segments = slices.Clip(e.Segments[:n])
+			longest.Confirmed = min(e.Confirmed, n)
+		}
+	}
+	return longest
+}
+
+// relocatable returns the number of segments up to the last state that only relocatable ones precede.
+func (c Chain) relocatable() (n uint32) {
+	for i, s := range c.Segments {
+		switch {
+		case s.GetEnd() != State:
+		case !s.Relocatable:
+			return n
+		default:
+			n = uint32(i) + 1
+		}
+	}
+	return n
+}
