@@ -9,6 +9,7 @@ import random
 import tracemalloc
 import unittest
 import weakref
+import zlib
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
@@ -188,13 +189,20 @@ class FunctionTest(unittest.TestCase):
         self.assertTrue(value == pattern(62 * MIB))
         self.assertIn("computed again for each 16 MiB", "".join(logged.output))
 
-    def test_array_needs_twice_its_size_as_a_result_and_three_times_as_an_argument(self) -> None:
+    def test_array_needs_twice_its_size_as_a_result_and_as_an_argument(self) -> None:
         deployment.require_numpy()
         np = importlib.import_module("numpy")
         array = np.arange(64 * MIB // 8)
         value, jobs = self.run_call(np.arange, len(array), memory_bytes=180 * MIB)
         self.assertEqual((np.array_equal(value, array), jobs), (True, 1))
-        self.assertEqual(self.run_call(np.sum, array, memory_bytes=244 * MIB), (array.sum(), 1))
+        self.assertEqual(self.run_call(np.sum, array, memory_bytes=180 * MIB), (array.sum(), 1))
+
+    def test_bytes_fit_the_memory_that_the_refusal_names(self) -> None:
+        data = noise(40 * MIB)
+        with self.assertRaisesRegex(shardy.TransferError, "at least 1.. MiB") as refusal:
+            self.run_call(zlib.crc32, data, memory_bytes=100 * MIB)
+        least = int(str(refusal.exception).partition("at least ")[2].split()[0])
+        self.assertEqual(self.run_call(zlib.crc32, data, memory_bytes=least * MIB), (zlib.crc32(data), 1))
 
     def test_client_holds_a_result_at_most_twice(self) -> None:
         deployment.require_numpy()
@@ -203,8 +211,10 @@ class FunctionTest(unittest.TestCase):
 
     def test_argument_that_cannot_fit_is_refused_before_the_upload(self) -> None:
         with mock.patch.object(_content, "_put", wraps=_content._put) as put:
-            with self.assertRaisesRegex(shardy.TransferError, "at least 150 MiB of memory, and its jobs have 128"):
+            with self.assertRaisesRegex(shardy.TransferError, "at least 15. MiB of memory, and its jobs have 128"):
                 self.run_call(len, bytes(50 * MIB), memory_bytes=128 * MIB)
+            with self.assertRaisesRegex(shardy.TransferError, "at least 13. MiB"):  # A text is decoded from a copy.
+                self.run_call(len, " " * 30 * MIB, memory_bytes=128 * MIB)
         self.assertLess(sum(len(blob) for call in put.call_args_list for blob in call.args[1]), MIB)
 
 
@@ -212,6 +222,8 @@ class SizeTest(unittest.TestCase):
     def test_memory_follows_the_values_and_grows_in_few_steps(self) -> None:
         sizes = [_memory.memory_for(128 * MIB, size * MIB, size * MIB) // MIB for size in (1, 20, 100, 500, 1000)]
         self.assertEqual(sizes, [128, 256, 512, 2048, 3584])
+        direct = [_memory.memory_for(128 * MIB, size * MIB, size * MIB, size * MIB) // MIB for size in (300, 400, 954, 1000)]
+        self.assertEqual(direct, [1024, 2048, 2048, 3584])
         steps = [[size // MIB for size in _memory.larger_sizes(memory * MIB)] for memory in (128, 512, 2048, 3584)]
         self.assertEqual(steps, [[512], [2048, 1024], [3584], []])
         self.assertRaisesRegex(shardy.TransferError, "the limit is 1024", _memory.check_fit, "f", 1100 * MIB, 0, 0)
@@ -250,6 +262,18 @@ class ArrayViewTest(unittest.TestCase):
     def test_array_of_a_result_can_be_changed_and_owns_its_memory(self) -> None:
         array = decode(encode(self.np.arange(6).reshape(2, 3).T))
         self.assertEqual((array.flags.writeable, array.flags.owndata, array.tolist()), (True, True, [[0, 3], [1, 4], [2, 5]]))
+
+    def test_shared_argument_keeps_its_form_and_each_call_owns_a_copy(self) -> None:
+        def change(arrays: list[Any]) -> object:
+            arrays[0] += 1
+            return arrays, [array.flags.owndata for array in arrays]
+
+        cells = self.np.arange(30_000)
+        records = self.np.array([(n % 9, n) for n in cells], "i2,>f8")
+        arrays = [cells, cells.reshape(4, -1).T * 2, cells.astype("M8[s]"), cells.astype("U6"), records]
+        values, _ = native.run_prepared(native.prepare(change, libraries=["numpy"]), [arrays] * 4, [])
+        for value in values:
+            self.assertTrue(encode(value) == encode(([cells + 1, *arrays[1:]], [True] * 5)))
 
     def test_later_call_does_not_change_an_earlier_result(self) -> None:
         shared = self.np.zeros(MIB // 4)

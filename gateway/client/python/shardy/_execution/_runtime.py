@@ -27,7 +27,7 @@ from .._pipelines._pipeline import Pipeline, abandon
 from .._pipelines._report import Totals
 from .._pipelines._segments import with_segments
 from .._process import PerProcess
-from .._values._codec import encode
+from .._values._codec import encode, is_bytes
 from ._memory import check_fit, larger_sizes, memory_for, memory_of
 from ._seeds import Seeds
 
@@ -43,7 +43,7 @@ PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes
 JOB_MODULES = {
     "_job": """__init__ _checks _guards _imports _library_state _main _missing _numpy _omitted _pages _pandas _random _rebuild
         _results _site _snapshot _state _text _watch _withheld""".split(),
-    "_values": "__init__ _arrays _codec _compounds _layout _times".split(),
+    "_values": "__init__ _arrays _codec _compounds _layout _stored _times".split(),
 }
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.
 LIBRARY_MODULES = {"_values/_columns": "pandas", "_values/_frames": "pandas", "_values/_expressions": "sympy"}
@@ -193,8 +193,10 @@ class Runtime:
         # Data that cannot fit is refused before its upload.
         value_bytes = sum(map(len, code.large_steps))
         shared_bytes = sum(ref.size for ref in shared) + value_bytes + sum(map(len, given.values()))
-        check_fit(code.name, shared_bytes, max(map(len, code.large_steps), default=0), self._memory_bytes)
-        memory = self._memory_bytes or max(memory_for(runtime.memory_bytes, shared_bytes, value_bytes), demand.memory_bytes)
+        encoded = [len(step) for step in code.large_steps if not is_bytes(step)]
+        check_fit(code.name, shared_bytes, max(encoded, default=0), self._memory_bytes)
+        chosen = memory_for(runtime.memory_bytes, shared_bytes, value_bytes, value_bytes - sum(encoded))
+        memory = self._memory_bytes or max(chosen, demand.memory_bytes)
         template = _with_shared(self._template_with(runtime, memory, stop), shared)
         limits = Limits.read(self._channel, stop)
         output_bytes = limits.largest_output(WHOLE_BYTES if demand.small_pages else memory)

@@ -23,7 +23,7 @@ from .._analysis._traits import own_traits, package_traits
 from .._errors import CredentialWarning, PlatformWarning, TransferError, user_level
 from .._job._main import SEPARATE
 from .._text import listing
-from .._values._codec import EncodeError, encode
+from .._values._codec import EncodeError, encode, encode_stored, is_bytes
 from .._values._compounds import COMPOUNDS
 from ._capture import Capture
 from ._disclosure import Disclosure, Mode, Preview
@@ -241,14 +241,20 @@ class Function:
             redacted=tuple((name, own_files[name]) for name, data in listed.items() if own_files[name] != data),
         )
 
-    def _share(self, pieces: list[bytes]) -> bytes:
+    def _share(self, pieces: list[tuple[bytes, bool]]) -> bytes:
         """Return arguments in which indexes of large steps replace some of the pieces, or b"" if none is shared."""
         indexes = self._large_arguments
-        for piece in self._preparer.repeats.choose([piece for piece in pieces if piece not in indexes]):
+        for piece in self._preparer.repeats.choose([piece for piece, _ in pieces if piece not in indexes]):
             indexes.setdefault(piece, -1 - len(indexes))
-        if indexes.keys().isdisjoint(pieces):
+        if indexes.keys().isdisjoint(piece for piece, _ in pieces):
             return b""
-        return SEPARATE + encode([indexes.get(piece, piece) for piece in pieces])
+
+        def replace(piece: bytes, is_value: bool) -> bytes | int:
+            if is_value and is_bytes(piece) and piece in indexes:  # The job then needs no copy of the encoding.
+                return encode_stored(-1 - indexes[piece])
+            return indexes.get(piece, piece)
+
+        return SEPARATE + encode([replace(*piece) for piece in pieces])
 
     def _require(self, module: str, required: bool) -> None:
         self._files.update(self._preparer.modules.files_for(module, required))

@@ -17,10 +17,11 @@ MAX_REMEMBERED = 1 << 14
 MAX_KEPT_BYTES = 128 << 20
 
 
-def cut(data: bytes, spans: Iterable[range]) -> list[bytes]:
-    """Divide an encoding at both ends of its largest values."""
-    ends = {end for span in heapq.nlargest(MAX_SPANS, spans, key=len) for end in (span.start, span.stop)}
-    return [data[start:stop] for start, stop in itertools.pairwise(sorted({0, len(data), *ends}))]
+def cut(data: bytes, spans: Iterable[range]) -> list[tuple[bytes, bool]]:
+    """Divide an encoding at both ends of its largest values. Return each piece, and whether it is exactly one value."""
+    largest = set(heapq.nlargest(MAX_SPANS, spans, key=len))
+    ends = {end for span in largest for end in (span.start, span.stop)}
+    return [(data[start:stop], range(start, stop) in largest) for start, stop in itertools.pairwise(sorted({0, len(data), *ends}))]
 
 
 class Repeats:

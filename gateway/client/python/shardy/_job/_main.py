@@ -12,6 +12,7 @@ client reads earlier; see _file_protocol.
 
 import gc
 import importlib
+import io
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -19,6 +20,7 @@ from typing import Any
 
 from .._values._arrays import mapped
 from .._values._codec import Pieces, decode, encode, encode_in_pieces
+from .._values._stored import Stored
 from ._omitted import own_modules
 from ._pages import with_lengths, write_page
 from ._pandas import watch_pandas
@@ -35,7 +37,7 @@ from ._withheld import WithheldError, install, uses
 CODE_FILE = "shardy/code"
 CHECK_GROWTH = 4  # Large shared values are compared after 1, 4, 16 and so on calls, and after the last.
 SEPARATE = b"\0"  # It begins a list of the pieces of an argument, each bytes or the index of a large step.
-MAX_COPIED_BYTES = 12 << 20  # The steps of a larger argument become views of it, so that memory holds them once.
+MAX_COPIED_BYTES = 12 << 20  # Up to this size, copying the large steps is cheaper than finding them among the records.
 SETUP_ORDINAL = 1 << 127  # It separates the random numbers of a group's imports from those of its first call.
 
 
@@ -60,11 +62,36 @@ def _take_file(name: str) -> bytes:
     return data
 
 
+def _take_steps(names: list[str]) -> list[Stored]:
+    """Remove the files of the large steps, and return their content.
+
+    The runtime has copied the files from the job's input, which stays in memory. Much data is therefore read from there.
+    """
+    if sys.platform != "wasi" or sum(os.path.getsize(SITE + name) for name in names) <= MAX_COPIED_BYTES:
+        return [Stored(io.BytesIO(data), 0, len(data)) for data in map(_take_file, names)]
+    for name in names:
+        os.remove(SITE + name)
+    records = _file_records()
+    return [records[name.encode()] for name in names]
+
+
+def _file_records() -> dict[bytes, Stored]:
+    """Return the files in the job's input by name. cmd/python-runtime/driver/records.c defines the format."""
+    whole = io.FileIO("/dev/./stdin")  # Under its usual name, the runtime substitutes the chunk.
+    records = {}
+    while whole.read(1) == b"F":
+        name = whole.read(int.from_bytes(whole.read(4), "little"))
+        size = int.from_bytes(whole.read(4), "little")
+        records[name] = Stored(whole, whole.tell(), size)
+        whole.seek(size, os.SEEK_CUR)
+    return records
+
+
 class _Batch:
     """Runs groups of calls, and collects their outcomes."""
 
     def __init__(self, settings: dict[str, Any]) -> None:
-        self._large_steps = [_take_file(f"{CODE_FILE}{index}") for index in range(settings["large_steps"])]
+        self._large_steps = _take_steps([f"{CODE_FILE}{index}" for index in range(settings["large_steps"])])
         self._builder = Builder(settings["sources"], self._large_steps)
         self._load = self._builder.load
         self._describer = Describer(self._builder.steps)
@@ -254,16 +281,7 @@ class _Batch:
         return function(*args, **kwargs)
 
     def _join(self, argument: bytes) -> bytes:
-        steps: list[Any] = self._large_steps
-        pieces = decode(argument[1:])
-        data = b"".join(steps[piece] if type(piece) is int else piece for piece in pieces)
-        rest = memoryview(data)
-        for piece in pieces if len(data) > MAX_COPIED_BYTES else ():
-            size = len(steps[piece] if type(piece) is int else piece)
-            if type(piece) is int:
-                steps[piece] = rest[:size]
-            rest = rest[size:]
-        return data
+        return b"".join(self._large_steps[piece].read() if type(piece) is int else piece for piece in decode(argument[1:]))
 
     def _finish(self, value: Any) -> None:
         self._watch.sweep(remove=True)

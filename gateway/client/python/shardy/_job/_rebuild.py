@@ -17,7 +17,8 @@ from collections import namedtuple
 from typing import Any
 
 from .._values import _layout
-from .._values._codec import SCALARS, Decoder, Reader, decode
+from .._values._codec import BYTES_HEAD, SCALARS, Decoder, Reader, decode
+from .._values._stored import Stored
 from ._library_state import LIBRARY_SETTINGS
 from ._missing import ImportPlan, Unavailable
 from ._omitted import OMITTED, omitted
@@ -28,7 +29,7 @@ MODULE = "__main__"
 
 
 class Builder(Reader):
-    def __init__(self, sources: list[tuple[str, int]], large_steps: list[bytes]) -> None:
+    def __init__(self, sources: list[tuple[str, int]], large_steps: list[Stored]) -> None:
         setattr(builtins, OMITTED, omitted)
         self._sources = sources
         self._large_steps = large_steps
@@ -69,7 +70,10 @@ class Builder(Reader):
         return self._decoder(data).decode()
 
     def _decoder(self, data: bytes | int) -> Decoder:
-        return Decoder(self._large_steps[data] if isinstance(data, int) else data, self)
+        return Decoder(self._large_steps[data].read() if isinstance(data, int) else data, self)
+
+    def stored(self, index: int) -> Stored:
+        return self._large_steps[-1 - index].skip(BYTES_HEAD)  # The pieces of arguments are counted from the end.
 
     def resolve(self, reference: Any) -> Any:
         if type(reference) is int:

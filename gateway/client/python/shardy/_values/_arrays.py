@@ -7,6 +7,8 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
+from ._stored import Stored
+
 MAX_EMPTY_CELLS = 1 << 24  # An empty array has no bytes that would bound its other dimensions.
 MAX_SEED_BITS = 1 << 12  # Mixing a seed takes quadratic time in its size, and in that of its pool.
 MAX_POOL_WORDS = 64
@@ -129,9 +131,15 @@ class MappedArrays:
 mapped = MappedArrays()
 
 
-def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: memoryview, form: str) -> Any:
+def build_array(_: Any, dtype: Any, shape: tuple[Any, ...], data: memoryview | Stored, form: str) -> Any:
     numpy = sys.modules["numpy"]
     count_cells(shape)
+    if isinstance(data, Stored):
+        if form in ("C", "F"):
+            array = numpy.empty(shape, build_dtype(dtype, nested=True), form)
+            data.read_into(memoryview(array.ravel(form).view("u1")))
+            return array
+        data = memoryview(data.read())
     flat = numpy.frombuffer(data, build_dtype(dtype, nested=True))
     _check_text(flat)
     order = "F" if form.startswith("F") else "C"

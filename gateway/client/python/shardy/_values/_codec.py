@@ -21,6 +21,7 @@ from . import _layout
 from ._arrays import count_cells, is_only_view, view_array
 from ._compounds import COMPOUNDS, compound_name
 from ._layout import Parts
+from ._stored import Stored
 
 MAX_DEPTH = 100  # containers within each other; the attributes of an object start again at 0
 MAX_PATH = 100_000  # containers and objects within each other
@@ -29,6 +30,7 @@ MAX_COLLISIONS = 256  # on average, for each key of a set or a dict
 WORK_PER_BYTE = 8  # It bounds work that the size of the input does not, such as hashing one shared object many times.
 FREE_WORK = 1 << 16
 LARGE_VALUE = 16 << 10  # bytes
+BYTES_HEAD = 5  # the length of the tag and the count that precede the content of bytes
 
 # A hook returns the Parts of an object, or any other value as a reference for Reader.resolve.
 Hook = Callable[[Any], Any]
@@ -74,6 +76,9 @@ class Reader:
 
     def resolve(self, reference: Any) -> Any:
         raise DecodeError("an object is not allowed here")
+
+    def stored(self, index: int) -> Stored:
+        raise DecodeError("stored bytes are not allowed here")
 
     def create(self, head: Any) -> Any:
         raise DecodeError("an object is not allowed here")
@@ -130,6 +135,16 @@ def _run(task: Any, error: type[Exception]) -> Any:
 def encode(value: object, hook: Hook | None = None) -> bytes:
     """Without a hook, the encoding is a tree of data: it has neither objects nor references."""
     return Encoder(hook, {}).encode(value)
+
+
+def is_bytes(encoding: bytes) -> bool:
+    """Report whether the encoding of a value is that of bytes, or of the cells of an array."""
+    return encoding.startswith(b"b")
+
+
+def encode_stored(index: int) -> bytes:
+    """Return a replacement for the encoding of bytes. The decoder takes their content from Reader.stored."""
+    return b"B" + _COUNT.pack(index)
 
 
 def encode_in_pieces(value: object, hook: Hook | None = None) -> Pieces:
@@ -407,6 +422,8 @@ class Decoder:
             return _CONSTANTS[tag]
         if tag == b"b":
             return self._block(1)
+        if tag == b"B":
+            return self._reader.stored(self._count(0)).read()
         if tag == b"I":
             if len(block := self._block(1)) > MAX_INT_BYTES:
                 raise DecodeError(f"an integer has more than {MAX_INT_BYTES} bytes")
@@ -448,16 +465,22 @@ class Decoder:
         return finish(items)
 
     def _array(self, depth: int) -> _Task:
-        """Read a compound whose bytes are passed as a view, because the array makes its own copy of them."""
+        """Read a compound whose bytes are passed without a copy, because the array makes its own."""
         self.at += len(_ARRAY_HEAD)
         dtype, shape = yield from self._each(2, depth)
-        if self._tag() != b"b":
-            raise DecodeError("a ndarray has a part of the wrong type")
-        size = self._count(1)
-        cells = memoryview(self._data)[self.at : self.at + size]
-        self.at += size
+        cells = self._cells()
         (form,) = yield from self._each(1, depth)
         return self._compound(["ndarray", dtype, shape, cells, form])
+
+    def _cells(self) -> memoryview | Stored:
+        tag = self._tag()
+        if tag == b"B":
+            return self._reader.stored(self._count(0))
+        if tag != b"b":
+            raise DecodeError("a ndarray has a part of the wrong type")
+        size = self._count(1)
+        self.at += size
+        return memoryview(self._data)[self.at - size : self.at]
 
     def _frozenset(self, items: list[Any]) -> frozenset[Any]:
         self._fill(set(), items)  # This checks the cost of the hashes. A copy of the set would not have pickle's order.

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from . import _arrays, _times
+from ._stored import Stored
 from ._times import zone_key
 
 MAX_FACTOR_BITS = 1 << 16  # Fractions and ranges divide their parts, which takes quadratic time.
@@ -192,7 +193,7 @@ COMPOUNDS: dict[str, Compound] = {
         build=_build_image,
         mutable=True,
     ),
-    "ndarray": Compound("numpy", (object, tuple, memoryview, str), _arrays.split_array, _arrays.build_array, mutable=True),
+    "ndarray": Compound("numpy", (object, tuple, (memoryview, Stored), str), _arrays.split_array, _arrays.build_array, mutable=True),
     "dtype": Compound("numpy", (object,), lambda v: (_arrays.split_dtype(v),), lambda _, v: _arrays.build_dtype(v)),
     "str_": Compound("numpy", (str,), _text),
     "bytes_": Compound("numpy", (bytes,), lambda v: (bytes(v),)),
