@@ -34,14 +34,40 @@ func (g *Gateway) ExpectMemory(bytes uint64) {
 // memoryDemandInterval is how often the gateway asks for the memory that waiting jobs need.
 const memoryDemandInterval = 5 * time.Second
 
+// memoryRetryInterval limits the time between a worker's rechecks while a job waits for memory that it has claimed. Its
+// own tasks may have occupied that memory for long enough to raise the delay of its rechecks to many hours.
+const memoryRetryInterval = 20 * time.Minute
+
 // watchMemoryDemand runs until the gateway stops. A job may require more memory than any module has. The dispatcher also
 // knows the jobs that were submitted before a restart, which an observer of facts would miss.
 func (g *Gateway) watchMemoryDemand(source demandSource) {
+	retried := time.Now()
 	for ctxtime.Sleep(g.ctx, memoryDemandInterval) == nil {
-		if demand, err := source.DemandFor(g.ctx, dispatch.Worker{}); err == nil {
-			g.ExpectMemory(demand.LargeMemory)
+		demand, err := source.DemandFor(g.ctx, dispatch.Worker{})
+		if err != nil || demand.LargeMemory == 0 {
+			continue
+		}
+		g.ExpectMemory(demand.LargeMemory)
+		if time.Since(retried) >= memoryRetryInterval {
+			retried = time.Now()
+			g.workers.eachSession(func(s *session) { s.qualifier.retryMemory() })
 		}
 	}
+}
+
+// retryMemory brings the next recheck forward, if the worker may have more memory to prove. Later ones keep their delay.
+func (q *qualifier) retryMemory() {
+	q.work.lock()
+	defer q.work.unlock()
+	if q.rechecks.timer != nil && q.rechecks.wanted && !q.work.ended && q.lacksMemoryLocked() {
+		q.rechecks.timer.Reset(ctxtime.Jitter(time.Minute))
+	}
+}
+
+// lacksMemoryLocked reports whether an admitted worker has claimed more of the needed memory than it has proven.
+func (q *qualifier) lacksMemoryLocked() bool {
+	w := q.work.status.worker
+	return min(q.gw.benchmarks.largestMemory.Load(), w.ClaimedMemoryBytes) > w.MemoryBytes
 }
 
 // usableMemory returns the part of a worker's memory that its tasks may have.
@@ -66,8 +92,7 @@ func (c *workerConn) challenges(policy *eventv1.AdmissionPolicy) []admission.Cha
 func (q *qualifier) recheckMemory() {
 	q.work.lock()
 	admitted := q.work.status.admitted()
-	w := q.work.status.worker // The profile may still be arriving.
-	lacks := !admitted || min(q.gw.benchmarks.largestMemory.Load(), w.ClaimedMemoryBytes) > w.MemoryBytes
+	lacks := !admitted || q.lacksMemoryLocked() // The profile may still be arriving.
 	if lacks {
 		q.rechecks.wanted = true
 		q.rechecks.count = 0

@@ -4,11 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 func TestLargeMemoryIsProvenOnceAModuleNeedsIt(t *testing.T) {
@@ -52,6 +55,41 @@ func TestLargeMemoryIsProvenForAWaitingJob(t *testing.T) {
 				t.Fatalf("got %v, want an admission with %d bytes", m, want)
 			}
 			h.demand.Store(&dispatch.Demand{Higher: true, LargeMemory: 1536 << 20})
+		}
+	})
+}
+
+func TestMemoryIsProvenSoonAfterLongTasksHaveFreedIt(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		var h *demandHost
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			c.PingInterval = time.Hour
+			h = withDemand(d, dispatch.Demand{})
+			policy := proto.CloneOf(d.Admission())
+			policy.ProofTtlS = 24 * 3600 // The script cannot tell the first tier's challenge from the large ones.
+			d.Admission = func() *eventv1.AdmissionPolicy { return policy }
+		})
+		p := honestProfile()
+		p.MaxAllocationBytes = 2 << 30
+		w := r.introduce(t, p)
+		w.answerChallenges(rightAnswer)
+		h.demand.Store(&dispatch.Demand{Higher: true, LargeMemory: 1536 << 20})
+		freed := time.Now().Add(6 * time.Hour)
+		w.conn.SetReadDeadline(freed.Add(30 * time.Minute))
+		for proven := uint64(0); proven < 2<<30; {
+			m, _, err := w.read()
+			if err != nil {
+				t.Fatalf("the worker has proven %d bytes: %v", proven, err)
+			}
+			proven = max(proven, m.GetAdmitted().GetProven().GetMemoryBytes())
+			if c := m.GetBenchmarkChallenge(); c != nil {
+				a := rightAnswer(c)
+				if time.Now().Before(freed) && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY {
+					a = &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "running tasks occupy the memory"}
+				}
+				w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
+			}
 		}
 	})
 }

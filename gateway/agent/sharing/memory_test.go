@@ -3,6 +3,7 @@ package sharing
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"iter"
 	"sync/atomic"
 	"testing"
@@ -74,6 +75,9 @@ func TestHeldOutputKeepsAnotherOperatorsLargeCallsWaiting(t *testing.T) {
 		release()
 		expect(3)
 		release = uploader.HoldOutput(1000 * mebibyte)
+		if err := other.DoBenchmark(t.Context(), 1792*mebibyte, count); !errors.Is(err, errMemoryInUse) {
+			t.Errorf("a benchmark that gets no memory ends with %v", err)
+		}
 		go other.DoTask(t.Context(), 1792*mebibyte, count)
 		uploader.Close()
 		release()

@@ -2,6 +2,7 @@ package sharing
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -269,13 +270,29 @@ func (m *Member) DoTask(ctx context.Context, memory uint64, f func(context.Conte
 	return m.do(ctx, Call{Kind: TaskCall, MiB: TaskMiB(memory)}, f)
 }
 
-// DoBenchmark is like Do for an urgent call, which also waits for the memory of its module if that is large.
+// DoBenchmark is like Do for an urgent call, which also waits for the memory of its module if that is large. The
+// orchestrator times the wait too, so a benchmark fails soon if long tasks occupy the memory.
 func (m *Member) DoBenchmark(ctx context.Context, memory uint64, f func(context.Context, *sandbox.Sandbox) error) error {
 	m.set.mu.Lock()
 	budget := m.set.scheduler.Budget
 	m.set.mu.Unlock()
-	return m.do(ctx, Call{Kind: UrgentCall, MiB: budget.benchmarkMiB(memory)}, f)
+	call := Call{Kind: UrgentCall, MiB: budget.benchmarkMiB(memory)}
+	if call.MiB == 0 {
+		return m.do(ctx, call, f)
+	}
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	waiting := time.AfterFunc(maxBenchmarkWait, func() { giveUp(errMemoryInUse) })
+	defer waiting.Stop()
+	return m.do(ctx, call, func(ctx context.Context, s *sandbox.Sandbox) error {
+		waiting.Stop()
+		return f(ctx, s)
+	})
 }
+
+const maxBenchmarkWait = 10 * time.Second
+
+var errMemoryInUse = errors.New("running tasks occupy the memory that the benchmark needs")
 
 func (m *Member) do(ctx context.Context, request Call, f func(context.Context, *sandbox.Sandbox) error) error {
 	ctx, abort := context.WithCancelCause(ctx)
