@@ -101,6 +101,14 @@ func TestDowngrade(t *testing.T) {
 		{command: &eventv1.ChangePolicy{Policy: &eventv1.Policy{MinWorkerVersion: "1"}}, rules: 6, err: declare.ErrUpgrading},
 		{command: &eventv1.OpenSpare{}, rules: 3, err: declare.ErrSkipped},
 		{command: &eventv1.AddChunks{}, rules: 3},
+		{
+			command: &eventv1.RecordSegments{Segments: []*eventv1.Segment{{Relocatable: true}}}, rules: 7,
+			want: &eventv1.RecordSegments{Segments: []*eventv1.Segment{{}}},
+		},
+		{
+			command: &eventv1.ResumePipeline{Template: &eventv1.JobSpec{SmallerModules: [][]byte{{1}}}}, rules: 7,
+			want: &eventv1.ResumePipeline{Template: &eventv1.JobSpec{}},
+		},
 		{command: &eventv1.SubmitJob{Spec: &eventv1.JobSpec{Pool: "lab"}}, rules: 3, err: declare.ErrUpgrading},
 		{command: &eventv1.ClaimContent{Size: 1, Pipeline: "p"}, rules: 5},
 		{command: &eventv1.ClaimContent{Size: 1, Pipeline: "p"}, rules: 4, want: &eventv1.ClaimContent{Size: 1}},

@@ -82,18 +82,6 @@ func (s *State) recordSegments(c *eventv1.RecordSegments, atUs int64) ([]events.
 	return append(facts, s.ballot(atUs).chainVerdict(after)), nil
 }
 
-// withoutRelocation returns a command as rules version 7 reads it. Its releases keep no state for a larger memory.
-func withoutRelocation(cmd *eventv1.Command) *eventv1.Command {
-	if cmd.GetRecordSegments() == nil {
-		return cmd
-	}
-	cmd = proto.CloneOf(cmd)
-	for _, s := range cmd.GetRecordSegments().Segments {
-		s.Relocatable = false
-	}
-	return cmd
-}
-
 func checkSegments(segments []*eventv1.Segment) error {
 	if n := len(segments); n == 0 || n > segment.MaxBatch {
 		return malformed("segments: want 1 to %d, got %d", segment.MaxBatch, n)

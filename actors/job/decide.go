@@ -20,10 +20,6 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if err := actors.CheckSubmitted(cmd.GetDeleteContent(), s.SubmittedUs); err != nil {
 		return actors.Decision{}, err
 	}
-	if cmd.GetRecordSegments() != nil {
-		facts, _, err := s.decideChain(cmd)
-		return actors.Decision{Facts: facts}, err
-	}
 	d, err := decideV7(s, cmd)
 	if c := cmd.GetDeleteContent(); c != nil && err == nil && s.Phase == DeadLettered {
 		d.Facts = append([]events.Fact{discardForDeletion(c, cmd.AtUs)}, d.Facts...)
@@ -33,7 +29,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 
 // decideV7 decides under rules version 7, in which a deleted dead letter stays one until it is discarded.
 func decideV7(s State, cmd *eventv1.Command) (actors.Decision, error) {
-	if facts, ok, err := s.decideChain(withoutRelocation(cmd)); ok {
+	if facts, ok, err := s.decideChain(cmd); ok {
 		return actors.Decision{Facts: facts}, err
 	}
 	d, err := decideV6(s, cmd)

@@ -114,6 +114,12 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.RecordSegments]{
 			Rules:   7,
 			Earlier: declare.Send,
+			Downgrade: func(c *eventv1.RecordSegments, rules uint32) error {
+				for _, s := range c.Segments {
+					s.Relocatable = s.Relocatable && rules >= 8
+				}
+				return nil
+			},
 			Secrets: func(c *eventv1.RecordSegments) declare.Secrets {
 				return declare.Secrets{Diagnosis: c.Diagnosis}
 			},

@@ -76,6 +76,9 @@ var declaration = &declare.Entity{
 				if rules < 7 && len(c.Distrusted) > 0 {
 					return fmt.Errorf("a recheck: %w", declare.ErrUpgrading)
 				}
+				if rules < 8 && c.Template != nil {
+					c.Template.SmallerModules = nil
+				}
 				return nil
 			},
 			Secrets: func(c *eventv1.ResumePipeline) declare.Secrets {

@@ -40,16 +40,12 @@ func (c Chain) Inheritance(earlier []Chain) (longest Chain) {
 	return longest
 }
 
-// relocatable returns the number of segments up to the last state that only relocatable ones precede.
-func (c Chain) relocatable() (n uint32) {
-	for i, s := range c.Segments {
-		switch {
-		case s.GetEnd() != State:
-		case !s.Relocatable:
-			return n
-		default:
-			n = uint32(i) + 1
-		}
+// relocatable returns the number of segments up to the last relocatable state. All earlier ones are relocatable too,
+// although rules before version 8 do not record that.
+func (c Chain) relocatable() uint32 {
+	n := c.Len()
+	for n > 0 && !c.Segments[n-1].Relocatable {
+		n--
 	}
 	return n
 }

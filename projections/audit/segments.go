@@ -95,7 +95,7 @@ func (x *evidenceVerifier) segmentFault(ctx context.Context, c segment.Chain, s 
 	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
 	sameProgram := bytes.Equal(spec.Module, c.Spec.Module)
 	if s.LessMemory {
-		sameProgram = segment.HasLessMemory(spec.Module, c.Spec) && (s.Relocatable || s.End == segment.TooLarge)
+		sameProgram = segment.HasLessMemory(spec.Module, c.Spec) && (s.End == segment.State || s.End == segment.TooLarge)
 	}
 	if spec.GetSegment() == nil || spec.Segment.Index != c.Len() || spec.Pool != c.Spec.Pool ||
 		!sameProgram || !slices.EqualFunc(spec.Shared, c.Spec.Shared, sameBlob) {

@@ -222,7 +222,7 @@ func (c *chainCheck) compare(ctx context.Context, a sample.Answer) error {
 // sameSegment ignores the fuel of a failure, which may depend on the limit, and that of a segment with less memory,
 // whose price of saving is lower.
 func sameSegment(a, b *eventv1.Segment) bool {
-	return a.Status == b.Status && proto.Equal(a.Output, b.Output) && (a.Output == nil || a.LessMemory || a.Fuel == b.Fuel)
+	return a.Status == b.Status && proto.Equal(a.Output, b.Output) && (a.Output == nil || a.LessMemory || b.LessMemory || a.Fuel == b.Fuel)
 }
 
 // confirm ignores errors, because a confirmation only saves work after a restart.
