@@ -6,7 +6,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -20,8 +19,7 @@ import (
 // A slot has two spares at most, which limits the draws. If all workers of a job are absent nevertheless, the slot with
 // the least progress is taken back when the job has stood still for as long as the most progress took.
 //
-// A segment with a large state lasts for many absences. If each caused a draw, most work would be done twice, and colluders
-// would collect its votes. Such a slot therefore waits for as long as the chunk is known to have computed.
+// A segment with a large state waits longer for its workers; see largestate.go.
 //
 // Other tenants can keep a fleet busy for ever. A job that has stood still for that long therefore needs no idle worker if
 // its own tenant has nothing else waiting, or if it has a raised priority.
@@ -31,8 +29,6 @@ const (
 	// A reboot thus causes no draw for a long task, and delays its job by little.
 	spareDivisor    = 10
 	maxSpareDelayUs = 600_000_000
-	// maxLongWaitUs limits the wait for the worker of a segment with a large state.
-	maxLongWaitUs = 24 * 3600 * 1_000_000
 	// minStandstillUs is the time for which a job may take to request a worker for a spare.
 	minStandstillUs = 5_000_000
 )
@@ -65,23 +61,8 @@ func (m *Matcher) SuspendSlot(s Slot, absentUs, progressUs int64) {
 	m.untrack(&sl.task, false)
 	m.roster.freeCredit(sl.worker, sl.runMs)
 	sl.worker = &worker{key: sl.holder.key, group: sl.holder.group, cap: sl.worker.cap, gone: true}
-	sl.absence = &absence{
-		job: j, slot: s.Number, sinceUs: m.clock.nowUs - absentUs, progressUs: progressUs, leastUs: j.longWaitUs(progressUs),
-	}
+	sl.absence = &absence{job: j, slot: s.Number, sinceUs: m.clock.nowUs - absentUs, progressUs: progressUs}
 	m.watch.absences = append(m.watch.absences, sl.absence)
-}
-
-// longWaitUs returns the time for which a job waits for an absent worker with the given progress because its state is large,
-// or 0. A large state that it starts from has taken a segment to compute, which is about as long as this one.
-func (j *job) longWaitUs(progressUs int64) int64 {
-	const nominalFuelPerUs = 10_000
-	if !j.terms.largeState {
-		return 0
-	}
-	if j.terms.continues && j.input > blocks.Threshold {
-		progressUs += int64(j.terms.fuel / limitPerSegment / nominalFuelPerUs)
-	}
-	return min(progressUs, maxLongWaitUs)
 }
 
 // ResumeSlot records that the worker of a suspended slot has returned. It does nothing for another slot. Call Advance first.
@@ -136,6 +117,7 @@ func (c *stragglerCheck) appendForAbsences(commands []actors.Tell) []actors.Tell
 
 // findsWorker reports whether to act on an absence now, with a spare or else by taking the slot back.
 func (c *stragglerCheck) findsWorker(a *absence, spare bool) bool {
+	a.leastUs = max(a.leastUs, c.watch.longWaitUs(a.job, a.progressUs)) // A cohort is forgotten while all its workers are absent.
 	if c.nowUs-a.sinceUs < a.leastUs {
 		return false
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 const hourMs = 3_600_000
@@ -34,28 +33,6 @@ func TestAbsentWorkersSlotGetsASpareFromIdleWorkers(t *testing.T) {
 	s.match()
 	s.expectHeld("b", 1)
 	s.expectLate(10*hourMs, "")
-}
-
-func TestLargeSegmentWaitsAsLongAsItsChunkHasComputed(t *testing.T) {
-	const twoHoursOfFuel = 2 * hourMs * 1e7
-	for state, waitMs := range map[uint64]int64{0: hourMs, 100 * mib: 3 * hourMs} {
-		s := newStage(t, "a")
-		s.Ready(blockWorker("a"))
-		s.edit = func(x *actors.Seek) {
-			x.Spec.FuelLimit = 4 * twoHoursOfFuel
-			x.Spec.Input.Size = state
-			x.Spec.Output = &eventv1.OutputSpec{MaxBytes: 1 << 30}
-			x.Spec.Segment = &eventv1.SegmentOf{Index: 1, SaveIntervalFuel: 1}
-		}
-		s.submit(1)
-		s.nowMs = hourMs
-		s.Advance(1000 * hourMs)
-		s.Gone([]byte("a"))
-		s.SuspendSlot(dispatch.Slot{Job: "j1"}, 0, 1000*hourMs)
-		s.Ready(blockWorker("b"))
-		s.expectLate(hourMs+waitMs-1, "")
-		s.expectLate(hourMs+waitMs, "spare a")
-	}
 }
 
 // A colluder is always idle, and must not collect the spares of a busy fleet.

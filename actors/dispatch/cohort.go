@@ -24,6 +24,9 @@ type cohort struct {
 	recalled bool   // Unmeasured has reported it
 	removed  bool   // no longer in watch.cohorts
 
+	longestMs uint64 // the longest time for which any of its tasks has been seen running
+	returned  bool   // one of its tasks has had a result
+
 	usual      usualTime // valid if usualCheck equals watch.check
 	usualCheck uint64
 }

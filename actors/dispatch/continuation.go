@@ -40,8 +40,10 @@ type continuation struct {
 	slot        uint32
 	key         string // of the worker
 	sinceUs     int64
+	seenUs      int64 // when the worker was last seen with credits, or else sinceUs
 	pauseEndUs  int64 // the end of the wait for a paused worker; 0 if none has begun
 	answerByUs  int64 // the same for a worker that another member may have
+	added       bool  // the slot was opened beside those of the named workers, so its worker has already dropped out
 	ended       bool
 }
 
@@ -86,6 +88,8 @@ func (m *Matcher) reserveFor(j *job, workers []*eventv1.Party) {
 		}
 		sl := j.waitingSlot()
 		c := &continuation{reservation: m.backlog.newReservation(j), slot: sl.number, key: id.key, sinceUs: m.clock.nowUs}
+		c.seenUs = c.sinceUs
+		c.added = int(sl.number) >= len(workers)
 		c.flow = flow{
 			key:          flowKey{priority: j.priority(), continues: true},
 			lane:         &lane{account: c.account},
@@ -160,7 +164,7 @@ func (m *Matcher) keepsWaiting(c *continuation) bool {
 	absent := w == nil || !w.connected
 	alone := m.index.peers == 0
 	mayReturn := (cs.expected || nowUs < cs.movingUntilUs) && !(alone && cs.departed.Contains(c.key))
-	mayReturn = mayReturn || nowUs-c.sinceUs < c.job.longWaitUs(0)
+	mayReturn = mayReturn || !c.added && nowUs-c.seenUs < m.watch.longWaitUs(c.job, 0)
 	switch {
 	case c.isSuspended(), absent && mayReturn && !c.job.foreign:
 		c.pauseEndUs = 0
@@ -178,6 +182,7 @@ func (m *Matcher) keepsWaiting(c *continuation) bool {
 		return nowUs < c.pauseEndUs
 	}
 	c.pauseEndUs = 0
+	c.seenUs = nowUs
 	if w.idleAt >= 0 || nowUs < max(c.dueUs, c.sinceUs+max(limitUs, minPauseUs)) {
 		return true
 	}

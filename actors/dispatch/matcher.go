@@ -6,6 +6,7 @@
 //     (quota.go), and its other slots are drawn among all networks, busy or not (lottery.go). The page
 //     docs/explanation/placement.md states the bound and its exceptions.
 //   - The slots of a segment wait for the workers that its spec names, while those are available (continuation.go).
+//   - A worker whose cores all have long segments with large states has no free credit (largestate.go).
 //   - Apart from that, a slot does not wait while an eligible worker is idle, unless its tenant is suspended or the
 //     matcher is paused.
 //   - The same calls in the same order produce the same placements, and each placement contains the

@@ -17,6 +17,7 @@ type progress struct {
 	cores           int // see plausibleCores; 0 if unknown, in which case every task counts as running
 	fuelPerMs       uint64
 	running, queued taskList
+	long            int   // the number of those tasks that are long
 	resultUs        int64 // when it last returned a result
 
 	runningBytes uint64 // total size of the inputs of the running tasks
@@ -48,6 +49,7 @@ type task struct {
 	sinceUs    int64 // when it started or, while it is queued, when it was placed
 	dueUs      int64 // its original deadline if a download has extended that, and otherwise 0
 	started    bool
+	long       bool   // see job.isLong
 	restored   bool   // it was placed before a restart, so its run time is unknown
 	asked      bool   // Stragglers has reported it in its current state
 	bytes      uint64 // size of its input
@@ -104,6 +106,9 @@ func (p *progress) heldBack() bool { return p != nil && (p.behind || p.restUntil
 // onTrial reports whether the worker may hold only one task. p may be nil.
 func (p *progress) onTrial() bool { return p != nil && p.stalls > 0 }
 
+// occupied reports whether the worker has a long task for each of its cores. p may be nil.
+func (p *progress) occupied() bool { return p != nil && p.cores > 0 && p.long >= p.cores }
+
 // hasFreeCore reports whether the worker would start another task at once. p may be nil.
 func (p *progress) hasFreeCore() bool { return p == nil || p.running.len < max(p.cores, 1) }
 
@@ -142,6 +147,13 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 	} else {
 		p.queued.push(t)
 	}
+	t.long = j.isLong(t.cohort)
+	if t.long {
+		p.long++
+	}
+	if p.long > 0 {
+		m.roster.progressChanged(p)
+	}
 }
 
 // untrack ends the measurement of a task, and starts that of the worker's next one.
@@ -164,7 +176,11 @@ func (m *Matcher) untrack(t *task, returned bool) {
 		t.times.record(elapsedMs, p.fuelPerMs)
 		t.job.longestMs = max(t.job.longestMs, uint32(min(elapsedMs, math.MaxUint32)))
 	}
-	changed := p.heldBack() || p.onTrial() || t.lateMs > 0
+	t.cohort.returned = t.cohort.returned || returned
+	if t.long {
+		p.long--
+	}
+	changed := t.long || p.heldBack() || p.onTrial() || t.lateMs > 0
 	switch {
 	case returned:
 		p.resultUs = m.clock.nowUs

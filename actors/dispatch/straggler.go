@@ -150,6 +150,7 @@ func (c *stragglerCheck) survey() (suspects, resting []*progress) {
 	for key, p := range c.watch.workers {
 		for t := p.running.first; t != nil; t = t.next {
 			c.countSpare(t)
+			t.cohort.longestMs = max(t.cohort.longestMs, t.elapsedMs(c.nowUs))
 			g := t.times
 			if g.runningCheck != c.watch.check {
 				g.runningCheck = c.watch.check

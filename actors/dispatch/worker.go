@@ -223,7 +223,7 @@ func (m *Matcher) Gone(key []byte) {
 }
 
 func (w *worker) freeCredits() uint32 {
-	if w.credits <= w.inflight {
+	if w.credits <= w.inflight || w.progress.occupied() {
 		return 0
 	}
 	return w.credits - w.inflight

@@ -115,7 +115,7 @@ func (ru *ruling) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool
 	if ru.chain != nil { // An open chain asks only about a failure.
 		return !succeeds(c), succeeds(c) && ru.chain.Outcome() != nil
 	}
-	v := ru.round.tally(ru.policy)
+	v := ru.round.tally(ru.spec, ru.policy)
 	confirms = len(v.Votes) > 0 && v.Votes[0].Checksum == quorum.Checksum(c.Status, c.Fuel, c.Output)
 	return confirms, !confirms
 }

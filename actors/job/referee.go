@@ -79,7 +79,7 @@ func (ru *ruling) decide(c *eventv1.RecordReferee) (actors.Decision, error) {
 	case ru.chain != nil && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts = append(facts, ru.chainVerdict(*ru.chain))
 	case ru.chain == nil && ru.purpose == forFailure && !refutes:
-		facts = append(facts, ru.votedFailure(new(ru.round.tally(ru.policy))))
+		facts = append(facts, ru.votedFailure(new(ru.round.tally(ru.spec, ru.policy))))
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts = append(facts, ru.refereeVerdict(c))
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -57,11 +58,16 @@ func (rd round) results(buf []quorum.Result) (results []quorum.Result, failed in
 	return buf, failed
 }
 
-// tally counts the round's results under a policy.
-func (rd round) tally(p *eventv1.JobPolicy) quorum.Verdict {
+// tally counts the round's results under a policy. A segment that has changed hands may need a greater lead, but
+// not if the fleet has no worker for that.
+func (rd round) tally(spec *eventv1.JobSpec, p *eventv1.JobPolicy) quorum.Verdict {
 	var buf [8]quorum.Result
 	results, failed := rd.results(buf[:0])
-	return quorum.Decide(results, failed, quorumRule(p))
+	rule := quorumRule(p)
+	if margin := segment.Margin(spec, p, results); margin > rule.Margin && !rd.lacksEligibleWorker() {
+		rule.Margin = margin
+	}
+	return quorum.Decide(results, failed, rule)
 }
 
 func quorumRule(p *eventv1.JobPolicy) quorum.Rule {

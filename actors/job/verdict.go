@@ -11,7 +11,7 @@ import (
 
 // Tally counts the votes of the round's current results. When a wave has closed, the verdict is
 // derived from this count.
-func (s State) Tally() quorum.Verdict { return s.round().tally(s.Policy) }
+func (s State) Tally() quorum.Verdict { return s.round().tally(s.Spec, s.Policy) }
 
 // A ballot decides what follows from the votes of a round whose slots have all closed. It holds the inputs of
 // that decision, which do not include the job's phase or its requests to the referee.
@@ -41,7 +41,7 @@ func (b ballot) conclude(facts []events.Fact, draw *eventv1.Draw) []events.Fact 
 	if kindOf(b.spec) == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return append(facts, b.ringerVerdict())
 	}
-	v := b.round.tally(b.policy)
+	v := b.round.tally(b.spec, b.policy)
 	if alone := b.acceptsAlone(&v, draw); alone || v.Winner() != nil {
 		basis := quorumBasis(&v)
 		if alone {
@@ -50,6 +50,9 @@ func (b ballot) conclude(facts []events.Fact, draw *eventv1.Draw) []events.Fact 
 		return append(facts, b.verdictOrCheck(&v, basis, draw))
 	}
 	why := fmt.Sprintf("lead %d of %d", v.Lead, v.Rule.Margin)
+	if v.Rule.Margin > b.policy.GetMargin() {
+		why += ", because the segment has changed hands"
+	}
 	if v.Mismatch() {
 		facts = append(facts, &eventv1.ConsensusMismatch{Wave: b.round.wave, Votes: recordedVotes(v.Votes)})
 		why = "results differ: " + why

@@ -35,6 +35,9 @@
 // has too few workers for that, one segment waits for 30 seconds and goes to the referee. The chunk then continues with
 // the workers that it has, and tries again after eight times as many replacements.
 //
+// A segment with a large state needs the third replica itself as soon as it has changed hands ([Margin]). Its job asks for
+// that replica when two results agree, and accepts those two if no other worker is eligible for 30 seconds.
+//
 // Package dispatch decides how long a segment waits for such a worker, also across the members of a cluster:
 //
 //	the worker                         the segment waits
@@ -42,6 +45,7 @@
 //	                                   or any worker of a small fleet, have a free credit
 //	asks for no tasks                  for two segment lengths, from 10 seconds to 5 minutes
 //	is not back after a restart        for the policy's reconnect_grace
+//	is absent, with a large state      for about one segment length since it was last seen, and a day at most
 //	has left, drains, is late, is      not at all; in a cluster up to 4 seconds
 //	distrusted or no longer qualifies
 //

@@ -34,6 +34,12 @@ const (
 
 func maxBytes(spec *eventv1.JobSpec) uint32 { return cmp.Or(spec.MaxStateBytes, SmallStateBytes) }
 
+// hasLargeState reports whether a job is a segment that may return a large state.
+func hasLargeState(spec *eventv1.JobSpec) bool {
+	out := spec.GetOutput()
+	return spec.GetSegment().GetSaveIntervalFuel() > 0 && out.GetMaxBytes() > SmallStateBytes && !out.GetMaxBytesIsDefault()
+}
+
 // Fits reports whether a job's input leaves space for a trailer.
 func Fits(spec *eventv1.JobSpec) bool {
 	return spec.Input.GetSize()+uint64(framing.TrailerSize) <= uint64(maxBytes(spec))

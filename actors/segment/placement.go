@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -86,6 +87,9 @@ func (t *team) follow(s *eventv1.Segment, fuelLimit uint64) {
 			t.workers = append(t.workers, w)
 		}
 	}
+	if lost > 0 && s.Output.GetSize() > SmallStateBytes { // Its job has already looked for a third worker; see Margin.
+		t.replicas = max(t.replicas, 3)
+	}
 	switch found := max(len(s.Workers), 2); {
 	case found < t.replicas && !s.Disputed:
 		t.replicas = found
@@ -99,6 +103,24 @@ func (t *team) follow(s *eventv1.Segment, fuelLimit uint64) {
 	if t.replaced >= redrawAfter {
 		t.workers = nil
 	}
+}
+
+// Margin returns the lead that decides a job with the given results, provided that the fleet has enough workers.
+//
+// A segment with a large state lasts for so long that it often changes hands, and its chunk has few segments. A replica
+// that is added to the next one would thus come too late for most draws. Two workers therefore decide such a segment
+// only if both were asked to continue. Otherwise a third must agree, which then stays with the chunk.
+func Margin(spec *eventv1.JobSpec, p *eventv1.JobPolicy, results []quorum.Result) uint32 {
+	asked := spec.GetSegment().GetWorkers()
+	if !hasLargeState(spec) || len(asked) == 0 || p.GetMargin() != 2 || p.MaxReplicas <= 2 {
+		return p.GetMargin()
+	}
+	for i := range results {
+		if !slices.ContainsFunc(asked, hasKeyOf(&eventv1.Party{Worker: results[i].Worker})) {
+			return 3
+		}
+	}
+	return 2
 }
 
 func hasKeyOf(w *eventv1.Party) func(*eventv1.Party) bool {

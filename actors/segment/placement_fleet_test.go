@@ -30,6 +30,7 @@ const (
 	stay     attack = "stay"      // computes it, and waits for its partners to leave
 	dawdle   attack = "dawdle"    // the same, but slowly, so that more of them do
 	rename   attack = "rename"    // like stay, but with a new key whenever it is out of work
+	hoard    attack = "hoard"     // like stay, but conceals its cores, so that it never appears to be occupied
 	leave    attack = "leave"     // reconnects with a new key, unless an accomplice shares one of its jobs
 	handBack attack = "hand back" // gives up the task, unless an accomplice has another replica
 	stall    attack = "stall"     // the same, by never answering
@@ -43,8 +44,7 @@ type scenario struct {
 	stay         float64 // the mean of the honest workers' exponential stays, in chunks
 	alike        bool    // all workers have the same speed
 	whole        bool
-	volunteers   bool   // see placement_volunteers_test.go; stay and whole are then ignored
-	replicas     uint32 // only for volunteers
+	volunteers   bool // see placement_volunteers_test.go; stay and whole are then ignored
 	attack       attack
 }
 
@@ -108,7 +108,7 @@ func (s scenario) play(seed uint64) *fleet {
 		f.connect(f.name(), i%10 == 0)
 	}
 	if s.volunteers {
-		first = s.newLargeChain
+		first = newLargeChain
 		f.addAbsentVolunteers()
 	}
 	f.watchStragglers()
@@ -152,6 +152,9 @@ func (f *fleet) connect(network string, colludes bool) {
 	}}
 	if f.volunteers {
 		w.FuelPerMs = fuelPerS / 1000
+	}
+	if colludes && f.attack == hoard {
+		w.Cores = 0
 	}
 	if !colludes {
 		w.Credits = 2
@@ -354,7 +357,7 @@ func (f *fleet) answer(t *task) {
 
 // conclude counts the votes. Colluders who turn out to have cast them all have lied, and have also ended the chunk.
 func (f *fleet) conclude(j *simJob) {
-	v := quorum.Decide(j.results, 0, quorum.Rule{Margin: j.Policy.Margin, MaxReplicas: j.Policy.MaxReplicas})
+	v := quorum.Decide(j.results, 0, quorum.Rule{Margin: segment.Margin(j.Spec, j.Policy, j.results), MaxReplicas: j.Policy.MaxReplicas})
 	if v.Outcome == quorum.NeedMore {
 		f.openSlots(j, v.Need)
 		return

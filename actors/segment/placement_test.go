@@ -30,8 +30,8 @@ func extend(c segment.Chain, s *eventv1.Segment) segment.Chain {
 	return c.Apply(&eventv1.SegmentsRecorded{Segments: []*eventv1.Segment{s}})
 }
 
-// A history has a word for each segment, with a letter for each agreeing worker and a "!" after a dispute. The wanted
-// result is the workers that continue, the redundancy and the margin.
+// A history has a word for each segment, with a letter for each agreeing worker, a "+" for a large state and a "!" after a
+// dispute. The wanted result is the workers that continue, the redundancy and the margin.
 func TestPlace(t *testing.T) {
 	late := strings.Repeat("ab ", segmentsPerChunk*2/3)
 	for name, c := range map[string]struct {
@@ -54,6 +54,10 @@ func TestPlace(t *testing.T) {
 		"very many departures":       {history: "ab cd " + strings.Repeat("efg hij ", 2), want: "hij 4 4"},
 		"no fourth worker":           {history: "ab cd " + strings.Repeat("efg hij ", 5), want: "hij 3 3"},
 		"long chain":                 {history: "ab cd " + strings.Repeat("cde ", 1023), want: "cde 3 3"},
+		"large and stable":           {history: "ab ab+ ba+", want: "ab 2 2"},
+		"large, with a third":        {history: late + "cbd+", want: "bcd 3 3"},
+		"large, without a third":     {history: "ab cb+", want: "bc 2 2"},
+		"large, a third at last":     {history: "ab cb+ dbe+", want: " 3 3"},
 		"one replica":                {history: "a b c", want: "c 1 1", policy: &eventv1.JobPolicy{Redundancy: 1, Margin: 1, MaxReplicas: 7}},
 		"at most two":                {history: "ab cd", want: "cd 2 2", policy: &eventv1.JobPolicy{Redundancy: 2, Margin: 2, MaxReplicas: 2}},
 		"four":                       {history: "abcd abce", want: "abce 4 3", policy: &eventv1.JobPolicy{Redundancy: 4, Margin: 2, MaxReplicas: 7}},
@@ -63,11 +67,15 @@ func TestPlace(t *testing.T) {
 		chain.Policy = cmp.Or(c.policy, chain.Policy)
 		for word := range strings.FieldsSeq(c.history) {
 			keys, disputed := strings.CutSuffix(word, "!")
+			keys, large := strings.CutSuffix(keys, "+")
 			s := &eventv1.Segment{Disputed: disputed}
 			for _, key := range []byte(keys) {
 				s.Workers = append(s.Workers, &eventv1.Party{Worker: []byte{key}})
 			}
 			chain = extend(chain, s)
+			if large {
+				chain.Last().Output.Size = largeStateBytes
+			}
 		}
 		workers, p := chain.Place()
 		var keys []byte

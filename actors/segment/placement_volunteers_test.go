@@ -1,6 +1,7 @@
 package segment_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -46,10 +47,8 @@ type costs struct {
 	uploads            float64 // in states
 }
 
-func (s scenario) newLargeChain() segment.Chain {
+func newLargeChain() segment.Chain {
 	c := newChain()
-	c.Policy.Redundancy = s.replicas
-	c.Policy.Margin = s.replicas
 	c.Spec.FuelLimit = largeChunkFuel
 	c.Spec.SegmentFuel = 120 * fuelPerS
 	c.Spec.MaxStateBytes = largeSize
@@ -181,20 +180,21 @@ func TestLargeChunksOnVolunteers(t *testing.T) {
 	soaktest.SkipRace(t)
 	t.Parallel()
 	const idleLoad = 30
-	for _, open := range soaktest.Size(nil, []int{fullLoad}, []int{idleLoad, fullLoad}) {
-		for _, replicas := range soaktest.Size(nil, []uint32{2}, []uint32{2, 3}) {
-			for _, a := range soaktest.Size(nil, []attack{stay}, []attack{stay, dawdle, leave, stall}) {
-				s := scenario{chunks: max(300, 2*open), open: open, replicas: replicas, alike: true, volunteers: true, attack: a}
+	for _, open := range []int{idleLoad, fullLoad} {
+		for _, a := range soaktest.Size(nil, []attack{hoard}, append([]attack{hoard}, attacks...)) {
+			t.Run(fmt.Sprintf("%d open, %s", open, a), func(t *testing.T) {
+				s := scenario{chunks: soaktest.Size(0, 400, 1000), open: open, alike: true, volunteers: true, attack: a}
 				f := s.play(*fleetSeed)
 				chunks := float64(s.chunks)
 				lost := 100 * (1 - f.countedUs/f.spentUs)
 				gibibytes := f.uploads * largeStateBytes / (1 << 30) / chunks
-				t.Logf("%d open, %d replicas, %s: %.1f%% lost, %.2f votes for a segment, %.1f GiB uploaded, %.1f%% wrong",
-					open, replicas, a, lost, float64(f.votes)/float64(f.segments), gibibytes, 100*float64(f.wrong)/chunks)
-				if gibibytes > 5 || open == fullLoad && a == stay && lost > 15 {
-					t.Error("want at most 5 GiB, and at most 15% lost in a busy fleet that nobody sabotages")
+				wrong := 100 * float64(f.wrong) / chunks
+				t.Logf("%.1f%% lost, %.1f GiB uploaded, %.1f%% wrong, %.2f votes for a segment, %.0f hours for the run",
+					lost, gibibytes, wrong, float64(f.votes)/float64(f.segments), float64(f.nowUs)/hourUs)
+				if lost > 15 || gibibytes > 5 || wrong > 5 {
+					t.Error("want at most 15% lost, 5 GiB uploaded and 5% wrong")
 				}
-			}
+			})
 		}
 	}
 }

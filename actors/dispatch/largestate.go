@@ -1,0 +1,48 @@
+package dispatch
+
+import "github.com/shardy-network/orchestrator/events/blocks"
+
+// A segment with a large state lasts for many absences of a volunteer. If each caused a draw, most work would be done twice,
+// and colluders, who never leave, would collect its votes. Two rules prevent that:
+//
+//   - A slot waits for its absent worker for about as long as another one would need for the segment.
+//   - No task is queued behind such segments. It would have no save when its worker leaves, and would be drawn again and
+//     again until it reached a colluder.
+
+const (
+	// maxLongWaitUs limits the wait for the worker of a segment with a large state.
+	maxLongWaitUs = 24 * 3600 * 1_000_000
+	// minLongMs is the length below which a queued task saves more time, by overlapping the transfers, than it risks.
+	minLongMs = 600_000
+	// fuelPerLargeByte is the length of a segment for each byte of its state, as in package segment.
+	fuelPerLargeByte = 1 << 20
+	nominalFuelPerUs = 10_000
+)
+
+// isLong reports whether a task of the job would keep a core for too long to queue another one behind it. A chunk that has
+// outlasted its first segment is presumed to do so until its cohort has a result.
+func (j *job) isLong(c *cohort) bool {
+	return j.terms.largeState && (c.longestMs >= minLongMs || j.terms.continues && !c.returned)
+}
+
+// longWaitUs returns the time for which a job waits for an absent worker with the given progress because its state is large,
+// or 0.
+//
+// The fuel limit alone is no estimate of a segment's length, because the chunk may end at any moment. The wait follows from
+// work that has been done instead: by the worker, by the workers of similar segments, and in the previous segment, which was
+// about as long as this one if it has returned a large state.
+func (x *watch) longWaitUs(j *job, progressUs int64) int64 {
+	if !j.terms.largeState {
+		return 0
+	}
+	waitUs := progressUs
+	if j.terms.continues && j.input > blocks.Threshold {
+		length := max(j.terms.fuel/limitPerSegment, j.input*fuelPerLargeByte) // The chunk's own limit may cut the segment's.
+		waitUs += int64(min(length, j.terms.fuel) / nominalFuelPerUs)
+	}
+	if c := x.findCohort(j.terms); c != nil {
+		similarUs := min(1000*c.longestMs, j.terms.fuel/nominalFuelPerUs) // A worker may have stalled.
+		waitUs = max(waitUs, int64(similarUs))
+	}
+	return min(waitUs, maxLongWaitUs)
+}
