@@ -12,7 +12,8 @@ import (
 func largeSegment() *eventv1.JobSubmitted {
 	f := submitted()
 	f.Spec.Output = &eventv1.OutputSpec{MaxBytes: 1 << 30}
-	f.Spec.Segment = &eventv1.SegmentOf{Job: id, Index: 1, SaveIntervalFuel: 1, Workers: []*eventv1.Party{{Worker: key(1)}, {Worker: key(99)}}}
+	f.Spec.Segment = &eventv1.SegmentOf{Job: id, Index: 1, SaveIntervalFuel: 1}
+	f.Spec.Segment.Workers = []*eventv1.Party{{Worker: key(1)}, {Worker: key(99)}}
 	return f
 }
 
