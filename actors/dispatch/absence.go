@@ -39,7 +39,7 @@ type absence struct {
 	slot       uint32
 	sinceUs    int64
 	progressUs int64 // the time for which the worker had computed the task
-	leastUs    int64 // the time for which it causes no draw; see longWaitUs
+	similarUs  int64 // see watch.longestUs; a cohort forgets that while all its workers are absent
 	askedUs    int64 // when Stragglers last returned a command for it; 0 if it has not
 }
 
@@ -117,8 +117,8 @@ func (c *stragglerCheck) appendForAbsences(commands []actors.Tell) []actors.Tell
 
 // findsWorker reports whether to act on an absence now, with a spare or else by taking the slot back.
 func (c *stragglerCheck) findsWorker(a *absence, spare bool) bool {
-	a.leastUs = max(a.leastUs, c.watch.longWaitUs(a.job, a.progressUs)) // A cohort is forgotten while all its workers are absent.
-	if c.nowUs-a.sinceUs < a.leastUs {
+	a.similarUs = max(a.similarUs, c.watch.longestUs(a.job))
+	if c.nowUs-a.sinceUs < c.watch.longWaitUs(a.job, a.progressUs, a.similarUs) {
 		return false
 	}
 	j := a.job

@@ -164,7 +164,7 @@ func (m *Matcher) keepsWaiting(c *continuation) bool {
 	absent := w == nil || !w.connected
 	alone := m.index.peers == 0
 	mayReturn := (cs.expected || nowUs < cs.movingUntilUs) && !(alone && cs.departed.Contains(c.key))
-	mayReturn = mayReturn || !c.added && nowUs-c.seenUs < m.watch.longWaitUs(c.job, 0)
+	mayReturn = mayReturn || !c.added && nowUs-c.seenUs < m.watch.longWaitUs(c.job, 0, m.watch.longestUs(c.job))
 	switch {
 	case c.isSuspended(), absent && mayReturn && !c.job.foreign:
 		c.pauseEndUs = 0

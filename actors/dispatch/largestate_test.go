@@ -48,12 +48,12 @@ func (s *stage) leaveAfterAnHour() {
 	s.Ready(largeWorker("idle"))
 }
 
-func TestLargeSegmentWaitsAsLongAsItsChunkHasComputed(t *testing.T) {
+func TestLargeSegmentWaitsForItsAbsentWorker(t *testing.T) {
 	for name, c := range map[string]struct {
 		stateBytes, fuelLimit uint64
 		waitMs                int64
 	}{
-		"from a small state":       {stateBytes: 100, fuelLimit: 8 * hourOfFuel, waitMs: hourMs},
+		"of unknown length":        {stateBytes: 100, fuelLimit: 8 * hourOfFuel, waitMs: 4 * hourMs},
 		"from a large state":       {stateBytes: twoHourState, fuelLimit: 8 * hourOfFuel, waitMs: 3 * hourMs},
 		"near the chunk's limit":   {stateBytes: twoHourState, fuelLimit: 3 * hourOfFuel, waitMs: 3 * hourMs},
 		"cut by the chunk's limit": {stateBytes: 10 * twoHourState, fuelLimit: 2 * hourOfFuel, waitMs: 3 * hourMs},

@@ -47,6 +47,8 @@ type costs struct {
 	uploads            float64 // in states
 }
 
+func (c costs) lostPercent() float64 { return 100 * (1 - c.countedUs/c.spentUs) }
+
 func newLargeChain() segment.Chain {
 	c := newChain()
 	c.Spec.FuelLimit = largeChunkFuel
@@ -175,6 +177,19 @@ func (f *fleet) comeBack(w *machine, absentUs int64) {
 	f.stayForAWhile(w)
 }
 
+// A chunk that runs alone has no others from which the matcher could learn the length of its segments. So few chunks
+// say little about the wrong ones.
+func TestSingleLargeChunkOnVolunteers(t *testing.T) {
+	soaktest.Only(t)
+	soaktest.SkipRace(t)
+	t.Parallel()
+	f := scenario{chunks: 200, open: 1, alike: true, volunteers: true, attack: hoard}.play(*fleetSeed)
+	t.Logf("%.1f%% lost, %d of %d wrong", f.lostPercent(), f.wrong, f.chunks)
+	if f.lostPercent() > 15 {
+		t.Error("want at most 15% lost")
+	}
+}
+
 func TestLargeChunksOnVolunteers(t *testing.T) {
 	soaktest.SkipShort(t)
 	soaktest.SkipRace(t)
@@ -186,7 +201,7 @@ func TestLargeChunksOnVolunteers(t *testing.T) {
 				s := scenario{chunks: soaktest.Size(0, 400, 1000), open: open, alike: true, volunteers: true, attack: a}
 				f := s.play(*fleetSeed)
 				chunks := float64(s.chunks)
-				lost := 100 * (1 - f.countedUs/f.spentUs)
+				lost := f.lostPercent()
 				gibibytes := f.uploads * largeStateBytes / (1 << 30) / chunks
 				wrong := 100 * float64(f.wrong) / chunks
 				t.Logf("%.1f%% lost, %.1f GiB uploaded, %.1f%% wrong, %.2f votes for a segment, %.0f hours for the run",
