@@ -25,7 +25,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"sync"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/errgroup"
@@ -101,12 +100,7 @@ type Store struct {
 	joins   *keyLocks // by the directory of an upload
 	joiners *semaphore.Weighted
 
-	verifying     sync.Mutex // makes looking up and adding a verification one step
-	verifications *lru.Cache[[32]byte, *verification]
-	verifiers     *semaphore.Weighted
-	background    sync.WaitGroup      // the goroutines of verifications
-	ctx           context.Context     // ends them
-	stop          *context.CancelFunc // a pointer, because a Store must stay comparable
+	verifications *verifications
 }
 
 // Open opens the store at the given address, which is one of:
@@ -130,10 +124,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	b.needsReserve = opts.Log != nil && (!embedded || b.slack > 0)
 	s := &Store{max: opts.MaxBytes, readers: opts.Readers, backend: b, joins: new(keyLocks)}
 	s.joiners = semaphore.NewWeighted(parallelJoins)
-	s.verifications = newCache[[32]byte, *verification](maxVerifications)
-	s.verifiers = semaphore.NewWeighted(parallelVerifications)
-	s.stop = new(context.CancelFunc)
-	s.ctx, *s.stop = context.WithCancel(context.WithoutCancel(ctx))
+	s.verifications = newVerifications(ctx, s)
 	s.stager, _ = opts.Log.(events.Stager)
 	s.loose = newLooseStore(b, opts.MaxBytes)
 	s.packs = newPackStore(b, s.loose, opts.Log, opts.IndexDir)
@@ -148,8 +139,7 @@ func newCache[K comparable, V any](size int) *lru.Cache[K, V] {
 
 // Close closes the bucket. It does not close the log.
 func (s *Store) Close() error {
-	(*s.stop)()
-	s.background.Wait()
+	s.verifications.close()
 	return errors.Join(s.packs.close(), s.backend.bucket.Close())
 }
 

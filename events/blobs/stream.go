@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"time"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blocks"
@@ -112,7 +111,7 @@ func (s *Store) OpenAt(ctx context.Context, sum [32]byte, offset int64) (io.Read
 	}
 	counted, _ := r.(countedReader)
 	if object, ok := counted.ReadCloser.(*objectReader); ok && offset >= minSkipped {
-		err = object.skipTo(offset, s.verification(sum))
+		err = object.skipTo(offset, s.verifications.of(sum))
 	} else {
 		_, err = io.CopyN(io.Discard, r, offset)
 	}
@@ -123,63 +122,5 @@ func (s *Store) OpenAt(ctx context.Context, sum [32]byte, offset int64) (io.Read
 	return r, size, nil
 }
 
-const (
-	// minSkipped is the offset below which reading the start of a blob is cheaper than a separate verification.
-	minSkipped = 4 << 20
-	// verificationLife is how long a successful verification serves further readers, and limits its own time.
-	verificationLife = 30 * time.Minute
-	// maxVerifications limits those that are remembered, and parallelVerifications those that read at once.
-	maxVerifications      = 1024
-	parallelVerifications = 8
-)
-
-// A verification is a read of a whole blob in the background.
-type verification struct {
-	began time.Time
-	done  chan struct{}
-	err   error // set before done is closed
-}
-
-// verification returns a recent verification of a blob, which may have just begun.
-func (s *Store) verification(sum [32]byte) *verification {
-	s.verifying.Lock()
-	defer s.verifying.Unlock()
-	if v, ok := s.verifications.Get(sum); ok && time.Since(v.began) < verificationLife {
-		return v
-	}
-	v := &verification{began: time.Now(), done: make(chan struct{})}
-	s.verifications.Add(sum, v)
-	s.background.Go(func() {
-		defer close(v.done)
-		v.err = s.verify(sum)
-		if v.err != nil { // The blob may be put again, or its store may recover.
-			s.verifications.Remove(sum)
-		}
-	})
-	return v
-}
-
-func (s *Store) verify(sum [32]byte) error {
-	ctx, cancel := context.WithTimeout(s.ctx, verificationLife)
-	defer cancel()
-	if err := s.verifiers.Acquire(ctx, 1); err != nil {
-		return fmt.Errorf("%w: %v", ErrUnavailable, err)
-	}
-	defer s.verifiers.Release(1)
-	r, _, err := s.Open(ctx, sum)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	_, err = io.Copy(io.Discard, r)
-	return err
-}
-
-func (v *verification) wait(ctx context.Context) error {
-	select {
-	case <-v.done:
-		return v.err
-	case <-ctx.Done():
-		return unavailable(ctx, ctx.Err())
-	}
-}
+// minSkipped is the offset below which reading the start of a blob is cheaper than a separate verification.
+const minSkipped = 4 << 20
