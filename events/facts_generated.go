@@ -32,6 +32,7 @@ var facts = []Fact{
 	&eventv1.ProgressSaved{},
 	&eventv1.AttemptSuspended{},
 	&eventv1.AttemptResumed{},
+	&eventv1.ResultAnnounced{},
 	&eventv1.AckTimedOut{},
 	&eventv1.ExecutionTimedOut{},
 	&eventv1.AssignmentStripped{},

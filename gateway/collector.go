@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"crypto/hmac"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
 	"github.com/shardy-network/orchestrator/events/blocks"
@@ -26,6 +28,7 @@ import (
 //
 //	worker                            gateway                           blob store
 //	  signed result, block hashes -->   checks the signature
+//	                                    announces the result to its slot
 //	                              <--   requests a block           <--  the blocks that are missing
 //	  block                       -->   compares it with its hash  -->  the job's upload
 //	                                    records the result         <--  the joined output has the signed hash
@@ -47,6 +50,7 @@ const (
 
 var (
 	errTaskEnded  = errors.New("the task has ended")
+	errNotAwaited = errors.New("the slot does not await the result")
 	errNoProgress = errors.New("the orchestrator cannot keep the blocks of the result")
 )
 
@@ -79,7 +83,7 @@ func (s *session) collectResult(m *workerv1.TaskResult) (err error) {
 	}
 	s.work.withTable(func(w *workerEntry) {
 		s.watch.stopCollectorLocked()
-		w.step(signed(m))
+		w.step(tasktable.Signed{Token: m.GetToken()})
 		err = s.replies.checkBacklog()
 		if state := w.table.State(m.GetToken()); !state.InFlight() && state != tasktable.Unclaimed {
 			return
@@ -94,23 +98,26 @@ func (s *session) collectResult(m *workerv1.TaskResult) (err error) {
 	return err
 }
 
-func signed(m *workerv1.TaskResult) tasktable.Signed {
+// commitmentOf identifies a result together with its list of blocks. The log has it while the job is open, so it must not
+// let a reader compare the result with a guess or with that of another attempt.
+func (g *Gateway) commitmentOf(m *workerv1.TaskResult) []byte {
 	checksum := proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256()))
-	content := fmt.Appendf(checksum[:], "%d %x", m.GetOutputSize(), sha256.Sum256(m.GetBlockSha256()))
-	return tasktable.Signed{Token: m.GetToken(), Checksum: sha256.Sum256(content)}
+	mac := hmac.New(sha256.New, g.cfg.GroupKey)
+	fmt.Fprintf(mac, "result %d %x %d %x", m.GetToken(), checksum, m.GetOutputSize(), sha256.Sum256(m.GetBlockSha256()))
+	return mac.Sum(nil)
 }
 
 // run stores the output, and then passes the result on like any other.
 func (c *collector) run(ctx context.Context) {
 	defer c.stop()
 	s := c.session
-	p := &pendingResult{session: s, meta: c.meta}
+	p := &pendingResult{session: s, meta: c.meta, commitment: s.gw.commitmentOf(c.meta)}
 	err := c.awaitClaim(ctx)
 	if err == nil {
 		p.outcome = checkSigned(&c.task, s.key[:], s.gw.cfg.MaxOutput, c.meta, s.gw.deps.Attested)
 	}
 	if err == nil && p.outcome.reject == 0 {
-		p.outcome, err = c.storeOutput(ctx)
+		p.outcome, err = c.storeOutput(ctx, p.commitment)
 	}
 	switch {
 	case ctx.Err() != nil: // The worker sends the result again, and only the missing blocks are requested then.
@@ -121,7 +128,7 @@ func (c *collector) run(ctx context.Context) {
 	}
 	p.receivedAt = time.Now()
 	p.output = payload{stored: c.output}
-	if fate, _ := s.offerResult(p, tasktable.Result{Collected: true}); fate != resultAccepted { // The reader notices a backlog.
+	if fate, _ := s.offerResult(p, tasktable.Result{}); fate != resultAccepted { // The reader notices a backlog.
 		return
 	}
 	if err == nil {
@@ -138,7 +145,7 @@ func (c *collector) awaitClaim(ctx context.Context) error {
 		c.session.work.withTable(func(w *workerEntry) {
 			unclaimed = w.table.State(c.meta.GetToken()) == tasktable.Unclaimed
 			if _, inFlight := w.table.Task(c.meta.GetToken()); inFlight {
-				w.step(signed(c.meta))
+				w.step(tasktable.Signed{Token: c.meta.GetToken()})
 				c.task, known = w.table.Task(c.meta.GetToken())
 			}
 		})
@@ -160,18 +167,22 @@ func (c *collector) abandon() {
 	var closed bool
 	c.session.work.withTable(func(w *workerEntry) {
 		closed = w.table.State(c.meta.GetToken()) == tasktable.Cancelled
-		w.step(signed(c.meta))
+		w.step(tasktable.Signed{Token: c.meta.GetToken()})
 	})
 	if closed && c.scope != "" {
 		_ = c.call(c.session.gw.ctx, func(ctx context.Context) error { return c.store.DropBlocks(ctx, c.scope, c.output) })
 	}
 }
 
-// storeOutput returns the outcome of the checks that need the output. An error is never the worker's fault.
-func (c *collector) storeOutput(ctx context.Context) (checkOutcome, error) {
-	c.scope = resultScope(&c.task, c.meta.GetBlockSha256())
+// storeOutput returns the outcome of the checks that need the output. Only assignment.ErrSecondResult is an error
+// for which the worker is to blame.
+func (c *collector) storeOutput(ctx context.Context, commitment []byte) (_ checkOutcome, err error) {
+	c.scope, err = c.announce(commitment)
+	if err != nil {
+		return checkOutcome{}, err
+	}
 	c.output = &eventv1.BlobRef{Sha256: c.meta.GetOutputSha256(), Size: c.meta.GetOutputSize()}
-	err := c.fetchAndJoin(ctx)
+	err = c.fetchAndJoin(ctx)
 	if errors.Is(err, blocks.ErrInvalid) || errors.Is(err, blocks.ErrMismatch) {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_CHECKSUM, "%s", err), nil
 	}
@@ -190,9 +201,21 @@ func (c *collector) storeOutput(ctx context.Context) (checkOutcome, error) {
 	return outcome, err
 }
 
-// resultScope returns the scope of the upload that a job's replicas share if they list the same blocks.
-func resultScope(t *actors.Task, list blocks.Hashes) string {
-	return fmt.Sprintf("result %q %s %x", t.Spec.GetTenant(), t.Job, sha256.Sum256(list))
+// announce binds the attempt to its result, and returns the scope of the upload. A job's replicas share that if they list
+// the same blocks. During an upgrade, the slot cannot bind them, so each attempt has an upload of its own.
+func (c *collector) announce(commitment []byte) (scope string, _ error) {
+	t := &c.task
+	scope = fmt.Sprintf("result %q %s %x", t.Spec.GetTenant(), t.Job, sha256.Sum256(c.meta.GetBlockSha256()))
+	_, err := c.session.gw.commands.execute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
+		Kind: &eventv1.Command_AnnounceResult{AnnounceResult: &eventv1.AnnounceResult{Token: t.Token, Commitment: commitment}},
+	})
+	switch {
+	case errors.Is(err, assignment.ErrCannotAnnounce):
+		return fmt.Sprint(scope, " ", t.Token), nil
+	case errors.Is(err, assignment.ErrStaleToken), errors.Is(err, assignment.ErrClosed), errors.Is(err, assignment.ErrDuplicate):
+		return "", errNotAwaited
+	}
+	return scope, err
 }
 
 // fetchAndJoin needs another round if the gateway had no space for a block, or if the store has lost one.

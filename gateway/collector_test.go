@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
+	"fmt"
 	"io"
 	"math"
 	"math/rand/v2"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -232,6 +234,47 @@ func TestWorkerCannotSignASecondGuess(t *testing.T) {
 				t.Errorf("settled: %v", settled)
 			}
 		})
+	}
+}
+
+// Only the slot remembers the first guess after a restart, or at another member of a cluster.
+func TestAnotherGatewayRefusesASecondGuess(t *testing.T) {
+	for _, inBlocks := range []bool{true, false} {
+		t.Run(fmt.Sprint("in blocks: ", inBlocks), func(t *testing.T) {
+			r := newBlockRig(t)
+			r.deliver(r.replica(0))
+			guesser := r.replica(1)
+			guess := reversed(r.output)
+			guesser.sign(guess, guess)
+			guesser.serve(guess, 1)
+			swap := new(swapHandler)
+			server := httptest.NewServer(swap)
+			t.Cleanup(server.Close)
+			r.url = server.URL
+			task := restoredTask(r.rig, "job", guesser.public(), r.job, guesser.task.Token)
+			task.Slot = 1
+			r.restart(t, swap, task)
+			guesser.scriptedWorker = r.connect(guesser.key, task.Token)
+			if inBlocks {
+				guesser.sign(r.output, r.output)
+			} else {
+				guesser.sendResult(guesser.result(guesser.task, r.output), r.output)
+			}
+			if sent, settled := guesser.serve(r.output, 1); len(sent) > 0 || settled.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_STALE {
+				t.Fatalf("settled with %v after %d blocks", settled, len(sent))
+			}
+			factOf(t, r.host, actors.SlotAddress("job", 1), func(f *eventv1.AssignmentStripped) bool { return f.Counts })
+		})
+	}
+}
+
+func TestReplicasShareNoUploadDuringAnUpgrade(t *testing.T) {
+	r := newBlockRig(t)
+	r.host.upgrading.Store(true)
+	for slot := range uint32(2) {
+		if n := r.deliver(r.replica(slot)); n != testBlocks {
+			t.Errorf("replica %d has sent %d blocks", slot, n)
+		}
 	}
 }
 

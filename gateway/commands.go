@@ -139,7 +139,7 @@ func temporary(err error) bool {
 
 var permanentErrors = []error{
 	assignment.ErrInvalid, assignment.ErrNotWaiting, assignment.ErrStaleToken, assignment.ErrStaleTimer,
-	assignment.ErrDuplicate, assignment.ErrClosed,
+	assignment.ErrDuplicate, assignment.ErrClosed, assignment.ErrSecondResult, assignment.ErrCannotAnnounce,
 	worker.ErrInvalid, worker.ErrNotRegistered, worker.ErrBanned, worker.ErrNoProfile,
 	pool.ErrInvalid, pool.ErrFull, pool.ErrNoInvitation, pool.ErrExpired, pool.ErrUsed, pool.ErrRevoked, pool.ErrRemoved,
 	actors.ErrUnknownCommand, actors.ErrUndecidable,

@@ -22,6 +22,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/worker"
@@ -33,6 +34,8 @@ import (
 // fakeHost runs the real worker and assignment entities one command at a time, without a log. The
 // test acts as the dispatcher by calling dispatch.
 type fakeHost struct {
+	upgrading atomic.Bool // commands are restricted to the previous rules
+
 	gw    *gateway.Gateway
 	other *gateway.Gateway // the second gateway of a pair
 
@@ -105,6 +108,11 @@ func (h *fakeHost) entity(to actors.Address) actors.Entity {
 func (h *fakeHost) Do(_ context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
 	if h.unavailable.Load() {
 		return nil, events.ErrUnavailable
+	}
+	if h.upgrading.Load() {
+		if err := catalog.Downgrade(cmd, actors.Rules-1); err != nil {
+			return nil, err
+		}
 	}
 	if cmd.AtUs == 0 {
 		cmd.AtUs = time.Now().UnixMicro()

@@ -34,6 +34,7 @@ type pendingResult struct {
 	task       actors.Task
 	timing     tasktable.Timing // up to receivedAt
 	meta       *workerv1.TaskResult
+	commitment []byte // set if the output comes in blocks
 	output     payload
 	outcome    checkOutcome
 	receivedAt time.Time
@@ -62,6 +63,9 @@ func (s *session) offerResult(p *pendingResult, e tasktable.Result) (fate result
 	e.Queued = time.Duration(p.meta.GetQueuedMs()) * time.Millisecond
 	e.MayRun = s.mayRun
 	s.work.withTable(func(w *workerEntry) {
+		if c := s.watch.collector; c != nil && c.meta != p.meta && c.meta.GetToken() == e.Token {
+			s.watch.stopCollectorLocked() // It would answer this second result as a duplicate of its own.
+		}
 		w.stepWith(e, attachment{result: p})
 		fate = p.fate
 		err = s.replies.checkBacklog()
@@ -144,7 +148,7 @@ func (p *pendingResult) Run() {
 	g := p.session.gw
 	r := &eventv1.ReturnResult{
 		Token: p.task.Token, Status: p.meta.GetStatus(), Fuel: p.meta.GetFuel(), Attestation: p.meta.GetAttestation(),
-		Misfit: p.outcome.violation,
+		Misfit: p.outcome.violation, Commitment: p.commitment,
 	}
 	if len(r.Attestation) > ed25519.SignatureSize {
 		r.Attestation = r.Attestation[:ed25519.SignatureSize]
@@ -184,7 +188,7 @@ func (p *pendingResult) Run() {
 	p.submit()
 }
 
-// giveBack drops the result and returns the task to its slot, if err is a failure of stage that will not pass soon.
+// giveBack drops the result and returns the task to its slot, if err is a failure that will not pass soon.
 // Retries would outlast the task's deadline, for which the worker would be blamed.
 func (p *pendingResult) giveBack(err error) bool {
 	g := p.session.gw
@@ -196,7 +200,10 @@ func (p *pendingResult) giveBack(err error) bool {
 	case errors.Is(err, errOutgrown):
 		e.Reason = eventv1.StripReason_STRIP_REASON_OUTPUT_TOO_LARGE
 		e.Detail = err.Error()
-	case errors.Is(err, errNoProgress):
+	case errors.Is(err, assignment.ErrSecondResult):
+		e.Reason = eventv1.StripReason_STRIP_REASON_WORKER_FAILED
+		e.Detail = assignment.ErrSecondResult.Error()
+	case errors.Is(err, errNoProgress), errors.Is(err, errNotAwaited):
 		e.Detail = err.Error()
 	case errors.Is(err, diskspace.ErrFull): // The dispatcher holds the slot back until there is space.
 		e.Detail = diskspace.ErrFull.Error()
@@ -343,6 +350,8 @@ func (p *pendingResult) finish(err error) {
 		}
 	case errors.Is(err, assignment.ErrDuplicate):
 		p.settle(settled, newReply(p.task.Token, workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE))
+	case errors.Is(err, assignment.ErrSecondResult):
+		p.giveBack(err)
 	case temporary(err):
 		p.postpone(err)
 	default:

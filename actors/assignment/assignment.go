@@ -107,6 +107,7 @@ type State struct {
 	current   *eventv1.AssignmentDispatched   // the latest attempt
 	lapsed    []*eventv1.AssignmentDispatched // oldest first; see late.go
 	overtaken *eventv1.AssignmentDispatched   // the attempt that a late result has ended, if any
+	announced []*eventv1.ResultAnnounced      // see announcement.go
 
 	Result *eventv1.ResultReturned // set in phase Returned
 }

@@ -22,6 +22,8 @@ func checkReturn(c *eventv1.ReturnResult) error {
 		return malformed("attestation: want at most %d bytes, got %d", ed25519.SignatureSize, len(c.Attestation))
 	case len(c.Output.GetSha256()) > sha256.Size:
 		return malformed("output: want a SHA-256 of %d bytes", sha256.Size)
+	case len(c.Commitment) > sha256.Size:
+		return malformed("commitment: want at most %d bytes, got %d", sha256.Size, len(c.Commitment))
 	case c.Reject != eventv1.RejectReason_REJECT_REASON_UNSPECIFIED:
 		return nil
 	case len(c.Attestation) != 0 && len(c.Attestation) != ed25519.SignatureSize:

@@ -33,6 +33,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.extendDeadline(k.ExtendDeadline, cmd.AtUs)
 	case *eventv1.Command_RecordSave:
 		return s.recordSave(k.RecordSave, cmd.AtUs)
+	case *eventv1.Command_AnnounceResult:
+		return s.announceResult(k.AnnounceResult)
 	case *eventv1.Command_ReturnResult:
 		return s.returnResult(k.ReturnResult, cmd.AtUs)
 	case *eventv1.Command_ExpireAck:
@@ -164,6 +166,9 @@ func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decisio
 		}, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, "")
 		d.Reply = ReturnReply{Reject: c.Reject}
 		return d, nil
+	}
+	if err := s.checkCommitment(s.current, c.Commitment); err != nil {
+		return actors.Decision{}, err
 	}
 	d := decideFact(returned(c, s.Attempt, s.runMs(c, atUs)))
 	d.Reply = ReturnReply{Accepted: true}

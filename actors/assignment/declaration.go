@@ -18,6 +18,7 @@ var declaration = &declare.Entity{
 		declare.Fact[*eventv1.ProgressSaved]{Rules: 8},
 		declare.Fact[*eventv1.AttemptSuspended]{Rules: 8},
 		declare.Fact[*eventv1.AttemptResumed]{Rules: 8},
+		declare.Fact[*eventv1.ResultAnnounced]{Rules: 8},
 		declare.Fact[*eventv1.AckTimedOut]{Rules: 1},
 		declare.Fact[*eventv1.ExecutionTimedOut]{Rules: 1},
 		declare.Fact[*eventv1.AssignmentStripped]{Rules: 1},
@@ -71,6 +72,12 @@ var declaration = &declare.Entity{
 			Earlier:       declare.Skip,
 			AddsNoContent: declare.Always[*eventv1.RecordSave],
 		},
+		declare.Command[*eventv1.AnnounceResult]{
+			Rules:         8,
+			Earlier:       declare.Send,
+			Downgrade:     downgradeAnnounceResult,
+			AddsNoContent: declare.Always[*eventv1.AnnounceResult],
+		},
 	},
 	Refusals: map[string]error{
 		"assignment.ErrInvalid":    ErrInvalid,
@@ -81,6 +88,8 @@ var declaration = &declare.Entity{
 		"assignment.ErrClosed":     ErrClosed,
 		"assignment.ErrTakenBack":  ErrTakenBack,
 		"assignment.ErrInFlight":   ErrInFlight,
+
+		"assignment.ErrSecondResult": ErrSecondResult,
 	},
 }
 
@@ -100,7 +109,17 @@ func downgradeStripSlot(c *eventv1.StripSlot, rules uint32) error {
 	return nil
 }
 
+func downgradeAnnounceResult(_ *eventv1.AnnounceResult, rules uint32) error {
+	if rules < 8 {
+		return ErrCannotAnnounce
+	}
+	return nil
+}
+
 func downgradeReturnResult(c *eventv1.ReturnResult, rules uint32) error {
+	if rules < 8 && c.Commitment != nil {
+		c.Commitment = nil
+	}
 	if rules < 4 && c.Diagnosis != nil {
 		c.Diagnosis = nil
 	}

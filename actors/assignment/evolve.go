@@ -43,6 +43,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.applySuspended(f)
 	case *eventv1.AttemptResumed:
 		s.applyResumed(f)
+	case *eventv1.ResultAnnounced:
+		s.applyAnnounced(f)
 	case *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.ResultRejected:
 		// These facts only record why the attempt was lost. The AssignmentStripped that follows
 		// changes the state.

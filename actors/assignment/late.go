@@ -72,6 +72,9 @@ func (s State) returnLate(c *eventv1.ReturnResult) (actors.Decision, error) {
 	if i < 0 || rejected || !signed {
 		return actors.Decision{}, ErrStaleToken
 	}
+	if err := s.checkCommitment(s.lapsed[i], c.Commitment); err != nil {
+		return actors.Decision{}, err
+	}
 	if !c.Late {
 		return actors.Decision{}, &LateError{Job: s.Job, Holder: s.holderOf(s.lapsed[i])}
 	}

@@ -168,8 +168,7 @@ type Uploading struct {
 // follows once the output is stored.
 type Signed struct {
 	event
-	Token    uint64
-	Checksum [32]byte // of everything that decides which blocks are requested
+	Token uint64
 }
 
 // Result tells that a result has arrived.
@@ -179,7 +178,6 @@ type Result struct {
 	Upload    time.Duration // the time that its payload took to arrive
 	Queued    time.Duration // the time for which the task waited at the worker, as the worker claims
 	Malformed bool          // the payload violates the protocol, which only the current attempt's slot needs to know
-	Collected bool          // its output has arrived in blocks, after Signed
 	MayRun    func(pool string) bool
 }
 

@@ -18,8 +18,6 @@ func (tb *Table) result(e Result) {
 	t, state := tb.lookUp(e.Token)
 	token := actors.Task{Token: e.Token}
 	switch {
-	case state.InFlight() && !t.signedAt.IsZero() && !e.Collected && !e.Malformed:
-		tb.refuseSecondResult(t)
 	case state.InFlight():
 		tb.record(t, e)
 	case e.Malformed:
@@ -28,7 +26,7 @@ func (tb *Table) result(e Result) {
 		t.parked = true
 		t.failure = nil
 		tb.emit(Action{Kind: Park, Task: token, Timing: Timing{NotRunning: tb.uploadTime - t.uploadAtAck}})
-	case (state == Suspended || state == Lapsed || state == Awaited) && (t.signedAt.IsZero() || e.Collected) && e.MayRun(t.Spec.GetPool()):
+	case (state == Suspended || state == Lapsed || state == Awaited) && e.MayRun(t.Spec.GetPool()):
 		tb.record(t, e)
 	default:
 		tb.decline(e.Token)
@@ -50,27 +48,17 @@ func (tb *Table) decline(token uint64) {
 	}
 }
 
-// signed binds a worker to its result, and leaves the task in flight. The requests for blocks show whether another replica
-// has the same output, so a worker that could sign again could try out its guesses.
+// signed gives a worker the time for its blocks, and leaves the task in flight.
 func (tb *Table) signed(e Signed) {
 	switch t, state := tb.lookUp(e.Token); {
 	case state == Unclaimed:
 	case !state.InFlight():
 		tb.decline(e.Token)
 	case t.signedAt.IsZero():
-		t.checksum = e.Checksum
 		t.signedAt = tb.now
 		tb.acked(Acked{Tokens: []uint64{e.Token}})
 		tb.extendForBlocks(t)
-	case t.checksum != e.Checksum:
-		tb.refuseSecondResult(t)
 	}
-}
-
-func (tb *Table) refuseSecondResult(t *task) {
-	token := t.Token
-	tb.fail(t, Failed{Detail: "the worker has signed two different results"}, nil)
-	tb.decline(token)
 }
 
 // AwaitsResult reports whether a result for a task in this state may be recorded, at once or when a slot claims it.

@@ -140,9 +140,7 @@ type task struct {
 
 	savedAt time.Time // when its slot was last told of a save on this connection
 
-	// The checksum and the arrival of the first result whose output comes in blocks; see Table.signed.
-	checksum [32]byte
-	signedAt time.Time
+	signedAt time.Time // when the first result arrived whose output comes in blocks
 
 	deadline deadline
 	limit    timeLimit

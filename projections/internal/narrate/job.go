@@ -105,6 +105,8 @@ func slotFact(f events.Fact) Sentence {
 		return sentence("attempt %d was given more time, because it waits for a transfer", f.Attempt)
 	case *eventv1.ProgressSaved:
 		return sentence("the worker of attempt %d has saved its progress", f.Attempt)
+	case *eventv1.ResultAnnounced:
+		return sentence("the worker of attempt %d has signed a result, whose output follows in blocks", f.Attempt)
 	case *eventv1.AttemptSuspended:
 		wait := (time.Duration(f.UntilUs-f.SinceUs) * time.Microsecond).Round(time.Second)
 		return sentence("the worker of attempt %d has left, and the slot waits for it for at most %s", f.Attempt, wait)

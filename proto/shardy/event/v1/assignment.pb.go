@@ -468,6 +468,60 @@ func (x *ProgressSaved) GetAttempt() uint32 {
 	return 0
 }
 
+// ResultAnnounced records that a worker has signed a result whose output follows in blocks. The attempt, which may have
+// lapsed, can return no other result.
+type ResultAnnounced struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Commitment    []byte                 `protobuf:"bytes,2,opt,name=commitment,proto3" json:"commitment,omitempty"` // See AnnounceResult.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultAnnounced) Reset() {
+	*x = ResultAnnounced{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResultAnnounced) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResultAnnounced) ProtoMessage() {}
+
+func (x *ResultAnnounced) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResultAnnounced.ProtoReflect.Descriptor instead.
+func (*ResultAnnounced) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ResultAnnounced) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *ResultAnnounced) GetCommitment() []byte {
+	if x != nil {
+		return x.Commitment
+	}
+	return nil
+}
+
 // AttemptSuspended records that the worker of a saved task has left. The slot waits for it, and its execution deadline
 // does not apply meanwhile.
 type AttemptSuspended struct {
@@ -482,7 +536,7 @@ type AttemptSuspended struct {
 
 func (x *AttemptSuspended) Reset() {
 	*x = AttemptSuspended{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +548,7 @@ func (x *AttemptSuspended) String() string {
 func (*AttemptSuspended) ProtoMessage() {}
 
 func (x *AttemptSuspended) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +561,7 @@ func (x *AttemptSuspended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptSuspended.ProtoReflect.Descriptor instead.
 func (*AttemptSuspended) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AttemptSuspended) GetAttempt() uint32 {
@@ -549,7 +603,7 @@ type AttemptResumed struct {
 
 func (x *AttemptResumed) Reset() {
 	*x = AttemptResumed{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +615,7 @@ func (x *AttemptResumed) String() string {
 func (*AttemptResumed) ProtoMessage() {}
 
 func (x *AttemptResumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +628,7 @@ func (x *AttemptResumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptResumed.ProtoReflect.Descriptor instead.
 func (*AttemptResumed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AttemptResumed) GetAttempt() uint32 {
@@ -600,7 +654,7 @@ type AckTimedOut struct {
 
 func (x *AckTimedOut) Reset() {
 	*x = AckTimedOut{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +666,7 @@ func (x *AckTimedOut) String() string {
 func (*AckTimedOut) ProtoMessage() {}
 
 func (x *AckTimedOut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +679,7 @@ func (x *AckTimedOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTimedOut.ProtoReflect.Descriptor instead.
 func (*AckTimedOut) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AckTimedOut) GetAttempt() uint32 {
@@ -644,7 +698,7 @@ type ExecutionTimedOut struct {
 
 func (x *ExecutionTimedOut) Reset() {
 	*x = ExecutionTimedOut{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -656,7 +710,7 @@ func (x *ExecutionTimedOut) String() string {
 func (*ExecutionTimedOut) ProtoMessage() {}
 
 func (x *ExecutionTimedOut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -669,7 +723,7 @@ func (x *ExecutionTimedOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecutionTimedOut.ProtoReflect.Descriptor instead.
 func (*ExecutionTimedOut) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExecutionTimedOut) GetAttempt() uint32 {
@@ -691,7 +745,7 @@ type Departure struct {
 
 func (x *Departure) Reset() {
 	*x = Departure{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -703,7 +757,7 @@ func (x *Departure) String() string {
 func (*Departure) ProtoMessage() {}
 
 func (x *Departure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -716,7 +770,7 @@ func (x *Departure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departure.ProtoReflect.Descriptor instead.
 func (*Departure) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Departure) GetStarted() bool {
@@ -754,7 +808,7 @@ type AssignmentStripped struct {
 
 func (x *AssignmentStripped) Reset() {
 	*x = AssignmentStripped{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +820,7 @@ func (x *AssignmentStripped) String() string {
 func (*AssignmentStripped) ProtoMessage() {}
 
 func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +833,7 @@ func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentStripped.ProtoReflect.Descriptor instead.
 func (*AssignmentStripped) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AssignmentStripped) GetAttempt() uint32 {
@@ -840,7 +894,7 @@ type ResultReturned struct {
 
 func (x *ResultReturned) Reset() {
 	*x = ResultReturned{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +906,7 @@ func (x *ResultReturned) String() string {
 func (*ResultReturned) ProtoMessage() {}
 
 func (x *ResultReturned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +919,7 @@ func (x *ResultReturned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultReturned.ProtoReflect.Descriptor instead.
 func (*ResultReturned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ResultReturned) GetAttempt() uint32 {
@@ -953,7 +1007,7 @@ type ResultRejected struct {
 
 func (x *ResultRejected) Reset() {
 	*x = ResultRejected{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1019,7 @@ func (x *ResultRejected) String() string {
 func (*ResultRejected) ProtoMessage() {}
 
 func (x *ResultRejected) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1032,7 @@ func (x *ResultRejected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRejected.ProtoReflect.Descriptor instead.
 func (*ResultRejected) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ResultRejected) GetAttempt() uint32 {
@@ -1040,7 +1094,7 @@ type AssignmentDeadLettered struct {
 
 func (x *AssignmentDeadLettered) Reset() {
 	*x = AssignmentDeadLettered{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1106,7 @@ func (x *AssignmentDeadLettered) String() string {
 func (*AssignmentDeadLettered) ProtoMessage() {}
 
 func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1119,7 @@ func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentDeadLettered.ProtoReflect.Descriptor instead.
 func (*AssignmentDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AssignmentDeadLettered) GetReason() SlotFailure {
@@ -1092,7 +1146,7 @@ type AssignmentCancelled struct {
 
 func (x *AssignmentCancelled) Reset() {
 	*x = AssignmentCancelled{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1158,7 @@ func (x *AssignmentCancelled) String() string {
 func (*AssignmentCancelled) ProtoMessage() {}
 
 func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1171,7 @@ func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentCancelled.ProtoReflect.Descriptor instead.
 func (*AssignmentCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AssignmentCancelled) GetReason() string {
@@ -1152,7 +1206,7 @@ type DispatchSlot struct {
 
 func (x *DispatchSlot) Reset() {
 	*x = DispatchSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1218,7 @@ func (x *DispatchSlot) String() string {
 func (*DispatchSlot) ProtoMessage() {}
 
 func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1231,7 @@ func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DispatchSlot.ProtoReflect.Descriptor instead.
 func (*DispatchSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DispatchSlot) GetWorker() []byte {
@@ -1253,7 +1307,7 @@ type AckTask struct {
 
 func (x *AckTask) Reset() {
 	*x = AckTask{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1319,7 @@ func (x *AckTask) String() string {
 func (*AckTask) ProtoMessage() {}
 
 func (x *AckTask) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1332,7 @@ func (x *AckTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTask.ProtoReflect.Descriptor instead.
 func (*AckTask) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AckTask) GetToken() uint64 {
@@ -1298,7 +1352,7 @@ type RecordSave struct {
 
 func (x *RecordSave) Reset() {
 	*x = RecordSave{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1310,7 +1364,7 @@ func (x *RecordSave) String() string {
 func (*RecordSave) ProtoMessage() {}
 
 func (x *RecordSave) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1323,7 +1377,7 @@ func (x *RecordSave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSave.ProtoReflect.Descriptor instead.
 func (*RecordSave) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecordSave) GetToken() uint64 {
@@ -1331,6 +1385,59 @@ func (x *RecordSave) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+// AnnounceResult binds an attempt to a result before the worker is asked for any block of its output.
+type AnnounceResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`          // The attempt's fencing token.
+	Commitment    []byte                 `protobuf:"bytes,2,opt,name=commitment,proto3" json:"commitment,omitempty"` // A keyed hash of the token, the result and its list of blocks. It reveals none of them.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnounceResult) Reset() {
+	*x = AnnounceResult{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnounceResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnounceResult) ProtoMessage() {}
+
+func (x *AnnounceResult) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnounceResult.ProtoReflect.Descriptor instead.
+func (*AnnounceResult) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *AnnounceResult) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *AnnounceResult) GetCommitment() []byte {
+	if x != nil {
+		return x.Commitment
+	}
+	return nil
 }
 
 // ExtendDeadline reports that an attempt waits for a transfer which makes progress.
@@ -1345,7 +1452,7 @@ type ExtendDeadline struct {
 
 func (x *ExtendDeadline) Reset() {
 	*x = ExtendDeadline{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1464,7 @@ func (x *ExtendDeadline) String() string {
 func (*ExtendDeadline) ProtoMessage() {}
 
 func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1477,7 @@ func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadline.ProtoReflect.Descriptor instead.
 func (*ExtendDeadline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExtendDeadline) GetToken() uint64 {
@@ -1416,14 +1523,15 @@ type ReturnResult struct {
 	SinceAckMs uint32     `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
 	Diagnosis  *Diagnosis `protobuf:"bytes,20,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	// The attempt has been revoked, and the dispatcher has confirmed that its worker is independent of the job's others.
-	Late          bool `protobuf:"varint,21,opt,name=late,proto3" json:"late,omitempty"`
+	Late          bool   `protobuf:"varint,21,opt,name=late,proto3" json:"late,omitempty"`
+	Commitment    []byte `protobuf:"bytes,22,opt,name=commitment,proto3" json:"commitment,omitempty"` // Set if the output has arrived in blocks; see AnnounceResult.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReturnResult) Reset() {
 	*x = ReturnResult{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1543,7 @@ func (x *ReturnResult) String() string {
 func (*ReturnResult) ProtoMessage() {}
 
 func (x *ReturnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1556,7 @@ func (x *ReturnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnResult.ProtoReflect.Descriptor instead.
 func (*ReturnResult) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReturnResult) GetToken() uint64 {
@@ -1549,6 +1657,13 @@ func (x *ReturnResult) GetLate() bool {
 	return false
 }
 
+func (x *ReturnResult) GetCommitment() []byte {
+	if x != nil {
+		return x.Commitment
+	}
+	return nil
+}
+
 // ExpireAck reports that the deadline for acknowledging an attempt has passed.
 type ExpireAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1559,7 +1674,7 @@ type ExpireAck struct {
 
 func (x *ExpireAck) Reset() {
 	*x = ExpireAck{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1686,7 @@ func (x *ExpireAck) String() string {
 func (*ExpireAck) ProtoMessage() {}
 
 func (x *ExpireAck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1699,7 @@ func (x *ExpireAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireAck.ProtoReflect.Descriptor instead.
 func (*ExpireAck) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExpireAck) GetAttempt() uint32 {
@@ -1604,7 +1719,7 @@ type ExpireExecution struct {
 
 func (x *ExpireExecution) Reset() {
 	*x = ExpireExecution{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1731,7 @@ func (x *ExpireExecution) String() string {
 func (*ExpireExecution) ProtoMessage() {}
 
 func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1744,7 @@ func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireExecution.ProtoReflect.Descriptor instead.
 func (*ExpireExecution) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExpireExecution) GetAttempt() uint32 {
@@ -1654,7 +1769,7 @@ type StripSlot struct {
 
 func (x *StripSlot) Reset() {
 	*x = StripSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1781,7 @@ func (x *StripSlot) String() string {
 func (*StripSlot) ProtoMessage() {}
 
 func (x *StripSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1794,7 @@ func (x *StripSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StripSlot.ProtoReflect.Descriptor instead.
 func (*StripSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StripSlot) GetToken() uint64 {
@@ -1727,7 +1842,7 @@ type TakeBackSlot struct {
 
 func (x *TakeBackSlot) Reset() {
 	*x = TakeBackSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1854,7 @@ func (x *TakeBackSlot) String() string {
 func (*TakeBackSlot) ProtoMessage() {}
 
 func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1867,7 @@ func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeBackSlot.ProtoReflect.Descriptor instead.
 func (*TakeBackSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TakeBackSlot) GetLateness() *Lateness {
@@ -1774,7 +1889,7 @@ type CancelSlot struct {
 
 func (x *CancelSlot) Reset() {
 	*x = CancelSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1786,7 +1901,7 @@ func (x *CancelSlot) String() string {
 func (*CancelSlot) ProtoMessage() {}
 
 func (x *CancelSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1799,7 +1914,7 @@ func (x *CancelSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSlot.ProtoReflect.Descriptor instead.
 func (*CancelSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelSlot) GetReason() string {
@@ -1826,7 +1941,7 @@ type AbandonSlot struct {
 
 func (x *AbandonSlot) Reset() {
 	*x = AbandonSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +1953,7 @@ func (x *AbandonSlot) String() string {
 func (*AbandonSlot) ProtoMessage() {}
 
 func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +1966,7 @@ func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonSlot.ProtoReflect.Descriptor instead.
 func (*AbandonSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AbandonSlot) GetReason() SlotFailure {
@@ -1871,7 +1986,7 @@ type OpenSlot struct {
 
 func (x *OpenSlot) Reset() {
 	*x = OpenSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1883,7 +1998,7 @@ func (x *OpenSlot) String() string {
 func (*OpenSlot) ProtoMessage() {}
 
 func (x *OpenSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1896,7 +2011,7 @@ func (x *OpenSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSlot.ProtoReflect.Descriptor instead.
 func (*OpenSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{27}
 }
 
 var File_shardy_event_v1_assignment_proto protoreflect.FileDescriptor
@@ -1928,7 +2043,12 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\vdeadline_us\x18\x02 \x01(\x03R\n" +
 	"deadlineUs\")\n" +
 	"\rProgressSaved\x12\x18\n" +
-	"\aattempt\x18\x01 \x01(\rR\aattempt\"\x9c\x01\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\"K\n" +
+	"\x0fResultAnnounced\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1e\n" +
+	"\n" +
+	"commitment\x18\x02 \x01(\fR\n" +
+	"commitment\"\x9c\x01\n" +
 	"\x10AttemptSuspended\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x19\n" +
 	"\bsince_us\x18\x02 \x01(\x03R\asinceUs\x12\x19\n" +
@@ -1997,12 +2117,17 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\"\"\n" +
 	"\n" +
 	"RecordSave\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\x04R\x05token\"o\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\"F\n" +
+	"\x0eAnnounceResult\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1e\n" +
+	"\n" +
+	"commitment\x18\x02 \x01(\fR\n" +
+	"commitment\"o\n" +
 	"\x0eExtendDeadline\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12(\n" +
-	"\x10large_content_ms\x18\x03 \x01(\rR\x0elargeContentMs\"\x8f\x04\n" +
+	"\x10large_content_ms\x18\x03 \x01(\rR\x0elargeContentMs\"\xaf\x04\n" +
 	"\fReturnResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -2021,7 +2146,10 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\fsince_ack_ms\x18\f \x01(\rR\n" +
 	"sinceAckMs\x128\n" +
 	"\tdiagnosis\x18\x14 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12\x12\n" +
-	"\x04late\x18\x15 \x01(\bR\x04late\"%\n" +
+	"\x04late\x18\x15 \x01(\bR\x04late\x12\x1e\n" +
+	"\n" +
+	"commitment\x18\x16 \x01(\fR\n" +
+	"commitment\"%\n" +
 	"\tExpireAck\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"+\n" +
 	"\x0fExpireExecution\x12\x18\n" +
@@ -2087,7 +2215,7 @@ func file_shardy_event_v1_assignment_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_assignment_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(StripReason)(0),               // 0: shardy.event.v1.StripReason
 	(RejectReason)(0),              // 1: shardy.event.v1.RejectReason
@@ -2095,56 +2223,58 @@ var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(*TaskAcked)(nil),              // 3: shardy.event.v1.TaskAcked
 	(*DeadlineExtended)(nil),       // 4: shardy.event.v1.DeadlineExtended
 	(*ProgressSaved)(nil),          // 5: shardy.event.v1.ProgressSaved
-	(*AttemptSuspended)(nil),       // 6: shardy.event.v1.AttemptSuspended
-	(*AttemptResumed)(nil),         // 7: shardy.event.v1.AttemptResumed
-	(*AckTimedOut)(nil),            // 8: shardy.event.v1.AckTimedOut
-	(*ExecutionTimedOut)(nil),      // 9: shardy.event.v1.ExecutionTimedOut
-	(*Departure)(nil),              // 10: shardy.event.v1.Departure
-	(*AssignmentStripped)(nil),     // 11: shardy.event.v1.AssignmentStripped
-	(*ResultReturned)(nil),         // 12: shardy.event.v1.ResultReturned
-	(*ResultRejected)(nil),         // 13: shardy.event.v1.ResultRejected
-	(*AssignmentDeadLettered)(nil), // 14: shardy.event.v1.AssignmentDeadLettered
-	(*AssignmentCancelled)(nil),    // 15: shardy.event.v1.AssignmentCancelled
-	(*DispatchSlot)(nil),           // 16: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),                // 17: shardy.event.v1.AckTask
-	(*RecordSave)(nil),             // 18: shardy.event.v1.RecordSave
-	(*ExtendDeadline)(nil),         // 19: shardy.event.v1.ExtendDeadline
-	(*ReturnResult)(nil),           // 20: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),              // 21: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),        // 22: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),              // 23: shardy.event.v1.StripSlot
-	(*TakeBackSlot)(nil),           // 24: shardy.event.v1.TakeBackSlot
-	(*CancelSlot)(nil),             // 25: shardy.event.v1.CancelSlot
-	(*AbandonSlot)(nil),            // 26: shardy.event.v1.AbandonSlot
-	(*OpenSlot)(nil),               // 27: shardy.event.v1.OpenSlot
-	(ResultStatus)(0),              // 28: shardy.event.v1.ResultStatus
-	(*BlobRef)(nil),                // 29: shardy.event.v1.BlobRef
-	(OutputMisfit)(0),              // 30: shardy.event.v1.OutputMisfit
-	(*Diagnosis)(nil),              // 31: shardy.event.v1.Diagnosis
-	(SlotFailure)(0),               // 32: shardy.event.v1.SlotFailure
-	(*Lateness)(nil),               // 33: shardy.event.v1.Lateness
+	(*ResultAnnounced)(nil),        // 6: shardy.event.v1.ResultAnnounced
+	(*AttemptSuspended)(nil),       // 7: shardy.event.v1.AttemptSuspended
+	(*AttemptResumed)(nil),         // 8: shardy.event.v1.AttemptResumed
+	(*AckTimedOut)(nil),            // 9: shardy.event.v1.AckTimedOut
+	(*ExecutionTimedOut)(nil),      // 10: shardy.event.v1.ExecutionTimedOut
+	(*Departure)(nil),              // 11: shardy.event.v1.Departure
+	(*AssignmentStripped)(nil),     // 12: shardy.event.v1.AssignmentStripped
+	(*ResultReturned)(nil),         // 13: shardy.event.v1.ResultReturned
+	(*ResultRejected)(nil),         // 14: shardy.event.v1.ResultRejected
+	(*AssignmentDeadLettered)(nil), // 15: shardy.event.v1.AssignmentDeadLettered
+	(*AssignmentCancelled)(nil),    // 16: shardy.event.v1.AssignmentCancelled
+	(*DispatchSlot)(nil),           // 17: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),                // 18: shardy.event.v1.AckTask
+	(*RecordSave)(nil),             // 19: shardy.event.v1.RecordSave
+	(*AnnounceResult)(nil),         // 20: shardy.event.v1.AnnounceResult
+	(*ExtendDeadline)(nil),         // 21: shardy.event.v1.ExtendDeadline
+	(*ReturnResult)(nil),           // 22: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),              // 23: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),        // 24: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),              // 25: shardy.event.v1.StripSlot
+	(*TakeBackSlot)(nil),           // 26: shardy.event.v1.TakeBackSlot
+	(*CancelSlot)(nil),             // 27: shardy.event.v1.CancelSlot
+	(*AbandonSlot)(nil),            // 28: shardy.event.v1.AbandonSlot
+	(*OpenSlot)(nil),               // 29: shardy.event.v1.OpenSlot
+	(ResultStatus)(0),              // 30: shardy.event.v1.ResultStatus
+	(*BlobRef)(nil),                // 31: shardy.event.v1.BlobRef
+	(OutputMisfit)(0),              // 32: shardy.event.v1.OutputMisfit
+	(*Diagnosis)(nil),              // 33: shardy.event.v1.Diagnosis
+	(SlotFailure)(0),               // 34: shardy.event.v1.SlotFailure
+	(*Lateness)(nil),               // 35: shardy.event.v1.Lateness
 }
 var file_shardy_event_v1_assignment_proto_depIdxs = []int32{
-	10, // 0: shardy.event.v1.AttemptSuspended.departure:type_name -> shardy.event.v1.Departure
+	11, // 0: shardy.event.v1.AttemptSuspended.departure:type_name -> shardy.event.v1.Departure
 	0,  // 1: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
-	10, // 2: shardy.event.v1.AssignmentStripped.departure:type_name -> shardy.event.v1.Departure
-	28, // 3: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
-	29, // 4: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
-	30, // 5: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	31, // 6: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	11, // 2: shardy.event.v1.AssignmentStripped.departure:type_name -> shardy.event.v1.Departure
+	30, // 3: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
+	31, // 4: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
+	32, // 5: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	33, // 6: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
 	1,  // 7: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
-	28, // 8: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
-	29, // 9: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
-	32, // 10: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
-	28, // 11: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
-	29, // 12: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
+	30, // 8: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
+	31, // 9: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
+	34, // 10: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
+	30, // 11: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
+	31, // 12: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
 	1,  // 13: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
-	30, // 14: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
-	31, // 15: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	32, // 14: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
+	33, // 15: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
 	0,  // 16: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
-	10, // 17: shardy.event.v1.StripSlot.departure:type_name -> shardy.event.v1.Departure
-	33, // 18: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
-	32, // 19: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
+	11, // 17: shardy.event.v1.StripSlot.departure:type_name -> shardy.event.v1.Departure
+	35, // 18: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
+	34, // 19: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
 	20, // [20:20] is the sub-list for method output_type
 	20, // [20:20] is the sub-list for method input_type
 	20, // [20:20] is the sub-list for extension type_name
@@ -2164,7 +2294,7 @@ func file_shardy_event_v1_assignment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_assignment_proto_rawDesc), len(file_shardy_event_v1_assignment_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

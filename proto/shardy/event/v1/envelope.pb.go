@@ -56,6 +56,7 @@ type Command struct {
 	//	*Command_TakeBackSlot
 	//	*Command_ExtendDeadline
 	//	*Command_RecordSave
+	//	*Command_AnnounceResult
 	//	*Command_ConnectWorker
 	//	*Command_ReportProfile
 	//	*Command_RecordChallenge
@@ -414,6 +415,15 @@ func (x *Command) GetRecordSave() *RecordSave {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordSave); ok {
 			return x.RecordSave
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAnnounceResult() *AnnounceResult {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AnnounceResult); ok {
+			return x.AnnounceResult
 		}
 	}
 	return nil
@@ -1093,6 +1103,10 @@ type Command_RecordSave struct {
 	RecordSave *RecordSave `protobuf:"bytes,41,opt,name=record_save,json=recordSave,proto3,oneof"`
 }
 
+type Command_AnnounceResult struct {
+	AnnounceResult *AnnounceResult `protobuf:"bytes,42,opt,name=announce_result,json=announceResult,proto3,oneof"`
+}
+
 type Command_ConnectWorker struct {
 	ConnectWorker *ConnectWorker `protobuf:"bytes,50,opt,name=connect_worker,json=connectWorker,proto3,oneof"`
 }
@@ -1397,6 +1411,8 @@ func (*Command_ExtendDeadline) isCommand_Kind() {}
 
 func (*Command_RecordSave) isCommand_Kind() {}
 
+func (*Command_AnnounceResult) isCommand_Kind() {}
+
 func (*Command_ConnectWorker) isCommand_Kind() {}
 
 func (*Command_ReportProfile) isCommand_Kind() {}
@@ -1630,7 +1646,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xec1\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x1dshardy/event/v1/horizon.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1dshardy/event/v1/segment.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xb82\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1673,7 +1689,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\x0etake_back_slot\x18' \x01(\v2\x1d.shardy.event.v1.TakeBackSlotH\x00R\ftakeBackSlot\x12J\n" +
 	"\x0fextend_deadline\x18( \x01(\v2\x1f.shardy.event.v1.ExtendDeadlineH\x00R\x0eextendDeadline\x12>\n" +
 	"\vrecord_save\x18) \x01(\v2\x1b.shardy.event.v1.RecordSaveH\x00R\n" +
-	"recordSave\x12G\n" +
+	"recordSave\x12J\n" +
+	"\x0fannounce_result\x18* \x01(\v2\x1f.shardy.event.v1.AnnounceResultH\x00R\x0eannounceResult\x12G\n" +
 	"\x0econnect_worker\x182 \x01(\v2\x1e.shardy.event.v1.ConnectWorkerH\x00R\rconnectWorker\x12G\n" +
 	"\x0ereport_profile\x183 \x01(\v2\x1e.shardy.event.v1.ReportProfileH\x00R\rreportProfile\x12M\n" +
 	"\x10record_challenge\x184 \x01(\v2 .shardy.event.v1.RecordChallengeH\x00R\x0frecordChallenge\x12A\n" +
@@ -1803,68 +1820,69 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*TakeBackSlot)(nil),       // 27: shardy.event.v1.TakeBackSlot
 	(*ExtendDeadline)(nil),     // 28: shardy.event.v1.ExtendDeadline
 	(*RecordSave)(nil),         // 29: shardy.event.v1.RecordSave
-	(*ConnectWorker)(nil),      // 30: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 31: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 32: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 33: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 34: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 35: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 36: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 37: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 38: shardy.event.v1.ReinstateWorker
-	(*CheckStanding)(nil),      // 39: shardy.event.v1.CheckStanding
-	(*ModerateName)(nil),       // 40: shardy.event.v1.ModerateName
-	(*SubmitPipeline)(nil),     // 41: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 42: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 43: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 44: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 45: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 46: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 47: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 48: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 49: shardy.event.v1.ChangeWindow
-	(*ResumePipeline)(nil),     // 50: shardy.event.v1.ResumePipeline
-	(*DrawSample)(nil),         // 51: shardy.event.v1.DrawSample
-	(*RecordChecks)(nil),       // 52: shardy.event.v1.RecordChecks
-	(*DistrustWorkers)(nil),    // 53: shardy.event.v1.DistrustWorkers
-	(*RecomputeChunks)(nil),    // 54: shardy.event.v1.RecomputeChunks
-	(*CloseSample)(nil),        // 55: shardy.event.v1.CloseSample
-	(*DeferCheck)(nil),         // 56: shardy.event.v1.DeferCheck
-	(*RequestDeletion)(nil),    // 57: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 58: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 59: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 60: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 61: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 62: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 63: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 64: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 65: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 66: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 67: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 68: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 69: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 70: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 71: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 72: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 73: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 74: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 75: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 76: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 77: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 78: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 79: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 80: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 81: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 82: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 83: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 84: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 85: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 86: shardy.event.v1.RestoreDeployment
-	(*MoveHorizon)(nil),        // 87: shardy.event.v1.MoveHorizon
-	(*CreateToken)(nil),        // 88: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 89: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 90: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 91: shardy.event.v1.AddRuntime
+	(*AnnounceResult)(nil),     // 30: shardy.event.v1.AnnounceResult
+	(*ConnectWorker)(nil),      // 31: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 32: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 33: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 34: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 35: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 36: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 37: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 38: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 39: shardy.event.v1.ReinstateWorker
+	(*CheckStanding)(nil),      // 40: shardy.event.v1.CheckStanding
+	(*ModerateName)(nil),       // 41: shardy.event.v1.ModerateName
+	(*SubmitPipeline)(nil),     // 42: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 43: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 44: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 45: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 46: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 47: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 48: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 49: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 50: shardy.event.v1.ChangeWindow
+	(*ResumePipeline)(nil),     // 51: shardy.event.v1.ResumePipeline
+	(*DrawSample)(nil),         // 52: shardy.event.v1.DrawSample
+	(*RecordChecks)(nil),       // 53: shardy.event.v1.RecordChecks
+	(*DistrustWorkers)(nil),    // 54: shardy.event.v1.DistrustWorkers
+	(*RecomputeChunks)(nil),    // 55: shardy.event.v1.RecomputeChunks
+	(*CloseSample)(nil),        // 56: shardy.event.v1.CloseSample
+	(*DeferCheck)(nil),         // 57: shardy.event.v1.DeferCheck
+	(*RequestDeletion)(nil),    // 58: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 59: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 60: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 61: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 62: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 63: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 64: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 65: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 66: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 67: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 68: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 69: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 70: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 71: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 72: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 73: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 74: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 75: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 76: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 77: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 78: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 79: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 80: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 81: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 82: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 83: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 84: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 85: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 86: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 87: shardy.event.v1.RestoreDeployment
+	(*MoveHorizon)(nil),        // 88: shardy.event.v1.MoveHorizon
+	(*CreateToken)(nil),        // 89: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 90: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 91: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 92: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1895,74 +1913,75 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	27, // 25: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
 	28, // 26: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
 	29, // 27: shardy.event.v1.Command.record_save:type_name -> shardy.event.v1.RecordSave
-	30, // 28: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	31, // 29: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	32, // 30: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	33, // 31: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	34, // 32: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	35, // 33: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	36, // 34: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	37, // 35: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	38, // 36: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	39, // 37: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
-	40, // 38: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
-	41, // 39: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	42, // 40: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	43, // 41: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	44, // 42: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	45, // 43: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	46, // 44: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	47, // 45: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	48, // 46: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	49, // 47: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	50, // 48: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	51, // 49: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
-	52, // 50: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
-	53, // 51: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
-	54, // 52: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
-	55, // 53: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
-	56, // 54: shardy.event.v1.Command.defer_check:type_name -> shardy.event.v1.DeferCheck
-	57, // 55: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	58, // 56: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	59, // 57: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	60, // 58: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	61, // 59: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	62, // 60: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	63, // 61: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	64, // 62: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	65, // 63: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	66, // 64: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	67, // 65: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	68, // 66: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	69, // 67: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	70, // 68: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	71, // 69: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	72, // 70: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	73, // 71: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	74, // 72: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	75, // 73: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	76, // 74: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	77, // 75: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	78, // 76: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	79, // 77: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	80, // 78: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	81, // 79: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	82, // 80: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	83, // 81: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	84, // 82: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	85, // 83: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	86, // 84: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	87, // 85: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
-	88, // 86: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	89, // 87: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	90, // 88: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	91, // 89: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 90: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	91, // [91:91] is the sub-list for method output_type
-	91, // [91:91] is the sub-list for method input_type
-	91, // [91:91] is the sub-list for extension type_name
-	91, // [91:91] is the sub-list for extension extendee
-	0,  // [0:91] is the sub-list for field type_name
+	30, // 28: shardy.event.v1.Command.announce_result:type_name -> shardy.event.v1.AnnounceResult
+	31, // 29: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	32, // 30: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	33, // 31: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	34, // 32: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	35, // 33: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	36, // 34: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	37, // 35: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	38, // 36: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	39, // 37: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	40, // 38: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
+	41, // 39: shardy.event.v1.Command.moderate_name:type_name -> shardy.event.v1.ModerateName
+	42, // 40: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	43, // 41: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	44, // 42: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	45, // 43: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	46, // 44: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	47, // 45: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	48, // 46: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	49, // 47: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	50, // 48: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	51, // 49: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
+	52, // 50: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
+	53, // 51: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
+	54, // 52: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
+	55, // 53: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
+	56, // 54: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
+	57, // 55: shardy.event.v1.Command.defer_check:type_name -> shardy.event.v1.DeferCheck
+	58, // 56: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	59, // 57: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	60, // 58: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	61, // 59: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	62, // 60: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	63, // 61: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	64, // 62: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	65, // 63: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	66, // 64: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	67, // 65: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	68, // 66: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	69, // 67: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	70, // 68: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	71, // 69: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	72, // 70: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	73, // 71: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	74, // 72: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	75, // 73: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	76, // 74: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	77, // 75: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	78, // 76: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	79, // 77: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	80, // 78: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	81, // 79: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	82, // 80: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	83, // 81: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	84, // 82: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	85, // 83: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	86, // 84: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	87, // 85: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	88, // 86: shardy.event.v1.Command.move_horizon:type_name -> shardy.event.v1.MoveHorizon
+	89, // 87: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	90, // 88: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	91, // 89: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	92, // 90: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 91: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	92, // [92:92] is the sub-list for method output_type
+	92, // [92:92] is the sub-list for method input_type
+	92, // [92:92] is the sub-list for extension type_name
+	92, // [92:92] is the sub-list for extension extendee
+	0,  // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -2017,6 +2036,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_TakeBackSlot)(nil),
 		(*Command_ExtendDeadline)(nil),
 		(*Command_RecordSave)(nil),
+		(*Command_AnnounceResult)(nil),
 		(*Command_ConnectWorker)(nil),
 		(*Command_ReportProfile)(nil),
 		(*Command_RecordChallenge)(nil),
