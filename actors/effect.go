@@ -187,6 +187,7 @@ type GatherStage struct {
 	ChunkBytes uint64 // see StageSpec.chunk_bytes
 	Recut      bool
 	Reduce     bool
+	HasProof   bool   // the stage's jobs have proofs, which limits their inputs
 	Rewinds    uint32 // see StartStage.rewinds
 }
 

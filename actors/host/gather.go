@@ -29,10 +29,30 @@ const defaultGroupBytes = 1 << 20
 // parallelJoins is the number of groups that a reduction joins at once. It hides the latency of an object store.
 const parallelJoins = 4
 
+// An inputLimit is the size of a stage's largest chunk, and the name of its cause.
+type inputLimit struct {
+	bytes uint64
+	name  string
+}
+
+func (l inputLimit) String() string { return fmt.Sprintf("%s is %d", l.name, l.bytes) }
+
+func (c *chunkRunner) inputLimit(x actors.GatherStage) inputLimit {
+	limit := inputLimit{bytes: c.host.cfg.Policy().GetMaxInputBytes(), name: "the deployment's max_input_bytes"}
+	switch {
+	case limit.bytes <= blocks.MaxWhole:
+	case x.HasProof: // A proof is verified with its input in memory.
+		return inputLimit{bytes: blocks.MaxWhole, name: "the limit for a job with a proof"}
+	case c.host.Rules() < blocks.Rules:
+		return inputLimit{bytes: blocks.MaxWhole, name: "the limit until all members of the cluster are upgraded"}
+	}
+	return limit
+}
+
 // gather prepares the input of a stage from the outputs of the previous one, and starts the stage.
 func (c *chunkRunner) gather(x actors.GatherStage) error {
 	chunks := x.Outputs
-	limit := c.host.cfg.Policy().GetMaxInputBytes()
+	limit := c.inputLimit(x)
 	var err error
 	switch {
 	case x.Recut:
@@ -77,10 +97,10 @@ func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart
 
 // checkChunkSizes returns an error if an output is too large to be a chunk. Its job could otherwise wait for ever for a
 // worker that accepts it.
-func checkChunkSizes(outputs []*eventv1.BlobRef, limit uint64) error {
+func checkChunkSizes(outputs []*eventv1.BlobRef, limit inputLimit) error {
 	for _, ref := range outputs {
-		if ref.Size > limit {
-			return fmt.Errorf("an output of the previous stage has %d bytes, but the deployment's max_input_bytes is %d: "+
+		if ref.Size > limit.bytes {
+			return fmt.Errorf("an output of the previous stage has %d bytes, but %s: "+
 				"split the input into smaller chunks", ref.Size, limit)
 		}
 	}
@@ -89,14 +109,14 @@ func checkChunkSizes(outputs []*eventv1.BlobRef, limit uint64) error {
 
 // recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, or all
 // outputs are empty, the result is one chunk.
-func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size, limit uint64) ([]*eventv1.BlobRef, error) {
+func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64, limit inputLimit) ([]*eventv1.BlobRef, error) {
 	total := totalSize(outputs)
 	size = min(cmp.Or(size, total), total)
 	switch {
 	case total > maxGatherBytes:
 		return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", uint64(maxGatherBytes))
-	case size > limit:
-		return nil, fmt.Errorf("the joined outputs make a chunk of %d bytes, but the deployment's max_input_bytes is %d: "+
+	case size > limit.bytes:
+		return nil, fmt.Errorf("the joined outputs make a chunk of %d bytes, but %s: "+
 			"give the stage a chunk-size within that limit, or use a reduction", size, limit)
 	case size > 0 && total/size >= maxGatherCuts:
 		return nil, fmt.Errorf("the joined outputs make %d or more chunks; use a larger chunk size", maxGatherCuts)
@@ -115,8 +135,8 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size, limit uint64) ([]*
 }
 
 // joinGroups divides the outputs into groups of up to size bytes, and concatenates each into one chunk.
-func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size, limit uint64) ([]*eventv1.BlobRef, error) {
-	groups := pipelines.ReduceGroups(outputs, min(cmp.Or(size, defaultGroupBytes), limit))
+func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size uint64, limit inputLimit) ([]*eventv1.BlobRef, error) {
+	groups := pipelines.ReduceGroups(outputs, min(cmp.Or(size, defaultGroupBytes), limit.bytes))
 	chunks := make([]*eventv1.BlobRef, len(groups))
 	joins, ctx := errgroup.WithContext(c.host.ctx)
 	joins.SetLimit(parallelJoins)
@@ -133,11 +153,10 @@ func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size, limit uint64)
 	return chunks, err
 }
 
-func (c *chunkRunner) join(outputs []*eventv1.BlobRef, limit uint64) (*eventv1.BlobRef, error) {
+func (c *chunkRunner) join(outputs []*eventv1.BlobRef, limit inputLimit) (*eventv1.BlobRef, error) {
 	size := totalSize(outputs)
-	if size > limit {
-		return nil, fmt.Errorf("%d consecutive outputs have %d bytes, but the deployment's max_input_bytes is %d: a reduction needs smaller outputs",
-			len(outputs), size, limit)
+	if size > limit.bytes {
+		return nil, fmt.Errorf("%d consecutive outputs have %d bytes, but %s: a reduction needs smaller outputs", len(outputs), size, limit)
 	}
 	cutter := newChunkCutter(c, outputs)
 	defer cutter.close()

@@ -201,6 +201,11 @@ func downgradeSubmitJob(c *eventv1.SubmitJob, rules uint32) error {
 	if rules < 7 && segment.Chained(c.Spec) && !hasPipelineContent(c.Spec) {
 		return fmt.Errorf("a job in segments: %w", declare.ErrUpgrading)
 	}
+	isDerived := c.Spec.GetPipeline() != "" || c.Spec.GetSegment() != nil ||
+		c.Spec.GetKind() == eventv1.JobKind_JOB_KIND_CHECK || c.Spec.GetKind() == eventv1.JobKind_JOB_KIND_LITE_TEST
+	if err := declare.CheckContentSize(c.Spec, rules); err != nil && !isDerived {
+		return err
+	}
 	if rules >= 6 || c.Spec.GetTitle() == "" {
 		return nil
 	}

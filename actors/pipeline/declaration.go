@@ -79,7 +79,7 @@ var declaration = &declare.Entity{
 				if rules < 8 && c.Template != nil {
 					c.Template.SmallerModules = nil
 				}
-				return nil
+				return declare.CheckContentSize(c.Template, rules)
 			},
 			Secrets: func(c *eventv1.ResumePipeline) declare.Secrets {
 				return declare.Secrets{Spec: &c.Template}
@@ -133,6 +133,11 @@ func downgradeSubmitPipeline(c *eventv1.SubmitPipeline, rules uint32) error {
 	}
 	if rules < 8 { // An older member would not keep the table's blobs, and would compare both fields in a repeated request.
 		removeHints(spec)
+	}
+	for _, stage := range spec.Stages {
+		if err := declare.CheckContentSize(stage.GetTemplate(), rules); err != nil {
+			return err
+		}
 	}
 	// An older member would issue ringers without the title, which would identify them.
 	hasTitle := func(s *eventv1.StageSpec) bool { return s.GetTemplate().GetTitle() != "" }

@@ -101,7 +101,9 @@ func (s *State) reuses() bool { return s.underRules4() && !s.Spec.GetNoReuse() }
 // gather returns the effect that prepares the next stage's input from the outputs of this one.
 func (s *State) gather() actors.Effect {
 	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs(), Rewinds: s.rewind.count}
-	switch next := s.position.next(); next.GetFeed() {
+	next := s.position.next()
+	g.HasProof = next.GetTemplate().GetProof().GetSystem() != eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED
+	switch next.GetFeed() {
 	case eventv1.StageFeed_STAGE_FEED_GATHER:
 		g.Recut = true
 		g.ChunkBytes = next.ChunkBytes

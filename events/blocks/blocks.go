@@ -30,6 +30,8 @@ const (
 	MaxWhole = 64 << 20
 	// MaxBytes is the size of the largest content. It is the address space of a module.
 	MaxBytes = 4 << 30
+	// Rules is the first rules version whose members of a cluster all support blocks.
+	Rules = 8
 
 	// minSaving is the inverse of the part of a block that compression must save, for the time that decoding takes.
 	minSaving = 16

@@ -22,8 +22,6 @@ import (
 const (
 	// maxBlocksPerRequest is the number of blocks in a PutBlocks request.
 	maxBlocksPerRequest = 16
-	// blockRules is the rules version from which every member of a cluster can handle large content.
-	blockRules = 8
 	// joinTimePerBlock is added to uploadTimeout, so that a join succeeds in a store that copies 2 MiB per second.
 	joinTimePerBlock = 500 * time.Millisecond
 )
@@ -84,7 +82,7 @@ func (svc *blockService) uploadOf(ctx context.Context, content *eventv1.BlobRef)
 	switch {
 	case svc.store == nil:
 		return blobs.Upload{}, fmt.Errorf("%w: the blob store does not accept blocks", events.ErrUnsupported)
-	case svc.rules() < blockRules:
+	case svc.rules() < blocks.Rules:
 		return blobs.Upload{}, fmt.Errorf("an upload in blocks: %w", host.ErrUpgrading)
 	}
 	if err := checkRef("content", content, blocks.MaxBytes); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/access"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -75,7 +76,7 @@ func (svc *systemService) GetStatus(
 	if svc.rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
-	res.Blocks = svc.storesBlocks && svc.rules() >= blockRules
+	res.Blocks = svc.storesBlocks && svc.rules() >= blocks.Rules
 	restrictHistory(res.History, callerOf(ctx))
 	if c := callerOf(ctx); c.Is(access.Client) {
 		return res, svc.restrictStatus(ctx, res, c.Tenants)
