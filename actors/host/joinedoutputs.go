@@ -1,22 +1,14 @@
 package host
 
 import (
-	"bytes"
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"io"
 
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
-
-// streamedBlobs is an optional extension of Blobs, with the methods of the same names in package blobs.
-type streamedBlobs interface {
-	Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error)
-	PutStream(ctx context.Context, ref *eventv1.BlobRef, open func() (io.ReadCloser, error)) error
-}
 
 // A chunkCutter stores consecutive parts of the concatenation of some outputs. A large part is never in memory. It is read
 // twice, because its hash must be known before it is stored.
@@ -32,8 +24,7 @@ func newChunkCutter(c *chunkRunner, outputs []*eventv1.BlobRef) *chunkCutter {
 
 // cut stores the next size bytes.
 func (k *chunkCutter) cut(size uint64) (*eventv1.BlobRef, error) {
-	store, streams := k.runner.host.cfg.Blobs.(streamedBlobs)
-	if size <= blocks.Threshold || !streams {
+	if size <= stored.SmallBytes {
 		data := make([]byte, size)
 		if _, err := io.ReadFull(&k.first, data); err != nil {
 			return nil, err
@@ -46,9 +37,10 @@ func (k *chunkCutter) cut(size uint64) (*eventv1.BlobRef, error) {
 		return nil, err
 	}
 	ref := &eventv1.BlobRef{Sha256: h.Sum(nil), Size: size}
-	return ref, store.PutStream(k.runner.host.ctx, ref, func() (io.ReadCloser, error) {
+	part := stored.Opened(ref, func() (io.ReadCloser, error) {
 		return io.NopCloser(io.LimitReader(&k.again, int64(size))), k.again.moveTo(start)
 	})
+	return ref, stored.Put(k.runner.host.ctx, k.runner.host.cfg.Blobs, part)
 }
 
 func (k *chunkCutter) close() {
@@ -94,19 +86,11 @@ func (j *joinedOutputs) openNext() error {
 		return io.EOF
 	}
 	ref := j.outputs[j.next]
-	if store, streams := j.runner.host.cfg.Blobs.(streamedBlobs); streams && ref.Size > blocks.Threshold {
-		content, _, err := store.Open(j.runner.host.ctx, [32]byte(ref.Sha256))
-		if err != nil {
-			return err
-		}
-		j.current = content
-	} else {
-		data, err := j.runner.get(ref)
-		if err != nil {
-			return err
-		}
-		j.current = io.NopCloser(bytes.NewReader(data))
+	content, err := stored.Blob(j.runner.host.ctx, j.runner.host.cfg.Blobs, ref).Open()
+	if err != nil {
+		return err
 	}
+	j.current = content
 	j.next++
 	j.left = ref.Size
 	return nil

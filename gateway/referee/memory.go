@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"runtime/debug"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
@@ -17,14 +16,11 @@ import (
 const (
 	// smallMemory is the memory in bytes up to which a module runs without the memory budget.
 	smallMemory = 512 << 20
-	// maxKeptBytes limits the content that stays in memory after a run.
+	// maxKeptBytes limits the shared data that stays in a sandbox after a run.
 	maxKeptBytes = 64 << 20
 )
 
-var (
-	errNoMemory = errors.New("the referee's memory is in use by other runs")
-	errNotKept  = errors.New("the output was too large to keep")
-)
+var errNoMemory = errors.New("the referee's memory is in use by other runs")
 
 // memoryBudget limits the memory of the local runs of large modules. Only the caller of the long sandbox waits for it, and
 // no run waits for a sandbox or for CPU time while it holds memory, so there is no deadlock. No other run can take memory
@@ -90,15 +86,17 @@ func (b *memoryBudget) addUrgent(n int) {
 	}
 }
 
-// memoryNeed returns the part of the budget in bytes that a job's run takes, which is 0 for a small module. The module's
-// memory counts twice, because the input, the shared data and the output also exist outside it. No run needs more than the
-// whole budget, so one that is alone always starts.
+// memoryNeed returns the part of the budget in bytes that a job's run takes, which is 0 for a small module. The shared data
+// also exists outside the module's memory. No run needs more than the whole budget, so one that is alone always starts.
 func (r *Referee) memoryNeed(ctx context.Context, spec *eventv1.JobSpec) int64 {
 	memory := cmp.Or(r.kindOf(ctx, spec).memory, spec.GetMinMemoryBytes()) // The module may be unreadable at the moment.
 	if memory <= smallMemory {
 		return 0
 	}
-	return min(2*int64(memory), r.memory.total)
+	for _, part := range spec.GetShared() {
+		memory += part.GetSize()
+	}
+	return int64(min(memory, uint64(r.memory.total)))
 }
 
 // memoryForSample acquires the memory for a sample in the short or the long sandbox.
@@ -128,12 +126,4 @@ func (r *Referee) trimSandboxes(box *sandbox.Sandbox, needed *sandbox.Shared) {
 		}
 	}
 	box.Trim(maxKeptBytes, needed)
-}
-
-// freeContent returns the memory of a run's large input and output to the system. The collector would otherwise let those of
-// the next run join them. The ruling may be nil.
-func freeContent(spec *eventv1.JobSpec, ruling *eventv1.RecordReferee) {
-	if spec.GetInput().GetSize()+ruling.GetOutput().GetSize() > maxKeptBytes {
-		debug.FreeOSMemory()
-	}
 }

@@ -1,9 +1,7 @@
 package referee
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"iter"
@@ -17,7 +15,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
-	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
@@ -196,10 +193,9 @@ func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bo
 	}
 	release, ok := r.memory.tryAcquire(r.memoryNeed(ctx, spec), nil)
 	if !ok { // A wait in this sandbox would hold up small chunks.
-		return newRuling(spec, sandbox.Result{}, errNoMemory), false
+		return newRuling(result{}, errNoMemory), false
 	}
 	defer release()
-	defer func() { freeContent(spec, ruling) }()
 	before := r.box.TimeUsed()
 	res, err := r.runInSandbox(ctx, r.box, spec, limit)
 	final = !errors.Is(err, sandbox.ErrTimeout) && !mayPass(err)
@@ -208,16 +204,15 @@ func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bo
 		budget = r.longBudget // Long chunks must not use up the budget of short ones.
 	}
 	budget.spend(r.box.TimeUsed() - before)
-	return newRuling(spec, res, err), final
+	return newRuling(res, err), final
 }
 
 // mayPass reports whether a run has failed for a lack of resources on this machine.
 func mayPass(err error) bool {
 	return errors.Is(err, sandbox.ErrStart) || errors.Is(err, sandbox.ErrMemory) || errors.Is(err, sandbox.ErrKilled) ||
-		errors.Is(err, sandbox.ErrCompile) && errors.Is(err, sandbox.ErrTimeout) || errors.Is(err, errStoreOutput)
+		errors.Is(err, sandbox.ErrCompile) && errors.Is(err, sandbox.ErrTimeout) || errors.Is(err, errStoreOutput) ||
+		errors.Is(err, sandbox.ErrSink)
 }
-
-var errStoreOutput = errors.New("store output")
 
 // RunLong computes a chunk for which [Referee.RunShort] returned nil. It waits until the earlier long runs
 // are paid for, and may then take as long as a worker may. Calls MUST NOT overlap.
@@ -235,16 +230,15 @@ func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.R
 }
 
 // runLongOnce waits for memory, and computes a chunk in the long sandbox. It also returns the run's error.
-func (r *Referee) runLongOnce(ctx context.Context, spec *eventv1.JobSpec) (ruling *eventv1.RecordReferee, err error) {
+func (r *Referee) runLongOnce(ctx context.Context, spec *eventv1.JobSpec) (*eventv1.RecordReferee, error) {
 	release, ok := r.memory.acquire(ctx, r.memoryNeed(ctx, spec), true)
 	if !ok {
-		return newRuling(spec, sandbox.Result{}, ctx.Err()), ctx.Err()
+		return newRuling(result{}, ctx.Err()), ctx.Err()
 	}
 	defer release()
-	defer func() { freeContent(spec, ruling) }()
 	defer r.longBudget.meter(r.longBox)()
 	res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun(spec))
-	return newRuling(spec, res, err), err
+	return newRuling(res, err), err
 }
 
 // longRun returns the time limit of a long run.
@@ -262,20 +256,15 @@ func maxTimeoutMs(spec *eventv1.JobSpec, p *eventv1.JobPolicy) uint32 {
 }
 
 // newRuling converts the outcome of a run in a sandbox.
-func newRuling(spec *eventv1.JobSpec, res sandbox.Result, err error) *eventv1.RecordReferee {
+func newRuling(res result, err error) *eventv1.RecordReferee {
 	if err != nil {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
 	}
-	sum := sha256.Sum256(res.Output)
-	misfit := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
-	if eventv1.ResultStatus(res.Status) == eventv1.ResultStatus_RESULT_STATUS_OK {
-		misfit = job.Misfit(spec.GetOutput(), res.Output)
-	}
 	return &eventv1.RecordReferee{
-		Misfit:    misfit,
+		Misfit:    res.misfit,
 		Outcome:   eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED,
 		Status:    eventv1.ResultStatus(res.Status),
-		Output:    &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(res.Output))},
+		Output:    res.output.Ref(),
 		Fuel:      res.FuelUsed,
 		Detail:    secrecy.WithoutPath(res.Detail), // Viewers see the detail.
 		Diagnosis: quorum.NewDiagnosis(eventv1.ResultStatus(res.Status), res.Detail, res.Errors),
@@ -290,15 +279,16 @@ func budgetExhausted() *eventv1.RecordReferee {
 }
 
 // runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
-// can be downloaded.
-func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
+// can be downloaded. The result has been released.
+func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (result, error) {
 	if err := r.loadModule(ctx, box, spec); err != nil {
-		return sandbox.Result{}, err
+		return result{}, err
 	}
 	res, err := r.compute(ctx, box, sample.Request{Spec: spec}, timeout)
 	if err != nil {
-		return sandbox.Result{}, err
+		return result{}, err
 	}
+	defer res.release()
 	return res, r.store(ctx, res)
 }
 
@@ -318,39 +308,6 @@ func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *ev
 		return fmt.Errorf("module: %w", err)
 	}
 	return r.cache.load(name, func() error { return box.Load(ctx, name, module) })
-}
-
-// compute runs a chunk whose module is loaded. It reads the input if the request lacks it.
-func (r *Referee) compute(
-	ctx context.Context, box *sandbox.Sandbox, q sample.Request, timeout time.Duration,
-) (_ sandbox.Result, err error) {
-	spec, input := q.Spec, q.Input
-	if input == nil {
-		input, err = r.blobs.Get(ctx, [32]byte(spec.Input.Sha256))
-	}
-	if err != nil {
-		return sandbox.Result{}, fmt.Errorf("input: %w", err)
-	}
-	// A save contains the tenant's content, and must go with any of it.
-	t := saves.Task{Content: [][32]byte{[32]byte(cmp.Or(q.Chunk, spec.Input).Sha256)}}
-	for _, part := range spec.Shared {
-		t.Content = append(t.Content, [32]byte(part.Sha256))
-	}
-	t.Task = sandbox.Task{
-		Module: [32]byte(spec.Module), Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit,
-		MaxOutput: spec.GetOutput().GetMaxBytes(), Timeout: timeout,
-	}
-	if q.Advances != nil {
-		t.Advances = func(fuel uint64) { q.Advances(sample.Progress{Fuel: fuel}) }
-	}
-	return r.saves.Run(ctx, box, t)
-}
-
-func (r *Referee) store(ctx context.Context, res sandbox.Result) error {
-	if _, err := r.blobs.Put(ctx, res.Output); err != nil {
-		return fmt.Errorf("%w: %w", errStoreOutput, err)
-	}
-	return nil
 }
 
 // sharedData describes a job's shared data to the sandbox. It returns nil if the job has none.

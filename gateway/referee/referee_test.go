@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/workload/wgsl"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -27,7 +28,7 @@ func TestRefereeDiagnosesFailure(t *testing.T) {
 
 func TestDetailDoesNotNameTheProgramsPath(t *testing.T) {
 	const cause = "exit status 9, after writing to /secret failed: only /tmp is writable"
-	got := newRuling(nil, sandbox.Result{Status: sandbox.Trap, Detail: cause}, nil)
+	got := newRuling(result{Result: sandbox.Result{Status: sandbox.Trap, Detail: cause}, output: stored.Bytes(nil)}, nil)
 	if got.Detail != "exit status 9, after a write failed" || got.Diagnosis.GetCause() != cause {
 		t.Errorf("got %v", got)
 	}

@@ -69,8 +69,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 // timeLimitOf returns the limit for a trusted worker. A segment with a large state can last for a day, and one after a
 // state that was too large is the whole rest of its chunk.
 func timeLimitOf(q sample.Request) timeLimit {
-	_, t, ok := framing.CutTrailer(q.Input)
-	if ok && q.Spec.GetSegment() != nil && (t.MinLength == framing.Endless || t.MaxBytes > segment.SmallStateBytes) {
+	if q.Trailer.MinLength == framing.Endless || q.Trailer.MaxBytes > segment.SmallStateBytes {
 		return byFuel
 	}
 	return byPolicy
@@ -83,8 +82,7 @@ const fasterAfter = 6 * longFuel
 // which compiles sooner. A chunk that turns out to be long continues on the engine of the fastest workers, because
 // its run waits for the check. Admission has tried only wazero, so a module that fails to load stays there.
 func (r *Referee) sandboxFor(q sample.Request, box *sandbox.Sandbox) *sandbox.Sandbox {
-	_, t, isSegment := framing.CutTrailer(q.Input)
-	if !isSegment || t.Used < fasterAfter || r.loadFailed.Contains(string(q.Spec.Module)) {
+	if q.Trailer.Used < fasterAfter || r.loadFailed.Contains(string(q.Spec.Module)) {
 		return box
 	}
 	return cmp.Or(r.faster[box], box)
@@ -115,11 +113,10 @@ func (r *Referee) runSample(
 	ctx, wanted context.Context, box *sandbox.Sandbox, q sample.Request, limit time.Duration,
 	grace func(loadTime time.Duration) time.Duration,
 ) (a sample.Answer, err error) {
-	defer func() { freeContent(q.Spec, a.Ruling) }()
 	r.announce(ctx, q)
 	began := time.Now()
 	before := box.TimeUsed()
-	var res sandbox.Result
+	var res result
 	err = r.loadModule(ctx, box, q.Spec)
 	loadTime := box.TimeUsed() - before
 	if err == nil {
@@ -135,22 +132,26 @@ func (r *Referee) runSample(
 	if err != nil && (wanted.Err() != nil || ctx.Err() != nil) {
 		return a, err
 	}
-	a.Ruling = newRuling(q.Spec, res, err)
-	a.Store = func() error { return errNotKept }
-	if q.Input != nil || len(res.Output) <= maxKeptBytes { // An answer outlasts the run's part of the memory budget.
-		a.Output = res.Output
+	a.Ruling = newRuling(res, err)
+	if err != nil {
+		return a, err
+	}
+	if q.Input != nil {
+		a.Output = res.output
+		return a, nil
+	}
+	defer res.release()
+	if a.Ruling.Output.Size <= stored.SmallBytes { // Nobody would release a file.
 		a.Store = r.storeLater(ctx, res)
 	}
-	if err == nil && !q.Early && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
-		if err := r.store(ctx, res); err != nil {
-			a.Ruling = newRuling(q.Spec, res, err)
-		}
+	if !q.Early && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
+		a.Ruling = newRuling(res, r.store(ctx, res))
 	}
-	return a, err
+	return a, nil
 }
 
 // storeLater returns a function that stores an output, and that may be called long after the run.
-func (r *Referee) storeLater(ctx context.Context, res sandbox.Result) func() error {
+func (r *Referee) storeLater(ctx context.Context, res result) func() error {
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 		defer cancel()

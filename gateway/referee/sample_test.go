@@ -53,7 +53,7 @@ func TestLongChainContinuesInTheFasterSandbox(t *testing.T) {
 	faster := newSandbox(t)
 	r.faster = map[*sandbox.Sandbox]*sandbox.Sandbox{r.longBox: faster}
 	computes := func(used uint64) bool {
-		q := sample.Request{Spec: chunk(1000), Long: true, Input: framing.Trailer{Used: used}.After(nil)}
+		q := sample.Request{Spec: chunk(1000), Long: true, Trailer: framing.Trailer{Used: used}}
 		return r.RunSample(t.Context(), t.Context(), q).Ruling.GetFuel() == 1000
 	}
 	module := [32]byte(chunk(1000).Module)

@@ -1,15 +1,27 @@
 package sample
 
 import (
+	"io"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
+
+// Content is the input or the output of a segment, which may be too large to be in memory. Package stored provides it.
+type Content interface {
+	Ref() *eventv1.BlobRef
+	// Open returns a reader, which fails before the last byte if stored content is damaged. It may be called again.
+	Open() (io.ReadCloser, error)
+	// Release frees the content's temporary file, if it has one. It may be called again.
+	Release()
+}
 
 // A Request asks the referee to compute a chunk for a sample.
 type Request struct {
 	Spec     *eventv1.JobSpec
-	Input    []byte           // for a segment, the content of Spec.Input, which need not be stored
+	Input    Content          // for a segment, the content of Spec.Input, which need not be stored
+	Trailer  framing.Trailer  // the end of Input
 	Chunk    *eventv1.BlobRef // for a segment, the input of its chunk
 	Accepted *eventv1.BlobRef // the accepted output, which is already stored
 	// Early is set if the chunk has no outcome yet. The output is then not stored; see Answer.Store.
@@ -44,8 +56,8 @@ func (q Request) Later(wait time.Duration) Answer {
 type Answer struct {
 	Ruling      *eventv1.RecordReferee // nil if the request must be repeated
 	Wait        time.Duration          // without a ruling, the time until the budget allows that
-	Store       func() error           // stores the output of an early request
-	Output      []byte                 // set if the request has Input
+	Store       func() error           // stores the output of an early request; nil if that was not kept
+	Output      Content                // set if the request has Input and is decided; the caller MUST release it
 	Interrupted bool                   // the value for the next request
 	Long        bool                   // the value for the next request
 	Used        time.Duration          // the CPU time of this run

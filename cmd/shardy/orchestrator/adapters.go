@@ -27,7 +27,19 @@ type contentStore interface {
 }
 
 func (s blobStore) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
-	return s.Store.Open(ctx, sum)
+	content, size, err := s.Store.Open(ctx, sum)
+	if err != nil {
+		return nil, size, asLogError(err)
+	}
+	return blobReader{content}, size, nil
+}
+
+// blobReader applies asLogError, so that an outage in the middle of a blob counts as one.
+type blobReader struct{ io.ReadCloser }
+
+func (r blobReader) Read(p []byte) (int, error) {
+	n, err := r.ReadCloser.Read(p)
+	return n, asLogError(err)
 }
 
 func (s blobStore) Size(ctx context.Context, sum [32]byte) (int64, error) {

@@ -5,8 +5,11 @@ import (
 	"io"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -15,11 +18,26 @@ import (
 type streamingStore struct {
 	blobStore
 	gated deleter.Store
+	temp  *stored.TempDir // for the referee; may be nil
 }
 
 func newStreamingStore(s deleter.Store) streamingStore {
 	return streamingStore{blobStore: blobStore{Store: s}, gated: s}
 }
+
+// hostContent returns the store of the actor host and its referee.
+func (o *Orchestrator) hostContent() host.Blobs {
+	store := newStreamingStore(o.gate.Store())
+	if o.cfg.DataDir != "" {
+		store.temp = stored.OpenTempDir(o.cfg.DataDir, o.storage.spareInDataDir)
+	}
+	if o.cluster != nil {
+		return retryingStore{store}
+	}
+	return store
+}
+
+func (s streamingStore) TempDir() *stored.TempDir { return s.temp }
 
 func storeRef(ref *eventv1.BlobRef) blobs.Ref {
 	return blobs.Ref{Sum: [32]byte(ref.Sha256), Size: ref.Size}
@@ -53,13 +71,10 @@ func (s streamingStore) DropBlocks(ctx context.Context, scope string, content *e
 	return s.gated.DropBlocks(ctx, uploadOf(scope, content))
 }
 
-// blockRules is the first rules version whose members all support blocks.
-const blockRules = 8
-
 // allowsLargeStates reports whether a large state could find workers. If those that are connected cannot transfer it,
 // they would leave its chunk waiting, although they can compute that in one piece.
 func (o *Orchestrator) allowsLargeStates(ctx context.Context) bool {
-	if o.host.Rules() < blockRules {
+	if o.host.Rules() < blocks.Rules {
 		return false
 	}
 	stats, err := o.host.Stats(ctx)

@@ -184,10 +184,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		return err
 	}
 	p := o.policy.Load()
-	var content host.Blobs = newStreamingStore(o.gate.Store())
-	if o.cluster != nil {
-		content = retryingStore{newStreamingStore(o.gate.Store())}
-	}
+	content := o.hostContent()
 	ref, err := o.newReferee(content, ringerKey)
 	if err != nil {
 		return err

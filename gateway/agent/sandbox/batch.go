@@ -50,7 +50,7 @@ func (s *Sandbox) takeBatch(first Task, b Batch) []Task {
 		t.Shared = first.Shared
 		t, err := s.checkTask(t)
 		size += frameHeaderSize + runHeaderSize + len(t.Input)
-		if err != nil || t.Source != nil || size > BatchBytes {
+		if err != nil || t.Source != nil || t.Sink != nil || size > BatchBytes {
 			break
 		}
 		tasks = append(tasks, t)

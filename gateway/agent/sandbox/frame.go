@@ -235,14 +235,17 @@ func encodeVerdict(r Result) []byte {
 	return b
 }
 
+// verdictSizes returns the lengths in the header of a verdict.
+func verdictSizes(header []byte) (detail, stderr, trace int) {
+	return int(binary.LittleEndian.Uint16(header[9:])), int(binary.LittleEndian.Uint16(header[11:])), int(header[13])
+}
+
 func decodeVerdict(b []byte) (Result, error) {
 	if len(b) < verdictHeaderSize {
 		return Result{}, fmt.Errorf("%w: verdict of %d bytes", ErrProtocol, len(b))
 	}
 	r := Result{Status: Status(b[0]), FuelUsed: binary.LittleEndian.Uint64(b[1:])}
-	detail := int(binary.LittleEndian.Uint16(b[9:]))
-	stderr := int(binary.LittleEndian.Uint16(b[11:]))
-	trace := int(b[13])
+	detail, stderr, trace := verdictSizes(b)
 	rest := b[verdictHeaderSize:]
 	output := len(rest) - detail - stderr - trace*functionIndexSize
 	if r.Status < OK || r.Status > paused || detail > maxDetail || stderr > link.StateBytes || output < 0 ||

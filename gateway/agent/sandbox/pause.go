@@ -149,7 +149,11 @@ func (s *Sandbox) runToEnd(ctx context.Context, t Task, kind byte, parts ...[]by
 	defer s.group.endWake()
 	c := s.child
 	c.maxOutput = min(t.MaxOutput, s.cfg.MaxPayload)
-	defer func() { c.maxOutput = 0 }()
+	c.sink = t.Sink
+	defer func() {
+		c.maxOutput = 0
+		c.sink = nil
+	}()
 	for {
 		reply, err := s.exchange(ctx, kind, parts...)
 		if err != nil {

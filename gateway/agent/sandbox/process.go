@@ -27,6 +27,7 @@ type child struct {
 	shared [32]byte // name of the shared data that the child holds
 
 	maxOutput   uint64 // the output limit of the running task, in bytes, which bounds the next response
+	sink        Sink   // that of the running task
 	confinement Confinement
 	exposed     bool // the child has received a module; maintained only if there is a cache
 
@@ -134,11 +135,15 @@ func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	if err != nil {
 		return nil, c.exitError(err)
 	}
-	payload, err := readPayload(c.reader, nil, size, max(entryPart, c.maxOutput+maxVerdictPrefix))
+	wantsVerdict := kind == frameRun || kind == frameContinue || kind == noFrame
+	limit := max(entryPart, c.maxOutput+maxVerdictPrefix)
+	if answer == frameVerdict && wantsVerdict && c.sink != nil {
+		return c.readVerdict(size, limit)
+	}
+	payload, err := readPayload(c.reader, nil, size, limit)
 	if err != nil {
 		return nil, c.exitError(err)
 	}
-	wantsVerdict := kind == frameRun || kind == frameContinue || kind == noFrame
 	switch {
 	case answer == frameError:
 		return nil, decodeError(payload)

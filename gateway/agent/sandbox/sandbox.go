@@ -66,6 +66,8 @@ type Task struct {
 	// Source, if set, is a large input that takes the place of Input. Such a task runs alone, and Timeout begins when
 	// all of its input has arrived.
 	Source *Source
+	// Sink, if set, receives the output of a successful run in place of Result.Output. Such a task runs alone.
+	Sink Sink
 	// Shared, if set, is data that many tasks have in common. It is placed before Input. The child
 	// keeps the most recent one.
 	Shared *Shared
@@ -240,7 +242,7 @@ func (s *Sandbox) RunBatch(ctx context.Context, t Task, b Batch) (Result, error)
 	if len(t.Input) > maxInline {
 		t.Source = sourceOf(t.Input)
 	}
-	if t.Source != nil {
+	if t.Source != nil || t.Sink != nil {
 		b = nil
 	}
 	mayKeepWeights := t.Shared != nil && s.child != nil && s.child.shared == t.Shared.Name

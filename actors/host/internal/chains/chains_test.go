@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/segment"
@@ -333,4 +334,29 @@ func TestStatementHolds(t *testing.T) {
 	if 20*total > len(attacks)*runs {
 		t.Error("that is more than 5%")
 	}
+}
+
+// The world also checks that no temporary file is left.
+func TestCheckKeepsLargeStatesInFiles(t *testing.T) {
+	const stateBytes = stored.SmallBytes + 1
+	run(t, func(t *testing.T, w *world) {
+		w.segments = 3 * (stateBytes << 18) / length // A segment lasts for 2^18 units of fuel for each byte of its state.
+		w.rotate = true
+		most := uint64(0)
+		w.program = func(a *answer) {
+			most = max(most, w.temp.Used())
+			a.body = strings.TrimRight(a.body, " ")
+			if a.Kind == framing.State {
+				a.body += strings.Repeat(" ", stateBytes-len(a.body))
+			}
+		}
+		w.lieAt(2, lies["wrong state"])
+		if w.wrongChunks(w.submitPipeline("p", 1, 2*w.segments*length, timed)) > 0 {
+			t.Error("the output is wrong")
+		}
+		w.wantCaught(2)
+		if most < stateBytes || most > 3*stateBytes {
+			t.Errorf("the temporary files have had %d bytes", most)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
@@ -65,6 +67,7 @@ type world struct {
 	// rotate replaces all workers after each segment.
 	rotate      bool
 	refereeTime time.Duration
+	temp        *stored.TempDir
 	// The referee begins no run before this time. It is guarded by mu.
 	refereeBusyUntil time.Time
 
@@ -86,8 +89,14 @@ func run(t *testing.T, test func(*testing.T, *world)) {
 			blobs: map[[32]byte][]byte{}, holds: map[[32]byte]map[string]bool{}, open: map[string]bool{},
 			program: func(*answer) {}, module: func([]byte, *answer) {}, lie: func(*eventv1.JobSpec, *answer) {},
 		}
+		w.temp = stored.OpenTempDir(t.TempDir(), nil)
 		w.start(host.Open{})
-		defer w.stop()
+		defer func() {
+			w.stop()
+			if used := w.temp.Used(); used > 0 {
+				t.Errorf("the checks have left %d bytes in temporary files", used)
+			}
+		}()
 		test(t, w)
 	})
 }
@@ -199,6 +208,8 @@ func (w *world) Get(_ context.Context, sum [32]byte) ([]byte, error) {
 	return data, nil
 }
 
+func (w *world) TempDir() *stored.TempDir { return w.temp }
+
 func (w *world) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error) {
 	return w.put(data), nil
 }
@@ -272,16 +283,28 @@ func (w *world) RunSample(ctx, wanted context.Context, q sample.Request) sample.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refereeRuns++
-	a := w.compute(q.Spec, q.Input)
-	return sample.Answer{Output: a.output(), Ruling: &eventv1.RecordReferee{
+	input, err := stored.ReadAll(q.Input)
+	if err != nil {
+		w.t.Error(err)
+	}
+	a := w.compute(q.Spec, input)
+	output, err := stored.Keep(w, uint64(len(a.output())), func(to io.Writer) error {
+		_, err := to.Write(a.output())
+		return err
+	})
+	if err != nil {
+		w.t.Error(err)
+	}
+	return sample.Answer{Output: output, Ruling: &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: a.status, Fuel: a.fuel, Output: segment.RefOf(a.output()),
 	}}
 }
 
 func (w *world) Run(ctx context.Context, spec *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
 	if input, err := w.Get(ctx, [32]byte(spec.Input.Sha256)); err == nil {
-		if a := w.RunSample(ctx, ctx, sample.Request{Spec: spec, Input: input}); a.Ruling != nil {
-			w.put(a.Output)
+		if a := w.RunSample(ctx, ctx, sample.Request{Spec: spec, Input: stored.Bytes(input)}); a.Ruling != nil {
+			defer a.Output.Release()
+			_ = stored.Put(ctx, w, a.Output)
 			return a.Ruling
 		}
 	}

@@ -1,7 +1,6 @@
 package checks
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -11,10 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/stored"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -43,9 +44,11 @@ type chainCheck struct {
 	job      string
 	request  sample.Request
 
-	own      segment.Chain // the referee's segments
-	state    []byte        // the content of own.Source
-	input    []byte        // of the latest segment
+	own      segment.Chain   // the referee's segments
+	state    stored.Content  // the content of own.Source
+	input    stored.Content  // of the latest segment; derives from state or spent
+	trailer  framing.Trailer // of input
+	spent    stored.Content  // the state that the latest segment has replaced, or else its output
 	used     time.Duration
 	begun    bool // a segment has been computed
 	diverged bool
@@ -55,7 +58,8 @@ type chainCheck struct {
 
 // runChain is like runSample for a job that runs in segments, and also returns the workers that it has caught.
 func (r *Referees) runChain(ctx, wanted context.Context, id string, q sample.Request) (sample.Answer, [][]byte) {
-	c := &chainCheck{referees: r, job: id, request: q}
+	c := &chainCheck{referees: r, job: id, request: q, state: stored.Bytes(nil), spent: stored.Bytes(nil)}
+	defer c.release()
 	if !q.Early {
 		r.chains.Store(id, c)
 		defer r.chains.CompareAndDelete(id, c)
@@ -67,21 +71,32 @@ func (r *Referees) runChain(ctx, wanted context.Context, id string, q sample.Req
 	return sample.Answer{Ruling: a.Ruling, Wait: a.Wait, Long: a.Long, Used: c.used}, c.caught
 }
 
+func (c *chainCheck) release() {
+	c.state.Release()
+	c.spent.Release()
+}
+
 // stuckDetail is the detail of the ruling for a chain that is stuck. The referee does not finish such chunks.
 const stuckDetail = "the states are right, but no worker has computed the next segment"
 
 func (c *chainCheck) run(ctx, wanted context.Context) (a sample.Answer, err error) {
 	c.own = segment.Chain{Job: c.job, Spec: c.request.Spec}
-	var result []byte
 	for c.own.Outcome() == nil && !c.stuck {
+		c.spent.Release()
 		if err := c.restore(wanted); err != nil && !c.begun {
+			return a, err
+		}
+		c.input, err = stored.NextInput(c.own, c.state)
+		if err != nil {
 			return a, err
 		}
 		a = c.runSegment(ctx, wanted)
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			return a, nil
 		}
-		result = c.add(a)
+		if err := c.add(a); err != nil {
+			return a, err
+		}
 		if err := c.compare(ctx, a); err != nil && !c.request.Early {
 			return a, err
 		}
@@ -92,8 +107,8 @@ func (c *chainCheck) run(ctx, wanted context.Context) (a sample.Answer, err erro
 		}
 	}
 	a.Ruling = cmp.Or(c.own.Outcome(), &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: stuckDetail})
-	if output := a.Ruling.Output; !c.request.Early && !proto.Equal(output, c.request.Accepted) {
-		_, err = c.referees.cfg.Blobs.Put(ctx, result[:output.GetSize()])
+	if output := a.Ruling.Output; output != nil && !c.request.Early && !proto.Equal(output, c.request.Accepted) {
+		err = stored.Put(ctx, c.referees.cfg.Blobs, stored.Prefix(output, a.Output))
 	}
 	return a, err
 }
@@ -106,7 +121,7 @@ func (c *chainCheck) advance(fuel uint64) {
 }
 
 func unavailableOrFailed(q sample.Request, err error) sample.Answer {
-	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob) {
+	if stored.IsLost(err) {
 		return sample.Answer{Ruling: &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}}
 	}
 	return q.Later(maxSamplerPause)
@@ -126,7 +141,7 @@ func (c *chainCheck) theirs(ctx context.Context) (segment.Chain, error) {
 	return theirs, err
 }
 
-// restore loads the latest confirmed state that is stored, if it is ahead of this check, or else the input at the start.
+// restore copies the latest confirmed state that is stored, if it is ahead of this check, or else the input at the start.
 // It precedes every segment, because the check of a resumed chunk can begin before its job has taken over the states.
 func (c *chainCheck) restore(ctx context.Context) error {
 	theirs, err := c.theirs(ctx)
@@ -139,27 +154,28 @@ func (c *chainCheck) restore(ctx context.Context) error {
 		if from.Source().GetSize() == 0 {
 			return nil
 		}
-		state, err := c.referees.cfg.Blobs.Get(ctx, [32]byte(from.Source().Sha256))
+		state, err := stored.Copy(ctx, c.referees.cfg.Blobs, from.Source())
 		if err == nil {
 			c.own = from
+			c.state.Release()
 			c.state = state
 		}
-		lost := errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob)
-		if !lost || n == 0 {
+		if !stored.IsLost(err) || n == 0 {
 			return err
 		}
 	}
 	return nil
 }
 
-// runSegment computes the next segment. The states stay in memory, because no fact would refer to a stored one.
+// runSegment computes the next segment. The states stay in temporary files, because no fact would refer to a stored one.
 func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 	q := c.request
 	q.Early = true
-	c.input = c.own.Input(c.state)
 	q.Input = c.input
+	c.trailer = c.own.Trailer()
+	q.Trailer = c.trailer
 	q.Chunk = c.own.Spec.Input
-	q.Spec = c.own.NextSpec(segment.RefOf(q.Input))
+	q.Spec = c.own.NextSpec(c.input.Ref())
 	q.Spec.FuelLimit = c.own.RemainingFuel()
 	before := c.own.Last().GetUsed()
 	q.Advances = func(p sample.Progress) { c.advance(before + p.Fuel) }
@@ -184,15 +200,20 @@ func (c *chainCheck) runSegment(ctx, wanted context.Context) (a sample.Answer) {
 	}
 }
 
-// add extends the referee's chain, and returns the chunk's output if the segment has it.
-func (c *chainCheck) add(a sample.Answer) (result []byte) {
-	output, _ := c.own.Scan(bytes.NewReader(a.Output), uint64(len(a.Output)), job.ScanMisfit) // Reading from memory cannot fail.
+// add extends the referee's chain, and takes over the answer's output.
+func (c *chainCheck) add(a sample.Answer) error {
+	c.spent = a.Output
+	output, err := stored.Scan(c.own, a.Output)
+	if err != nil {
+		return err
+	}
 	s := c.own.Read(segment.Run{Status: a.Ruling.Status, Fuel: a.Ruling.Fuel, FuelLimit: c.own.RemainingFuel(), Output: output})
 	_, c.own = c.own.Record([]*eventv1.Segment{s}, longchunk.Diagnosis(c.own, s, output, a.Ruling.Diagnosis))
 	if s.End == segment.State {
+		c.spent = c.state
 		c.state = a.Output
 	}
-	return a.Output[:s.Result.GetSize()]
+	return nil
 }
 
 // compare records how far the workers agree with the referee, whose latest segment has the answer a.
@@ -228,7 +249,7 @@ func sameSegment(a, b *eventv1.Segment) bool {
 // confirm ignores errors, because a confirmation only saves work after a restart.
 func (c *chainCheck) confirm(ctx context.Context, n uint32) {
 	if n == c.own.States() { // The job may have released that state.
-		if _, err := c.referees.cfg.Blobs.Put(ctx, c.state); err != nil {
+		if err := stored.Put(ctx, c.referees.cfg.Blobs, c.state); err != nil {
 			return
 		}
 	}
@@ -270,13 +291,14 @@ func (c *chainCheck) review(ctx context.Context, wrong *eventv1.Segment, a sampl
 	}
 	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit || wrong.LessMemory { // The workers had a lower limit.
 		a = c.referees.runSample(ctx, ctx, sample.Request{
-			Spec: spec, Input: c.input, Chunk: c.own.Spec.Input, Early: true, Long: true, Overdraws: true,
+			Spec: spec, Input: c.input, Trailer: c.trailer, Chunk: c.own.Spec.Input, Early: true, Long: true, Overdraws: true,
 		})
 		if a.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			return false, events.ErrUnavailable
 		}
+		defer a.Output.Release()
 	}
-	if _, err := c.referees.cfg.Blobs.Put(ctx, a.Output); err != nil {
+	if err := stored.Put(ctx, c.referees.cfg.Blobs, a.Output); err != nil {
 		return false, err
 	}
 	review := &eventv1.ReviewJob{Sample: cmp.Or(c.request.Spec.Pipeline, c.job), Ruling: a.Ruling}
