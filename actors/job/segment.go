@@ -12,6 +12,8 @@ import (
 // This file has the part of a job that is a segment of another. It reports to that job instead of its pipeline.
 
 // AsSegment is like [State.ScannedSegment] for an output in memory. For the end Result it also returns the chunk's output.
+//
+// Deprecated: An output may be too large to be in memory, and the orchestrator no longer calls this.
 func (s *State) AsSegment(c segment.Chain, output []byte) (_ *eventv1.Segment, result []byte) {
 	scanned, _ := c.Scan(bytes.NewReader(output), uint64(len(output)), ScanMisfit) // Reading from memory cannot fail.
 	x := s.ScannedSegment(c, scanned)

@@ -2,8 +2,7 @@ package audit
 
 import (
 	"context"
-	"errors"
-	"fmt"
+	"io"
 
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
@@ -28,15 +27,13 @@ func (x *evidenceVerifier) verifyOutputSpec(ctx context.Context, r *events.Recor
 	if x.blobs == nil || f.GetMisfit() != eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE || !copyHash(&sum, f.GetOutput().GetSha256()) {
 		return nil
 	}
-	data, err := x.blobs.Get(ctx, sum)
-	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob) {
-		return nil // verifyUsedContent reports it.
-	}
-	if err != nil {
-		return fmt.Errorf("read output %x: %w", sum, err)
-	}
-	if job.Misfit(want, data) != f.GetMisfit() {
+	var misfit eventv1.OutputMisfit
+	stored, err := x.readContent(ctx, f.GetOutput(), func(output io.Reader, size uint64) (err error) {
+		misfit, err = job.ScanMisfit(want, output, size)
+		return err
+	})
+	if stored && misfit != f.GetMisfit() {
 		x.found.add(r, Fit, "the output was flagged for NaN or infinity, but all its numbers are finite")
 	}
-	return nil
+	return err
 }

@@ -3,8 +3,8 @@ package audit
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
+	"crypto/sha256"
+	"io"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -139,51 +139,52 @@ func (x *evidenceVerifier) nextInput(ctx context.Context, c segment.Chain) (*eve
 	if c.SourceIsInput() {
 		return c.Source(), nil
 	}
-	source, stored, err := x.content(ctx, c.Source())
+	hash := sha256.New()
+	var size int64
+	stored, err := x.readContent(ctx, c.Source(), func(source io.Reader, _ uint64) (err error) {
+		size, err = io.Copy(hash, c.InputFrom(source))
+		return err
+	})
 	if !stored {
 		return nil, err
 	}
-	return segment.RefOf(c.Input(source)), nil
+	return &eventv1.BlobRef{Sha256: hash.Sum(nil), Size: uint64(size)}, nil
 }
 
-// segmentOutput returns the output that a recorded segment claims. The last one is erased like a state, but follows
+// segmentOutput scans the output that a recorded segment claims. The last one is erased like a state, but follows
 // from the chunk's result, which stays.
 func (x *evidenceVerifier) segmentOutput(
 	ctx context.Context, c segment.Chain, s *eventv1.Segment,
-) (output []byte, known bool, err error) {
-	if s.End != segment.Result {
-		return x.content(ctx, s.Output)
+) (output segment.Output, known bool, err error) {
+	ref := s.Output
+	if s.End == segment.Result {
+		ref = s.Result
 	}
-	result, known, err := x.content(ctx, s.Result)
-	t := c.Trailer()
-	t.Kind = framing.Result
-	t.Used = s.Used
-	return t.After(result), known, err
-}
-
-// content returns a blob, if it is stored. verifyUsedContent reports those that are lost.
-func (x *evidenceVerifier) content(ctx context.Context, ref *eventv1.BlobRef) (data []byte, stored bool, err error) {
-	var sum [32]byte
-	switch {
-	case !copyHash(&sum, ref.GetSha256()) || sum == emptySum:
-		return nil, true, nil
-	case x.blobs == nil || x.erased[sum] != nil:
-		return nil, false, nil
+	known, err = x.readContent(ctx, ref, func(content io.Reader, size uint64) (err error) {
+		if s.End == segment.Result {
+			t := c.Trailer()
+			t.Kind = framing.Result
+			t.Used = s.Used
+			t.BodyBytes = uint32(size)
+			content = io.MultiReader(content, bytes.NewReader(t.Encode()))
+			size += uint64(framing.TrailerSize)
+		}
+		output, err = c.Scan(content, size, job.ScanMisfit)
+		return err
+	})
+	if !known {
+		output, _ = c.Scan(new(bytes.Reader), 0, job.ScanMisfit) // Reading nothing cannot fail.
 	}
-	data, err = x.blobs.Get(ctx, sum)
-	if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorruptBlob) {
-		return nil, false, fmt.Errorf("read content %x: %w", sum, err)
-	}
-	return data, err == nil, nil
+	return output, known, err
 }
 
 // hasOutcome reports whether a job's outcome is the recorded one. Unless its output is known, the fields that come from
 // the trailer are not compared.
-func hasOutcome(j *job.State, c segment.Chain, recorded *eventv1.Segment, output []byte, known bool) bool {
+func hasOutcome(j *job.State, c segment.Chain, recorded *eventv1.Segment, output segment.Output, known bool) bool {
 	if !proto.Equal(j.Verdict.GetOutput(), recorded.Output) {
 		return false
 	}
-	want, _ := j.AsSegment(c, output)
+	want := j.ScannedSegment(c, output)
 	want.Released = recorded.Released
 	want.LessMemory = recorded.LessMemory
 	want.Relocatable = recorded.Relocatable && (want.Relocatable || !known) // Rules before version 8 do not record it.

@@ -79,6 +79,30 @@ func openBlob(ctx context.Context, from Blobs, sum [32]byte) (io.ReadCloser, int
 	return io.NopCloser(bytes.NewReader(data)), int64(len(data)), err
 }
 
+// readContent calls use with a blob and its size, and reports whether it is stored and intact. verifyUsedContent reports
+// those that are lost.
+func (x *evidenceVerifier) readContent(ctx context.Context, ref *eventv1.BlobRef, use func(io.Reader, uint64) error) (stored bool, _ error) {
+	var sum [32]byte
+	switch {
+	case !copyHash(&sum, ref.GetSha256()) || sum == emptySum:
+		return true, use(new(bytes.Reader), 0)
+	case x.blobs == nil || x.erased[sum] != nil:
+		return false, nil
+	}
+	content, size, err := openBlob(ctx, x.blobs, sum)
+	if err == nil {
+		defer content.Close()
+		err = use(content, uint64(size))
+	}
+	if err == nil {
+		_, err = io.Copy(io.Discard, content) // Damage may show only at the end.
+	}
+	if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorruptBlob) {
+		return false, fmt.Errorf("read content %x: %w", sum, err)
+	}
+	return err == nil, nil
+}
+
 // addLost records a reference to a damaged or missing blob. It reports false if the list is full.
 func (c *checkedBlobs) addLost(r *events.Record, sum [32]byte, detail string) bool {
 	c.mu.Lock()
