@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"io"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -118,25 +119,56 @@ func (boxes pool) close() {
 	}
 }
 
+// An input is the content of a chunk.
+type input struct {
+	data   []byte
+	source *sandbox.Source // takes the place of data if that is large
+}
+
+// A result is the outcome of a chunk.
+type result struct {
+	sandbox.Result
+	sum Sum // of the output, if there is one
+}
+
+// An outputUse says what a caller needs of a chunk's output.
+type outputUse int
+
+const (
+	onlySum outputUse = iota
+	wholeOutput
+)
+
 // run passes a chunk through some stages, until one fails. An error says nothing about the chunk.
-func (boxes pool) run(ctx context.Context, chunk []byte, stages ...*Program) (res sandbox.Result, err error) {
+func (boxes pool) run(ctx context.Context, chunk input, use outputUse, stages ...*Program) (res result, err error) {
 	box := <-boxes.idle
 	defer func() { boxes.idle <- box }()
-	for _, p := range stages {
+	for i, p := range stages {
 		if !box.Loaded(p.Module) {
 			err = box.Load(ctx, p.Module, p.code)
 		}
 		if err == nil {
-			task := sandbox.Task{Module: p.Module, Input: chunk, Shared: p.Data, FuelLimit: p.Fuel, MaxOutput: p.MaxOutput}
-			res, err = boxes.saves.Run(ctx, box, saves.Task{Task: task})
+			task := sandbox.Task{
+				Module: p.Module, Input: chunk.data, Source: chunk.source, Shared: p.Data, FuelLimit: p.Fuel, MaxOutput: p.MaxOutput,
+			}
+			if use == onlySum && i == len(stages)-1 {
+				task.Sink = func(output io.Reader, _ uint64) (err error) {
+					res.sum, err = hashContent(output)
+					return err
+				}
+			}
+			res.Result, err = boxes.saves.Run(ctx, box, saves.Task{Task: task})
 		}
 		if err != nil {
 			return res, cmp.Or(context.Cause(ctx), Uncheckedf("this machine cannot compute a chunk: %v", err))
 		}
 		if res.Status != sandbox.OK {
-			break
+			return res, nil
 		}
-		chunk = res.Output
+		chunk = input{data: res.Output}
+	}
+	if use == wholeOutput {
+		res.sum = sha256.Sum256(res.Output)
 	}
 	return res, nil
 }
@@ -165,7 +197,7 @@ func (m Machine) runLevel(ctx context.Context, boxes pool, p *Program, chunks []
 	group.SetLimit(cap(boxes.idle))
 	for i, chunk := range chunks {
 		group.Go(func() error {
-			res, err := boxes.run(ctx, chunk, p)
+			res, err := boxes.run(ctx, input{data: chunk}, wholeOutput, p)
 			return cmp.Or(err, l.put(i, res))
 		})
 	}
@@ -174,22 +206,22 @@ func (m Machine) runLevel(ctx context.Context, boxes pool, p *Program, chunks []
 
 // A level holds the results of all chunks of a stage, or of one repetition of a reduction.
 type level struct {
-	results []sandbox.Result
+	results []result
 	bytes   atomic.Uint64
 	limit   uint64
 }
 
 // newLevel leaves memory for the previous level, and for the chunks that were joined from it.
 func (m Machine) newLevel(chunks int) *level {
-	return &level{results: make([]sandbox.Result, chunks), limit: m.Memory / 4}
+	return &level{results: make([]result, chunks), limit: m.Memory / 4}
 }
 
 // put may be called concurrently for different chunks.
-func (l *level) put(chunk int, res sandbox.Result) error {
+func (l *level) put(chunk int, res result) error {
 	if l.bytes.Add(uint64(len(res.Output))) > l.limit {
 		return Uncheckedf("the intermediate outputs exceed %d MiB: raise --memory", l.limit>>20)
 	}
-	l.results[chunk] = sandbox.Result{Status: res.Status, Output: res.Output}
+	l.results[chunk] = result{Result: sandbox.Result{Status: res.Status, Output: res.Output}, sum: res.sum}
 	return nil
 }
 
@@ -199,7 +231,7 @@ func (l *level) load(claimed Outputs) error {
 		l.results[i].Status = sandbox.Trap
 	}
 	return claimed.Each(func(chunk int, data []byte) error {
-		return l.put(chunk, sandbox.Result{Status: sandbox.OK, Output: data})
+		return l.put(chunk, result{Result: sandbox.Result{Status: sandbox.OK, Output: data}, sum: claimed.List[chunk].SHA256})
 	})
 }
 

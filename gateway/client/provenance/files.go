@@ -188,36 +188,74 @@ func (s *Statement) Unstored() (numbers []int) {
 // storedOutputs returns the outputs of the statement in a provenance file. Each read compares one with its digest.
 func (s *Statement) storedOutputs(ctx context.Context, file string) (last, intermediate Outputs) {
 	all, _ := s.locations()
-	reader := func(first int, noun string) func(int) ([]byte, error) {
-		return func(chunk int) ([]byte, error) {
+	outputs := func(list []Output, first int, noun string) Outputs {
+		open := func(chunk int) (*io.SectionReader, error) {
 			want := all[first+chunk]
 			name := cmp.Or(want.subject, file+OutputsSuffix)
-			data, err := readPart(name, want.offset, int64(want.Size))
-			if errors.Is(err, io.EOF) || err == nil && sha256.Sum256(data) != want.SHA256 {
+			content, err := openPart(ctx, name, want)
+			if errors.Is(err, errOtherContent) {
 				err = Differencef("the %s of chunk %d in %s differs from its recorded digest", noun, chunk, name)
 			}
-			return data, cmp.Or(context.Cause(ctx), err)
+			return content, cmp.Or(context.Cause(ctx), err)
 		}
+		read := func(chunk int) ([]byte, error) {
+			content, err := open(chunk)
+			if err != nil {
+				return nil, err
+			}
+			data := make([]byte, content.Size())
+			_, err = io.ReadFull(content, data)
+			return data, err
+		}
+		return Outputs{List: list, Read: read, Open: open}
 	}
-	return Outputs{List: s.Outputs, Read: reader(0, "output")},
-		Outputs{List: s.Intermediate, Read: reader(len(s.Outputs), "intermediate output")}
+	return outputs(s.Outputs, 0, "output"), outputs(s.Intermediate, len(s.Outputs), "intermediate output")
 }
 
-func readPart(name string, offset, size int64) ([]byte, error) {
-	if size == 0 {
-		return nil, nil
+var errOtherContent = errors.New("the content differs from its digest")
+
+// openPart compares an output in a file with its digest, and returns it. A large one is read again when it is used.
+func openPart(ctx context.Context, name string, at location) (*io.SectionReader, error) {
+	size := int64(at.Size)
+	content := io.NewSectionReader(namedFile{ctx: ctx, name: name}, at.offset, size)
+	if size <= maxChunkBytes {
+		data := make([]byte, size)
+		if _, err := io.ReadFull(content, data); err != nil {
+			return nil, err
+		}
+		content = io.NewSectionReader(bytes.NewReader(data), 0, size)
 	}
-	f, total, err := openRegular(name)
+	sum, err := hashContent(io.NewSectionReader(content, 0, size))
+	if err == nil && sum != at.SHA256 {
+		err = errOtherContent
+	}
+	return content, err
+}
+
+// A namedFile opens a regular file for each read, so it needs no closing.
+type namedFile struct {
+	ctx  context.Context
+	name string
+}
+
+// ReadAt fails with errOtherContent if the file is too short.
+func (n namedFile) ReadAt(p []byte, offset int64) (int, error) {
+	f, size, err := openRegular(n.name)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
 	defer f.Close()
-	if offset+size > total {
-		return nil, io.EOF
+	if offset < 0 || int64(len(p)) > size-offset {
+		return 0, errOtherContent
 	}
-	data := make([]byte, size)
-	_, err = f.ReadAt(data, offset)
-	return data, err
+	read, err := f.ReadAt(p, offset)
+	return read, cmp.Or(context.Cause(n.ctx), err)
+}
+
+func hashContent(r io.Reader) (Sum, error) {
+	h := sha256.New()
+	_, err := io.Copy(h, r)
+	return Sum(h.Sum(nil)), err
 }
 
 // A Converter adds to files all that a command writes for some outputs. It MUST NOT write to those files, and MUST

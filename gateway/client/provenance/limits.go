@@ -2,7 +2,6 @@ package provenance
 
 import (
 	"context"
-	"crypto/sha256"
 	"math"
 	"slices"
 
@@ -100,16 +99,14 @@ func (a variant) of(stages []*Program) ([]*Program, error) {
 }
 
 // compute passes a chunk through the first n stages. If that does not give the claimed output, an earlier variant may.
-func (v *verifier) compute(ctx context.Context, boxes pool, chunk []byte, n int, claimed Output) (sandbox.Result, error) {
-	isClaimed := func(res sandbox.Result) bool {
-		return res.Status == sandbox.OK && sha256.Sum256(res.Output) == claimed.SHA256
-	}
-	res, err := boxes.run(ctx, chunk, v.work.Stages[:n]...)
+func (v *verifier) compute(ctx context.Context, boxes pool, chunk input, use outputUse, n int, claimed Output) (result, error) {
+	isClaimed := func(res result) bool { return res.Status == sandbox.OK && res.sum == claimed.SHA256 }
+	res, err := boxes.run(ctx, chunk, use, v.work.Stages[:n]...)
 	switch {
 	case err != nil || len(v.earlier) == 0:
 		return res, err
 	case claimed.Failure != "" && res.Status != sandbox.OK && !slices.Equal(v.work.Stages[:n], v.commanded[:n]):
-		return boxes.run(ctx, chunk, v.commanded[:n]...) // The file's author must not cause a failure by choosing the memory.
+		return boxes.run(ctx, chunk, use, v.commanded[:n]...) // The file's author must not cause a failure by choosing the memory.
 	case !claimed.SHA256.valid() || isClaimed(res):
 		return res, nil
 	}
@@ -118,7 +115,7 @@ func (v *verifier) compute(ctx context.Context, boxes pool, chunk []byte, n int,
 		if err != nil {
 			return res, err
 		}
-		if other, err := boxes.run(ctx, chunk, stages...); err != nil || isClaimed(other) {
+		if other, err := boxes.run(ctx, chunk, use, stages...); err != nil || isClaimed(other) {
 			v.varied.Add(1)
 			return other, err
 		}

@@ -2,11 +2,16 @@ package provenance
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"reflect"
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/gateway/client"
 )
 
 func encodedExample(t testing.TB) string {
@@ -98,5 +103,41 @@ func TestDrawIsUniform(t *testing.T) {
 	}
 	if total != 30_000 {
 		t.Errorf("%d chunks were drawn", total)
+	}
+}
+
+func TestLargeChunkAndOutputAreNotReadIntoMemory(t *testing.T) {
+	data := make([]byte, 2*maxChunkBytes)
+	sum := Sum(sha256.Sum256(data))
+	file := filepath.Join(t.TempDir(), "p.json")
+	if err := os.WriteFile(file+OutputsSuffix, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := &Statement{}
+	s.Outputs = []Output{{SHA256: sum, Size: uint64(len(data))}}
+	outputs, _ := s.storedOutputs(t.Context(), file)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	output, err := outputs.Section(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	chunk, got, err := readChunk(t.Context(), client.Chunk{Size: len(data), Source: output})
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || got != sum || allocated > maxChunkBytes {
+		t.Errorf("%d bytes were allocated: %v", allocated, err)
+	}
+
+	data[7]++
+	if err := os.WriteFile(file+OutputsSuffix, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := outputs.Section(0); err == nil {
+		t.Error("a changed output was accepted")
+	}
+	for _, err = range chunk.source.Load(t.Context()) {
+	}
+	if err == nil {
+		t.Error("a chunk that has changed since its comparison would be computed")
 	}
 }

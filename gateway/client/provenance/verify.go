@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"os"
 	"path/filepath"
@@ -174,7 +175,7 @@ func (v *verifier) checkSubjects(ctx context.Context) error {
 		return Differencef("the file has intermediate outputs, but no stage of the command joins outputs")
 	}
 	outputs, _ := s.storedOutputs(ctx, v.options.File)
-	if err := outputs.Each(func(int, []byte) error { return nil }); err != nil { // Unlike CheckFiles, this names the chunk.
+	if err := outputs.EachSection(func(int, *io.SectionReader) error { return nil }); err != nil { // This names the chunk.
 		return err
 	}
 	if err := CheckFiles(ctx, s.Subject); err != nil {
@@ -231,7 +232,9 @@ func (v *verifier) checkChunks(ctx context.Context) error {
 		}
 	}
 	for _, p := range v.work.Stages {
-		p.usualOutput = limit
+		if len(v.work.Stages) > 1 { // The output of a single stage is only hashed.
+			p.usualOutput = limit
+		}
 		p.MaxOutput = cmp.Or(p.MaxOutput, max(limit, min(v.claim.OutputLimit, p.memory)))
 	}
 	if err := v.applyLimits(); err != nil {
@@ -248,14 +251,14 @@ func (v *verifier) checkChunks(ctx context.Context) error {
 	if v.joins() {
 		return v.checkJoined(ctx, boxes)
 	}
-	return v.computeSample(ctx, boxes, len(v.work.Stages), v.claim.Outputs, func(i int, name string, res sandbox.Result) error {
+	return v.computeSample(ctx, boxes, onlySum, len(v.work.Stages), v.claim.Outputs, func(i int, name string, res result) error {
 		return v.compareResult(v.claim.Outputs[i], name, res)
 	})
 }
 
 // computeSample reads the input once, and passes the result of each chosen chunk to handle, concurrently.
 func (v *verifier) computeSample(
-	ctx context.Context, boxes pool, stages int, claimed []Output, handle func(chunk int, name string, res sandbox.Result) error,
+	ctx context.Context, boxes pool, use outputUse, stages int, claimed []Output, handle func(chunk int, name string, res result) error,
 ) error {
 	chosen, err := v.choose(claimed)
 	if err != nil {
@@ -264,12 +267,12 @@ func (v *verifier) computeSample(
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(cap(boxes.idle) + 1) // One goroutine reads.
 	group.Go(func() error {
-		return v.eachChunk(ctx, func(i int, name string, data []byte) {
+		return v.eachChunk(ctx, func(i int, name string, chunk input) {
 			if !chosen[i] {
 				return
 			}
 			group.Go(func() error {
-				res, err := v.compute(ctx, boxes, data, stages, claimed[i])
+				res, err := v.compute(ctx, boxes, chunk, use, stages, claimed[i])
 				if err != nil {
 					return err
 				}
@@ -281,11 +284,11 @@ func (v *verifier) computeSample(
 }
 
 // eachChunk calls do for each chunk of the input, and returns an error unless they are exactly the recorded ones.
-func (v *verifier) eachChunk(ctx context.Context, do func(i int, name string, data []byte)) error {
+func (v *verifier) eachChunk(ctx context.Context, do func(i int, name string, chunk input)) error {
 	recorded := v.claim.Chunks
 	i := 0
 	for chunk := range v.work.Chunks {
-		data, err := chunk.Read()
+		content, sum, err := readChunk(ctx, chunk)
 		if err := cmp.Or(context.Cause(ctx), err); err != nil {
 			return err
 		}
@@ -293,10 +296,10 @@ func (v *verifier) eachChunk(ctx context.Context, do func(i int, name string, da
 		if chunk.Origin != "" {
 			name += " (" + chunk.Origin + ")"
 		}
-		if i == len(recorded) || sha256.Sum256(data) != recorded[i] {
+		if i == len(recorded) || sum != recorded[i] {
 			return unless(v.otherRelease, Differencef("the input of %s is not the recorded one", name))
 		}
-		do(i, name, data)
+		do(i, name, content)
 		i++
 	}
 	if i < len(recorded) {
@@ -305,13 +308,47 @@ func (v *verifier) eachChunk(ctx context.Context, do func(i int, name string, da
 	return nil
 }
 
-func (v *verifier) compareResult(want Output, name string, res sandbox.Result) (err error) {
+// readChunk returns the content of a chunk, and its digest. A large chunk is read again when it is computed.
+func readChunk(ctx context.Context, chunk client.Chunk) (input, Sum, error) {
+	if chunk.Source == nil {
+		data, err := chunk.Read()
+		return input{data: data}, sha256.Sum256(data), err
+	}
+	first := sha256.New()
+	_, err := chunk.Copy(ctx, first)
+	sum := Sum(first.Sum(nil))
+	load := func(ctx context.Context) iter.Seq2[[]byte, error] {
+		return func(yield func([]byte, error) bool) {
+			again := sha256.New()
+			_, err := chunk.Copy(ctx, io.MultiWriter(again, partWriter(yield)))
+			if err == nil && Sum(again.Sum(nil)) != sum {
+				err = errors.New("it has changed during the check")
+			}
+			if err != nil && !errors.Is(err, io.ErrClosedPipe) {
+				yield(nil, err)
+			}
+		}
+	}
+	return input{source: &sandbox.Source{Size: uint64(chunk.Size), Load: load}}, sum, err
+}
+
+// A partWriter yields what is written to it. It fails with io.ErrClosedPipe when no more is wanted.
+type partWriter func([]byte, error) bool
+
+func (yield partWriter) Write(p []byte) (int, error) {
+	if !yield(p, nil) {
+		return 0, io.ErrClosedPipe
+	}
+	return len(p), nil
+}
+
+func (v *verifier) compareResult(want Output, name string, res result) (err error) {
 	switch omitted, failed := want.Failure != "", res.Status != sandbox.OK; {
 	case omitted && !failed:
 		err = unless(v.otherLimit, Differencef("%s was omitted as failed, but it succeeds on this machine", name))
 	case failed && !omitted:
 		err = unless(v.otherLimit, Differencef("%s has an output, but it ends with %s on this machine", name, res.Status))
-	case !failed && sha256.Sum256(res.Output) != want.SHA256:
+	case !failed && res.sum != want.SHA256:
 		err = Differencef("%s has another output on this machine", name)
 	}
 	return unless(v.otherCode, err)
@@ -327,12 +364,12 @@ func (v *verifier) checkIntermediate(ctx context.Context, boxes pool, stages int
 				"which were not kept; to compute the whole run, set --sample %d", v.report.Chunks)
 		}
 		unknown := make([]Output, v.report.Chunks)
-		return l, v.computeSample(ctx, boxes, stages, unknown, func(i int, _ string, res sandbox.Result) error { return l.put(i, res) })
+		return l, v.computeSample(ctx, boxes, wholeOutput, stages, unknown, func(i int, _ string, res result) error { return l.put(i, res) })
 	}
 	if err := l.load(kept); err != nil {
 		return nil, err
 	}
-	return l, v.computeSample(ctx, boxes, stages, kept.List, func(i int, name string, res sandbox.Result) error {
+	return l, v.computeSample(ctx, boxes, onlySum, stages, kept.List, func(i int, name string, res result) error {
 		return v.compareResult(kept.List[i], name, res)
 	})
 }
