@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,24 +14,13 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 )
 
-// buildProgram compiles a Go program in testdata for WASI, and returns its path.
-func buildProgram(t *testing.T, name string) string {
-	program := filepath.Join(t.TempDir(), name+".wasm")
-	build := exec.Command("go", "build", "-o", program, filepath.Join("testdata", name, "main.go"))
-	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
-	if text, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, text)
-	}
-	return program
-}
-
 // TestFailedFilesAreReportedAndResumed follows a user whose directory has a broken file and one that
 // needs more memory, through a restart of the orchestrator.
 func TestFailedFilesAreReportedAndResumed(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(2, "--memory", "256")
 	dir := t.TempDir()
-	program, in, out := buildProgram(t, "stamp"), filepath.Join(dir, "in"), filepath.Join(dir, "out")
+	program, in, out := site.BuildProgram(t, "stamp"), filepath.Join(dir, "in"), filepath.Join(dir, "out")
 	s.Must(os.MkdirAll(filepath.Join(in, "deep"), 0o755))
 	write := func(name, text string) { s.Must(os.WriteFile(filepath.Join(in, name), []byte(text), 0o644)) }
 	run := func(code int, flags ...string) site.Result {

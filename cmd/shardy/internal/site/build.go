@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/durable"
@@ -47,6 +48,17 @@ func Build(dir string, flags ...string) (string, error) {
 		}
 	}
 	return binary, nil
+}
+
+// BuildProgram compiles the Go program in the directory testdata/name for WASI, and returns the path of the result.
+func BuildProgram(t *testing.T, name string) string {
+	program := filepath.Join(t.TempDir(), name+".wasm")
+	build := exec.Command("go", "build", "-o", program, "./testdata/"+name)
+	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
+	if text, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	return program
 }
 
 func linkOrCopy(from, to string) error {
