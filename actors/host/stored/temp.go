@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -25,6 +26,9 @@ const (
 	tempPattern  = "shardy-referee-*"
 	bufferBytes  = 256 << 10
 )
+
+// ErrNoTempSpace is the error for a file that would not fit even if all others were released.
+var ErrNoTempSpace = errors.New("the referee has no space for a temporary file")
 
 // A TempDir is a directory for temporary files. It is safe for concurrent use.
 type TempDir struct {
@@ -70,6 +74,9 @@ func (d *TempDir) reserve(size uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	limit := min(maxTempBytes, uint64(max(spare+int64(d.used), 0))/2)
+	if size > limit {
+		return fmt.Errorf("%w: %w: it needs %d bytes, and may use %d", diskspace.ErrFull, ErrNoTempSpace, size, limit)
+	}
 	if d.used+size > limit {
 		return fmt.Errorf("%w: the referee needs %d bytes for a temporary file, but has %d of at most %d in use",
 			diskspace.ErrFull, size, d.used, limit)

@@ -121,7 +121,7 @@ func (c *chainCheck) advance(fuel uint64) {
 }
 
 func unavailableOrFailed(q sample.Request, err error) sample.Answer {
-	if stored.IsLost(err) {
+	if stored.IsLost(err) || errors.Is(err, stored.ErrNoTempSpace) {
 		return sample.Answer{Ruling: &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}}
 	}
 	return q.Later(maxSamplerPause)
