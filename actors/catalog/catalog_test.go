@@ -102,6 +102,10 @@ func TestDowngrade(t *testing.T) {
 		{command: &eventv1.OpenSpare{}, rules: 3, err: declare.ErrSkipped},
 		{command: &eventv1.AddChunks{}, rules: 3},
 		{
+			command: &eventv1.SubmitJob{Spec: &eventv1.JobSpec{Segment: &eventv1.SegmentOf{SaveIntervalFuel: 1}}}, rules: 7,
+			want: &eventv1.SubmitJob{Spec: &eventv1.JobSpec{Segment: &eventv1.SegmentOf{}}},
+		},
+		{
 			command: &eventv1.RecordSegments{Segments: []*eventv1.Segment{{Relocatable: true}}}, rules: 7,
 			want: &eventv1.RecordSegments{Segments: []*eventv1.Segment{{}}},
 		},

@@ -206,6 +206,9 @@ func downgradeSubmitJob(c *eventv1.SubmitJob, rules uint32) error {
 	if err := declare.CheckContentSize(c.Spec, rules); err != nil && !isDerived {
 		return err
 	}
+	if of := c.Spec.GetSegment(); rules < 8 && of != nil {
+		of.SaveIntervalFuel = 0 // It would also change the required lead; see segment.Margin.
+	}
 	if rules >= 6 || c.Spec.GetTitle() == "" {
 		return nil
 	}

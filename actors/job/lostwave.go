@@ -2,7 +2,9 @@ package job
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -16,13 +18,11 @@ const maxFailedSlots = 3
 // end a job only if they have ended two slots, and no worker has been able to compute it.
 func (b ballot) afterLostWave() events.Fact {
 	const why = "the workers left without a result"
-	departed := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) ||
-		b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
 	_, failed := b.round.results(nil)
 	standard := kindOf(b.spec) == eventv1.JobKind_JOB_KIND_STANDARD
 	contentLost := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST)
 	switch {
-	case !departed || !standard || contentLost:
+	case !b.round.hasDepartures() || !standard || contentLost:
 	case failed < 2, b.round.hasResult() && failed < maxFailedSlots:
 		return &eventv1.WaveOpened{Wave: b.round.wave + 1, FirstSlot: b.round.nextSlot(), Slots: 1, Why: why}
 	case b.round.hasResult() && mayAskReferee(b.policy):
@@ -33,6 +33,26 @@ func (b ballot) afterLostWave() events.Fact {
 		Detail: b.round.whyWaveLost(),
 		AtUs:   b.atUs,
 	}
+}
+
+// hasDepartures reports whether a slot of the wave has failed because its workers left.
+func (rd round) hasDepartures() bool {
+	return rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) || rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
+}
+
+// lacksAbleWorker reports whether all slots of the wave have failed, and no further one would be opened.
+func (rd round) lacksAbleWorker() bool {
+	_, failed := rd.results(nil)
+	hasNotFailed := func(slot Slot) bool { return slot.Phase != SlotFailed }
+	return !slices.ContainsFunc(rd.slots[rd.waveFirst-rd.first:], hasNotFailed) && (!rd.hasDepartures() || failed >= maxFailedSlots)
+}
+
+// lostOnlyAddedVote reports whether the results decide the job, although the wave for the vote that [segment.Margin] has
+// added is lost. A worker that fails on purpose gains nothing, because it could agree instead.
+func (b ballot) lostOnlyAddedVote() bool {
+	results, _ := b.round.results(nil)
+	v := b.round.tally(b.spec, b.policy)
+	return segment.Margin(b.spec, b.policy, results) > b.policy.GetMargin() && v.Winner() != nil
 }
 
 const smallerChunks = "use smaller chunks (--chunk-size)"

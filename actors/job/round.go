@@ -59,12 +59,12 @@ func (rd round) results(buf []quorum.Result) (results []quorum.Result, failed in
 }
 
 // tally counts the round's results under a policy. A segment that has changed hands may need a greater lead, but
-// not if the fleet has no worker for that.
+// not if the fleet has no worker that can provide it.
 func (rd round) tally(spec *eventv1.JobSpec, p *eventv1.JobPolicy) quorum.Verdict {
 	var buf [8]quorum.Result
 	results, failed := rd.results(buf[:0])
 	rule := quorumRule(p)
-	if margin := segment.Margin(spec, p, results); margin > rule.Margin && !rd.lacksEligibleWorker() {
+	if margin := segment.Margin(spec, p, results); margin > rule.Margin && !rd.lacksEligibleWorker() && !rd.lacksAbleWorker() {
 		rule.Margin = margin
 	}
 	return quorum.Decide(results, failed, rule)

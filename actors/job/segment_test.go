@@ -36,6 +36,10 @@ func TestLargeSegmentThatChangesHandsNeedsAThirdVote(t *testing.T) {
 	t.Run("its workers leave", func(t *testing.T) {
 		twoAgree(t).When(workersLeft(2)).ThenTypes("ReplicaFailed", "WaveOpened")
 	})
+	t.Run("its workers fail", func(t *testing.T) {
+		exhausted := &eventv1.RecordFailure{Slot: 2, Reason: eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED}
+		twoAgree(t).When(exhausted).ThenTypes("ReplicaFailed", "TaskVerified")
+	})
 	t.Run("the fleet has no third worker", func(t *testing.T) {
 		twoAgree(t).When(&eventv1.RecordFailure{Slot: 2, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed", "TaskVerified")
 	})

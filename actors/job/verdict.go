@@ -34,7 +34,7 @@ func (b ballot) conclude(facts []events.Fact, draw *eventv1.Draw) []events.Fact 
 	if b.round.waveLost() {
 		// A wave for which no worker was eligible says nothing against the job, so its earlier results still count.
 		stranded := b.round.lacksEligibleWorker() && b.round.hasResult()
-		if !stranded {
+		if !stranded && !b.lostOnlyAddedVote() {
 			return append(facts, b.afterLostWave())
 		}
 	}
