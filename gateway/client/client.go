@@ -39,6 +39,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -146,8 +147,11 @@ func New(cfg Config) (*Client, error) {
 	calls := &http.Client{Transport: historyTransport{histories: c.histories, next: transport}}
 	h := routingClient{Client: calls, addresses: &c.addresses}
 	at := c.addresses.all[0]
-	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
+	var opts connect.ClientOption = connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
 		connect.UnaryInterceptorFunc(failover{Client: c, transport: transport}.intercept))...)
+	if !slices.ContainsFunc(c.addresses.all, isRemote) { // Compressing a download would cost far more than copying it.
+		opts = connect.WithClientOptions(opts, connect.WithAcceptCompression("gzip", nil, nil))
+	}
 	c.PoolServiceClient = op.NewPoolServiceClient(h, at, connect.WithInterceptors(explainNoPools), opts)
 	c.JobServiceClient = restrictingJobClient{
 		JobServiceClient: op.NewJobServiceClient(h, at, opts),
@@ -183,6 +187,12 @@ func New(cfg Config) (*Client, error) {
 	c.RuntimeServiceClient = op.NewRuntimeServiceClient(h, at, opts)
 	c.RuntimeChoiceServiceClient = op.NewRuntimeChoiceServiceClient(h, at, opts)
 	return c, nil
+}
+
+// isRemote reports whether an address may be that of another machine.
+func isRemote(address string) bool {
+	u, err := url.Parse(address)
+	return err != nil || u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
 // Address returns the address that the next call tries first.

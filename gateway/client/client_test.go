@@ -245,3 +245,43 @@ func BenchmarkSecondUpload(b *testing.B) {
 		upload()
 	}
 }
+
+// A responseCounter passes requests to one server whatever their address, and counts the bytes of the responses.
+type responseCounter struct {
+	host     string
+	received int
+}
+
+func (c *responseCounter) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.Host = c.host
+	r.Host = c.host
+	res, err := http.DefaultTransport.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	c.received += len(body)
+	res.Body = io.NopCloser(bytes.NewReader(body))
+	return res, err
+}
+
+func TestDownloadIsCompressedOnlyBetweenMachines(t *testing.T) {
+	c, spec, w := start(t, new(link))
+	text := bytes.Repeat([]byte("a line\n"), 10_000)
+	id := mustEcho(t, c, spec, [][]byte{text}, "text")
+	for address, compressed := range map[string]bool{w.URL: false, "http://orchestrator.invalid": true} {
+		counter := &responseCounter{host: strings.TrimPrefix(w.URL, "http://")}
+		reader, err := client.New(client.Config{Addresses: []string{address}, Transport: counter})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if size, err := reader.WriteOutput(t.Context(), id, io.Discard, client.OutputOptions{}); err != nil || size != uint64(len(text)) {
+			t.Fatalf("%s: got %d bytes: %v", address, size, err)
+		}
+		if counter.received < len(text) != compressed {
+			t.Errorf("%s: received %d bytes for an output of %d", address, counter.received, len(text))
+		}
+	}
+}
