@@ -22,6 +22,9 @@ const (
 	entryBytes = 1 << 10
 	// idleTimeout is how long an entry stays after its last use.
 	idleTimeout = 10 * time.Minute
+	// maxWait limits how long a request waits for a compression. A worker gives up a download that begins too late,
+	// and then fails its task.
+	maxWait = 5 * time.Second
 )
 
 // A GzipCache is safe for concurrent use.
@@ -34,10 +37,11 @@ type GzipCache struct {
 }
 
 type entry struct {
-	size int64     // of the blob, in bytes
-	once sync.Once // sets data and err
+	size int64         // of the blob, in bytes
+	once sync.Once     // starts the compression
+	done chan struct{} // closed when data and err are set
 	data []byte
-	err  error
+	err  error // guarded by Cache.mu
 
 	charged int64       // in bytes; guarded by Cache.mu
 	users   int         // guarded by Cache.mu
@@ -52,20 +56,38 @@ func NewGzipCache(capacity int64) *GzipCache {
 // Get returns the gzip encoding of a blob of the given size, which open reads if necessary. It returns nil
 // if compression saves less than a tenth, or if the blob cannot be read or cached. The caller must call
 // release when it has sent the data.
+//
+// Get also returns nil after five seconds. The compression then continues for later calls, so open may be called after
+// Get has returned.
 func (c *GzipCache) Get(sum [32]byte, size int64, open func() (io.ReadCloser, error)) (data []byte, release func()) {
 	e := c.acquire(sum, size)
 	if e == nil {
 		return nil, func() {}
 	}
 	e.once.Do(func() {
-		e.data, e.err = c.compress(size, open)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		saved := size - int64(len(e.data))
-		e.charged -= saved
-		c.free += saved
+		c.acquire(sum, size) // The entry must stay until its compression has ended.
+		go c.fill(sum, e, open)
 	})
-	return e.data, func() { c.release(sum, e) }
+	select {
+	case <-e.done:
+		data = e.data
+	case <-time.After(maxWait):
+	}
+	return data, func() { c.release(sum, e) }
+}
+
+// fill compresses the blob of an entry, and then releases that.
+func (c *GzipCache) fill(sum [32]byte, e *entry, open func() (io.ReadCloser, error)) {
+	defer close(e.done)
+	defer c.release(sum, e)
+	data, err := c.compress(e.size, open)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e.data = data
+	e.err = err
+	saved := e.size - int64(len(data))
+	e.charged -= saved
+	c.free += saved
 }
 
 func (c *GzipCache) acquire(sum [32]byte, size int64) *entry {
@@ -76,7 +98,7 @@ func (c *GzipCache) acquire(sum [32]byte, size int64) *entry {
 		if size < minBytes || size > maxBytes || size+entryBytes > c.free {
 			return nil
 		}
-		e = &entry{size: size, charged: size + entryBytes}
+		e = &entry{size: size, done: make(chan struct{}), charged: size + entryBytes}
 		e.idle = time.AfterFunc(idleTimeout, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()

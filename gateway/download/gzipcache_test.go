@@ -71,6 +71,25 @@ func TestEachTrickleCanBeDecoded(t *testing.T) {
 	}
 }
 
+func TestSlowCompressionServesOnlyLaterRequests(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c := &countingCache{GzipCache: NewGzipCache(10e6)}
+		proceed := make(chan struct{})
+		data, release := c.Get(sha256.Sum256(text), int64(len(text)), func() (io.ReadCloser, error) {
+			<-proceed
+			return io.NopCloser(bytes.NewReader(text)), nil
+		})
+		release()
+		if data != nil || c.get(text) != nil {
+			t.Error("got data before the compression")
+		}
+		close(proceed)
+		if !bytes.Equal(decode(t, c.get(text)), text) || c.reads.Load() != 0 {
+			t.Error("the first compression was not used")
+		}
+	})
+}
+
 func TestFullCacheWaitsForIdleEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := &countingCache{GzipCache: NewGzipCache(int64(len(text)) + entryBytes)}

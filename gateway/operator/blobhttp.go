@@ -249,12 +249,26 @@ func openAt(ctx context.Context, store Blobs, sum [32]byte, offset int64) (io.Re
 // compressedBlob returns the result of download.GzipCache.Get. Requests share the compression, so it does not
 // end with one of them.
 func (bs *blobServer) compressedBlob(sum [32]byte, size int64) (data []byte, release func()) {
-	ctx, cancel := context.WithTimeout(bs.closed, compressTimeout)
-	defer cancel()
 	return bs.compressed.Get(sum, size, func() (io.ReadCloser, error) {
+		ctx, cancel := context.WithTimeout(bs.closed, compressTimeout)
 		content, _, err := bs.blobs.Open(ctx, sum)
-		return content, err
+		if err != nil {
+			cancel()
+			return nil, err
+		}
+		return cancellingReader{ReadCloser: content, cancel: cancel}, nil
 	})
+}
+
+// A cancellingReader ends its context when it is closed.
+type cancellingReader struct {
+	io.ReadCloser
+	cancel context.CancelFunc
+}
+
+func (r cancellingReader) Close() error {
+	defer r.cancel()
+	return r.ReadCloser.Close()
 }
 
 // acceptsGzip reports whether an Accept-Encoding header names gzip with a weight other than 0.
