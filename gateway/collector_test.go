@@ -76,7 +76,7 @@ type blockRig struct {
 	output []byte
 }
 
-func newBlockRig(t *testing.T) *blockRig {
+func newBlockRig(t *testing.T, edits ...func(*gateway.Config)) *blockRig {
 	t.Parallel()
 	outputs, err := blobs.Open(t.Context(), "mem://", blobs.Options{})
 	if err != nil {
@@ -85,7 +85,10 @@ func newBlockRig(t *testing.T) *blockRig {
 	t.Cleanup(func() { _ = outputs.Close() })
 	r := &blockRig{t: t, output: make([]byte, testBlocks*blocks.Size-4)}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(r.output[:len(r.output)/2]) // The other blocks are compressed.
-	r.rig = newRig(t, func(_ *gateway.Config, d *gateway.Deps) {
+	r.rig = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
+		for _, edit := range edits {
+			edit(c)
+		}
 		r.store = blockStore{fakeBlobs: d.Blobs.(*fakeBlobs), outputs: outputs, puts: new(atomic.Int32)}
 		d.Blobs = r.store
 	})
@@ -241,7 +244,7 @@ func TestWorkerCannotSignASecondGuess(t *testing.T) {
 func TestAnotherGatewayRefusesASecondGuess(t *testing.T) {
 	for _, inBlocks := range []bool{true, false} {
 		t.Run(fmt.Sprint("in blocks: ", inBlocks), func(t *testing.T) {
-			r := newBlockRig(t)
+			r := newBlockRig(t, func(c *gateway.Config) { c.CloseLinger = 10 * time.Millisecond }) // These workers never hang up.
 			r.deliver(r.replica(0))
 			guesser := r.replica(1)
 			guess := reversed(r.output)
@@ -260,7 +263,8 @@ func TestAnotherGatewayRefusesASecondGuess(t *testing.T) {
 			} else {
 				guesser.sendResult(guesser.result(guesser.task, r.output), r.output)
 			}
-			if sent, settled := guesser.serve(r.output, 1); len(sent) > 0 || settled.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_STALE {
+			sent, settled := guesser.serve(r.output, 1)
+			if len(sent) > 0 || settled.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_STALE {
 				t.Fatalf("settled with %v after %d blocks", settled, len(sent))
 			}
 			factOf(t, r.host, actors.SlotAddress("job", 1), func(f *eventv1.AssignmentStripped) bool { return f.Counts })

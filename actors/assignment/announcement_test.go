@@ -34,7 +34,9 @@ func TestAttemptReturnsOnlyItsAnnouncedResult(t *testing.T) {
 }
 
 func TestAnnouncementOutlastsALapse(t *testing.T) {
-	lapse := func(attempt uint32) *eventv1.StripSlot { return &eventv1.StripSlot{Token: token(attempt), Reason: notResumed} }
+	lapse := func(attempt uint32) *eventv1.StripSlot {
+		return &eventv1.StripSlot{Token: token(attempt), Reason: notResumed}
+	}
 	longTask(t).When(announce(1, 'a')).ThenTypes("ResultAnnounced").
 		When(lapse(1)).ThenTypes("AssignmentStripped").
 		When(dispatch(2)).ThenTypes("AssignmentDispatched").

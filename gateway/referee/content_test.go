@@ -111,7 +111,8 @@ func TestLargeContentIsNeverInMemory(t *testing.T) {
 func TestFullDiskGivesNoResult(t *testing.T) {
 	r, store, spec := newEcho(t, largeBytes)
 	got := r.Run(t.Context(), spec, false)
-	if got.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED || !strings.Contains(got.Detail, "temporary file") || store.temp.Used() > 0 {
+	failed := got.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED
+	if !failed || !strings.Contains(got.Detail, "temporary file") || store.temp.Used() > 0 {
 		t.Errorf("got %v", got)
 	}
 	if got := r.RunShort(t.Context(), spec, false); got != nil {

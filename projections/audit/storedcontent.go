@@ -81,7 +81,9 @@ func openBlob(ctx context.Context, from Blobs, sum [32]byte) (io.ReadCloser, int
 
 // readContent calls use with a blob and its size, and reports whether it is stored and intact. verifyUsedContent reports
 // those that are lost.
-func (x *evidenceVerifier) readContent(ctx context.Context, ref *eventv1.BlobRef, use func(io.Reader, uint64) error) (stored bool, _ error) {
+func (x *evidenceVerifier) readContent(
+	ctx context.Context, ref *eventv1.BlobRef, use func(io.Reader, uint64) error,
+) (stored bool, _ error) {
 	var sum [32]byte
 	switch {
 	case !copyHash(&sum, ref.GetSha256()) || sum == emptySum:

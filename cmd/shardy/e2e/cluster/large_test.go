@@ -163,7 +163,8 @@ func TestRestoredClusterContinuesFromALargeState(t *testing.T) {
 	var restored struct {
 		ClusterFile string `json:"cluster_file"`
 	}
-	c.RunJSON(0, "restore", backups, "--data-dir", filepath.Join(c.Dir, full.name), "--log", c.logURL(), "--blobs", c.bucket()).JSON(t, &restored)
+	dir := filepath.Join(c.Dir, full.name)
+	c.RunJSON(0, "restore", backups, "--data-dir", dir, "--log", c.logURL(), "--blobs", c.bucket()).JSON(t, &restored)
 	c.Must(os.Rename(restored.ClusterFile, secrets))
 	c.start()
 	startWorkers()

@@ -64,7 +64,8 @@ func TestLargeFilesOverBreakingLinks(t *testing.T) {
 	want := copyRandom(s, io.Discard, copyRandom(s, file, [32]byte{}, inputSize), outputSize)
 	s.Must(file.Close())
 
-	run := []string{"run", site.BuildProgram(t, "bulk"), "--input", in, "--memory", memory, "--arg", fmt.Sprint(outputSize), "-o", out, "--json"}
+	program := site.BuildProgram(t, "bulk")
+	run := []string{"run", program, "--input", in, "--memory", memory, "--arg", fmt.Sprint(outputSize), "-o", out, "--json"}
 	r := s.ShardyEnv([]string{"SHARDY_ADDRESS=http://" + clientLink.Addr}, run...)
 	if r.Code != 0 {
 		t.Fatalf("exit code %d: %s", r.Code, r.ErrOut)
