@@ -75,6 +75,7 @@ func (c *computation) run(ctx context.Context) error {
 		return err
 	}
 	c.limits.setDefaultOutput(work, memory)
+	c.limits.raiseDefaultFuel(work, memory, c.req)
 	c.result = RunResult{Module: hex.EncodeToString(work.Module), Output: c.req.Output, Notes: ws.Notes}
 	spec, err := c.prepare(ctx, work)
 	if err != nil {

@@ -26,12 +26,16 @@ const (
 	maxLargeInput = min(blocks.MaxBytes-1, math.MaxInt)
 	// minSpoolBytes is the size up to which a pipe is copied to a file even without --memory. No default memory is larger.
 	minSpoolBytes = 256 << 20
+	// A program with more than largeMemory bytes has largeProgramFuel by default, which is as much as a script has.
+	largeMemory      = 512 << 20
+	largeProgramFuel = 10 * ProgramFuel
 )
 
-// contentLimits are the sizes of a job's input and output that a deployment allows.
+// contentLimits are the sizes of a job's input and output that a deployment allows, and its fuel.
 type contentLimits struct {
 	blocks        bool // Without blocks, the other fields are 0.
 	input, output uint64
+	fuel          uint64
 }
 
 func readContentLimits(ctx context.Context, api *Remote) (contentLimits, error) {
@@ -40,7 +44,16 @@ func readContentLimits(ctx context.Context, api *Remote) (contentLimits, error) 
 		return contentLimits{}, err
 	}
 	res, err := api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
-	return contentLimits{blocks: true, input: res.GetPolicy().GetMaxInputBytes(), output: res.GetPolicy().GetMaxOutputBytes()}, err
+	p := res.GetPolicy()
+	return contentLimits{blocks: true, input: p.GetMaxInputBytes(), output: p.GetMaxOutputBytes(), fuel: p.GetMaxFuel()}, err
+}
+
+// raiseDefaultFuel gives a program with a large memory the time to process files of that size, unless a flag has set its
+// limit. The usual default would end even a plain checksum of a gigabyte.
+func (l contentLimits) raiseDefaultFuel(work *eventv1.JobSpec, memory uint64, f *Request) {
+	if memory > largeMemory && work.FuelLimit == ProgramFuel && !f.IsGiven("fuel") {
+		work.FuelLimit = max(ProgramFuel, min(largeProgramFuel, l.fuel))
+	}
 }
 
 // setDefaultOutput lets work without an output limit return as much as its memory can hold.

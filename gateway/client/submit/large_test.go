@@ -26,6 +26,26 @@ func TestLargeInputIsRefusedWithItsCause(t *testing.T) {
 	}
 }
 
+func TestLargeMemoryRaisesOnlyTheDefaultFuel(t *testing.T) {
+	for _, c := range []struct {
+		memory, policy, want uint64
+		given                bool
+	}{
+		{memory: 2048 << 20, policy: 1e14, want: 1e12},
+		{memory: 2048 << 20, policy: 2e11, want: 2e11},
+		{memory: 2048 << 20, policy: 1e14, given: true, want: ProgramFuel},
+		{memory: 512 << 20, policy: 1e14, want: ProgramFuel},
+	} {
+		work := &eventv1.JobSpec{FuelLimit: ProgramFuel}
+		var f Request
+		f.Given = func(string) bool { return c.given }
+		contentLimits{fuel: c.policy}.raiseDefaultFuel(work, c.memory, &f)
+		if work.FuelLimit != c.want {
+			t.Errorf("%+v: got %d", c, work.FuelLimit)
+		}
+	}
+}
+
 func TestLongPipeBecomesOneChunkWithItsVariables(t *testing.T) {
 	data := bytes.Repeat([]byte("1234567"), MaxInput/7+100)
 	in, err := readStream(bytes.NewReader(data))

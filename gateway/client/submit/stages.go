@@ -124,6 +124,9 @@ func prepareLaterStages(
 			return nil, fmt.Errorf("%s: %w", stage.Name, err)
 		}
 		limits.setDefaultOutput(stage.Template, memory)
+		if w.local != nil {
+			limits.raiseDefaultFuel(stage.Template, memory, w.local.Request)
+		}
 		all = append(all, stage)
 	}
 	return all, nil

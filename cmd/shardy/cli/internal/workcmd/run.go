@@ -115,7 +115,7 @@ func (f *runFlags) command() *cobra.Command {
 	cmdline.GroupFlags(c, "Verification", "wait-for-check")
 	AddProvenanceFlag(&f.Request, c)
 	fuel := c.Flags().Lookup("fuel")
-	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(submit.ProgramFuel))
+	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program or ten times that above 512 MiB of memory, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(submit.ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	cmdline.GroupFlags(c, cmdline.CommonGroup, "input", "output", "chunk-size", "split", "arg", "detach")
 	cmdline.GroupFlags(c, "Program", "canary", "package", "credentials")
