@@ -89,7 +89,8 @@ var declaration = &declare.Entity{
 		"assignment.ErrTakenBack":  ErrTakenBack,
 		"assignment.ErrInFlight":   ErrInFlight,
 
-		"assignment.ErrSecondResult": ErrSecondResult,
+		"assignment.ErrSecondResult":   ErrSecondResult,
+		"assignment.ErrCannotAnnounce": ErrCannotAnnounce,
 	},
 }
 

@@ -152,8 +152,7 @@ func (c Chain) Read(r Run) *eventv1.Segment {
 	case stopped && out.Kind == framing.State && out.StateBytes == 0 && s.Output.Size <= uint64(in.MaxBytes):
 		s.End = State
 		s.Used = out.Used
-		body, _ := r.Output.BodyTail()
-		s.Relocatable = framing.IsRelocatable(body)
+		s.Relocatable = framing.IsRelocatable(r.Output.Tail[:len(r.Output.Tail)-framing.TrailerSize])
 	case stopped && out.Kind == framing.TooLarge:
 		s.End = TooLarge
 		s.StateBytes = out.StateBytes
