@@ -74,9 +74,11 @@ func (s State) reviewFailure(c *eventv1.ReviewJob) (actors.Decision, error) {
 // checksFailures reports whether the referee is asked before the votes make the job a dead letter.
 // One dead letter fails a pipeline, so colluders could otherwise end it before its sample finds them.
 // A segment that runs out of fuel is only repeated with more, and its chunk's job asks if that is impossible.
+// That job also asks about the failure of any segment but the first, so a long one is not computed twice for it.
 func (b ballot) checksFailures(status eventv1.ResultStatus) bool {
 	overrun := b.spec.Segment != nil && status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL
-	return isSampled(b.spec) && !overrun && mayAskReferee(b.policy)
+	leftToChunk := b.spec.Segment.GetIndex() > 0 && b.spec.Segment.GetSaveIntervalFuel() > 0 // Rules 7 lack that field.
+	return isSampled(b.spec) && !overrun && !leftToChunk && mayAskReferee(b.policy)
 }
 
 // addVoters completes a report with the workers on which the outcome depends.

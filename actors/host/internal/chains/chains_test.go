@@ -225,12 +225,7 @@ func TestCatchRecomputesOnlyThatWorkersSegments(t *testing.T) {
 
 func TestRestRunsAsOneJobIfTheStateIsTooLarge(t *testing.T) {
 	run(t, func(_ *testing.T, w *world) {
-		w.program = func(a *answer) {
-			if a.Used == 2*length {
-				a.Kind = framing.TooLarge
-				a.body = ""
-			}
-		}
+		w.growState()
 		w.wantResult(w.submitJob("chunk"), "chunk")
 		w.wantJobs(0, 1, 2)
 	})

@@ -94,3 +94,41 @@ func TestWorkersWithLessMemoryAreNotBlamed(t *testing.T) {
 		})
 	}
 }
+
+// growState makes the second segment find a state that is too large, so that the third runs to the program's end.
+func (w *world) growState() {
+	w.program = func(a *answer) {
+		if a.Used == 2*length {
+			a.Kind = framing.TooLarge
+			a.body = ""
+		}
+	}
+}
+
+func TestRefereeComputesAFailedLongSegmentOnlyForItsChunk(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		w.growState()
+		grow := w.program
+		w.program = func(a *answer) {
+			grow(a)
+			if a.Kind == framing.Result {
+				a.status = trap
+			}
+		}
+		id := w.submitPipeline("p", 1, 100*length, timed)
+		await(w, actors.PipelineAddress(id), pipeline.Done)
+		chunk := w.awaitJob(pipeline.ChunkJobID(id, true, 0, 0))
+		if last := chunk.Chain().Last(); chunk.DeadLetter.GetStatus() != trap || !chunk.Checked() || last.Checked {
+			t.Errorf("the chunk has the dead letter %v, and ends with %v", chunk.DeadLetter, last)
+		}
+	})
+	run(t, func(t *testing.T, w *world) {
+		w.growState()
+		w.rotate = true
+		w.lieAt(2, lies["false failure"])
+		if w.wrongChunks(w.submitPipeline("p", 1, 100*length, timed)) > 0 {
+			t.Error("the output is wrong")
+		}
+		w.wantCaught(2)
+	})
+}
