@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -56,6 +57,9 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 			return
 		}
 		ws.Logf("to download a failed chunk: %s", ws.CommandLine("dlq payload %s -o chunk.bin", repeating.Job))
+		if status := unusualStatus(repeating); status != "" && r.typed != nil {
+			ws.Logf("if the exit status %s means success, as for many solvers, run again with --ok-status %[1]s", status)
+		}
 	}
 	limit := r.higherLimit(ctx, repeating)
 	failedHere := p.Failed // That includes the earlier stages.
@@ -71,6 +75,15 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		ws.Logf("a resumption with a higher limit continues each chunk from its last state")
 	}
 	r.printRemedy(repeating, limit, p.Chunks > failedHere)
+}
+
+// unusualStatus returns the exit status with which a chunk has failed, unless that is 1 or 2, which nearly always mean an error.
+func unusualStatus(c *operatorv1.FailedChunk) string {
+	status, exited := strings.CutPrefix(c.Cause, "exit status ")
+	if n, err := strconv.ParseUint(status, 10, 8); !exited || err != nil || n <= 2 {
+		return ""
+	}
+	return status
 }
 
 // printRemedy ends printSteps. repeating is the result of firstRepeating, and others says that not all chunks have failed.
@@ -126,7 +139,7 @@ func (r failureReport) printWithLimit(purpose string, limit raisedLimit) {
 		case limit.mayRestart() && p.Settled < p.Chunks:
 			ws.Logf("  with other memory, the unfinished chunks of this stage may start again")
 		case limit.flag == "--memory" && limit.relocatableFuel > 0:
-			ws.Logf("  each chunk continues from its last state before it came close to the limit; the failed one keeps %s",
+			ws.Logf("  each chunk continues from its last state before it came close to the limit; the first failed one keeps %s of its work",
 				longchunk.Time(limit.relocatableFuel))
 		}
 		return

@@ -50,6 +50,14 @@ func TestAdviceKeepsProgress(t *testing.T) {
 	}
 }
 
+func TestUnusualStatus(t *testing.T) {
+	for cause, want := range map[string]string{"exit status 10": "10", "exit status 1": "", "exit status 3, after a failed write": "", "20": ""} {
+		if got := unusualStatus(&operatorv1.FailedChunk{Cause: cause}); got != want {
+			t.Errorf("%s: got %q, want %q", cause, got, want)
+		}
+	}
+}
+
 // A lineConsole writes the status messages, and expects no other call.
 type lineConsole struct {
 	Console

@@ -16,7 +16,7 @@ func TestChunkContinuesWithMoreMemory(t *testing.T) {
 	u.Must(err)
 	u.shell(0, "echo >in; clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -s -Wl,--stack-first -o p.wasm "+safetext.QuoteShell(source), "")
 	const run = "shardy run p.wasm --input in "
-	failed := u.shell(1, run+"--time-limit 10m --segment 200ms -o got -- 70", "", "out of memory", "the failed one keeps")
+	failed := u.shell(1, run+"--time-limit 10m --segment 200ms -o got -- 70", "", "out of memory", "the first failed one keeps")
 	resume := advice(failed, "to compute the rest")
 	if !strings.Contains(resume, "--memory 256") {
 		t.Fatalf("the advice is %q", resume)
