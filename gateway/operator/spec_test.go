@@ -88,6 +88,7 @@ func specChanges(blob, verificationKey *eventv1.BlobRef) []specChange {
 		{"known_checksum", func(s *spec) { s.KnownChecksum = key }},
 		{"only", func(s *spec) { s.Only = key }},
 		{"barred", func(s *spec) { s.Barred = []*eventv1.Party{{Worker: key}} }},
+		{"smaller_modules", func(s *spec) { s.SmallerModules = [][]byte{key} }},
 		{"output.dtype", output(&eventv1.OutputSpec{Dtype: 99})},
 		{"output.shape", output(&eventv1.OutputSpec{Shape: []uint64{4}})},
 		{"output.shape", output(&eventv1.OutputSpec{Dtype: f32, Shape: slices.Repeat([]uint64{1}, job.MaxRank+1)})},
