@@ -74,7 +74,7 @@ func openForAudit(ctx context.Context, l *logcmd.Flags, cfg backup.ReplicaConfig
 func openEventLog(ctx context.Context, l *logcmd.Flags) (log events.Log, err error) {
 	switch {
 	case !l.IsSet():
-		return nil, core.Usagef("no event log specified: give --log, or the --data-dir of a stopped orchestrator")
+		return nil, core.Usagef("no event log specified: give --data-dir or --log; no orchestrator may be using the directory")
 	case l.Dir != "" && l.URI != "":
 		return nil, core.Usagef("give --data-dir or --log, not both")
 	case l.URI != "":
