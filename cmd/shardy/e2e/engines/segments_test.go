@@ -103,13 +103,14 @@ func TestDamagedStatesHaveEqualOutcomes(t *testing.T) {
 // Whatever a state says about the depth, an endless recursion must end in a trap and not in the engine's own overflow.
 func TestForgedDepthCannotOverflowStack(t *testing.T) {
 	const memory = 5 << 20
-	const depthOffset = memory/4096/8 + 8 // after the bitmap and the fuel
 	engines := newFleet(t).engines(t)
 	job := resumetest.NewJob(t, assemble(t, endlessRecursion("f64", 20, "local")), link.Settings{Memory: memory})
 	fuel := engines[0](job.Ordinary, nil, generatedFuel).FuelUsed
 	state, in, _ := framing.CutTrailer(job.Segment(t, resumetest.Start(fuel*9/10), nil, engines...).Output)
 	in.MinLength = framing.Endless
-	depth := state[4096*binary.LittleEndian.Uint32(state[len(state)-8:])+depthOffset:]
+	footer := func(fromEnd int) uint32 { return binary.LittleEndian.Uint32(state[len(state)-fromEnd:]) }
+	bitmapBytes := footer(24) + footer(20) + 1    // The top part covers only the last 32 KiB.
+	depth := state[4096*footer(8)+bitmapBytes+8:] // after the pages, the bitmap and the fuel
 	honest := job.Segment(t, in, state, engines...)
 	for _, forged := range []uint32{0, 1000, 1 << 31, 1<<32 - 1000} {
 		binary.LittleEndian.PutUint32(depth, forged)
