@@ -200,7 +200,8 @@ func (o *Orchestrator) join(ctx context.Context) error {
 		return err
 	}
 	o.closers.add(o.member.Close)
-	if err := storage.RefuseMoved(ctx, o.storage.log); err != nil { // See followMove.
+	refuseMoved := func(ctx context.Context) error { return storage.RefuseMoved(ctx, o.storage.log) }
+	if err := retryStart(ctx, o.cfg.Logger, refuseMoved); err != nil { // See followMove.
 		return err
 	}
 	// Check again, because two processes may have joined at the same time.

@@ -83,7 +83,17 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	o = &Orchestrator{cfg: cfg.withDefaults(), started: time.Now()}
+	cfg = cfg.withDefaults()
+	err = retryStart(ctx, cfg.Logger, func(ctx context.Context) (err error) {
+		o, err = build(ctx, cfg)
+		return err
+	})
+	return o, err
+}
+
+// build is one attempt of New. If it fails, it closes everything that it has opened.
+func build(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
+	o = &Orchestrator{cfg: cfg, started: time.Now()}
 	o.storage = stores{cfg: &o.cfg, closers: &o.closers}
 	o.views = views{cfg: &o.cfg, closers: &o.closers, storage: &o.storage}
 	o.reloader = reloader{cfg: &o.cfg}
@@ -98,8 +108,8 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 		o.openStores, o.openGate, o.storage.readRestore, o.openBackups, o.openHorizon, o.ledger.open, o.buildProjections, o.buildHost,
 		o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listenOnDomain, o.listen,
 	}
-	for _, build := range steps {
-		if err := build(ctx); err != nil {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
 			return o, err
 		}
 	}
@@ -478,7 +488,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	o.host.Start(work, open)
 	err := o.join(ctx)
 	if err == nil {
-		err = o.gate.Join(ctx)
+		err = retryStart(ctx, o.cfg.Logger, o.gate.Join)
 	}
 	if err == nil {
 		if err = applyPolicy(ctx, o.host, o.configuredPolicy(), o.policy.Load()); err != nil {
