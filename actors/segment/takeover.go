@@ -19,10 +19,14 @@ func HasLessMemory(module []byte, than *eventv1.JobSpec) bool {
 //
 // More memory may prevent a crash, so the relocatable states before one count. If the chunk has crashed with this
 // memory too, one of them may be forged, and it starts again.
+//
+// The referee's confirmations hold only for the module that it has run. A program that reads beyond its own memory can see
+// the size, and a checked result must be that of its own module.
 func (c Chain) Inheritance(earlier []Chain) (longest Chain) {
 	crashed := false
 	for _, e := range earlier {
 		n := e.Continuable()
+		confirmed := e.Confirmed
 		switch {
 		case bytes.Equal(e.Spec.Module, c.Spec.Module):
 			crashed = crashed || e.Crashed()
@@ -30,11 +34,12 @@ func (c Chain) Inheritance(earlier []Chain) (longest Chain) {
 			continue
 		default:
 			n = e.relocatable()
+			confirmed = 0
 		}
 		if n > longest.Len() {
 			longest = e
 			longest.Segments = slices.Clip(e.Segments[:n])
-			longest.Confirmed = min(e.Confirmed, n)
+			longest.Confirmed = min(confirmed, n)
 		}
 	}
 	return longest

@@ -93,12 +93,8 @@ func (x *evidenceVerifier) segmentFault(ctx context.Context, c segment.Chain, s 
 	}
 	spec := outcomes[0].Spec
 	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
-	sameProgram := bytes.Equal(spec.Module, c.Spec.Module)
-	if s.LessMemory {
-		sameProgram = segment.HasLessMemory(spec.Module, c.Spec) && (s.End == segment.State || s.End == segment.TooLarge)
-	}
 	if spec.GetSegment() == nil || spec.Segment.Index != c.Len() || spec.Pool != c.Spec.Pool ||
-		!sameProgram || !slices.EqualFunc(spec.Shared, c.Spec.Shared, sameBlob) {
+		!suitsModule(s, spec.Module, c.Spec) || !slices.EqualFunc(spec.Shared, c.Spec.Shared, sameBlob) {
 		return "was submitted for another computation", nil
 	}
 	input, err := x.nextInput(ctx, c)
@@ -110,6 +106,14 @@ func (x *evidenceVerifier) segmentFault(ctx context.Context, c segment.Chain, s 
 		return "differs from the outcome of that job", err
 	}
 	return "", err
+}
+
+// suitsModule reports whether a segment that the given module has computed may be a part of the chunk.
+func suitsModule(s *eventv1.Segment, module []byte, chunk *eventv1.JobSpec) bool {
+	if !s.LessMemory {
+		return bytes.Equal(module, chunk.Module)
+	}
+	return segment.HasLessMemory(module, chunk) && (s.End == segment.State && s.Relocatable || s.End == segment.TooLarge)
 }
 
 // readOutcomes returns the states of a job since it has ended. A chain may have recorded any of them, because a

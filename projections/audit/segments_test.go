@@ -38,3 +38,23 @@ func TestSegmentsAreReadAsStreams(t *testing.T) {
 		t.Errorf("the output is %v: %v", output.Ref, err)
 	}
 }
+
+func TestOnlyRelocatableStatesComeFromLessMemory(t *testing.T) {
+	spec := &eventv1.JobSpec{Module: []byte("large"), SmallerModules: [][]byte{[]byte("small")}}
+	for _, c := range []struct {
+		module  string
+		segment *eventv1.Segment
+		want    bool
+	}{
+		{"large", &eventv1.Segment{End: segment.State}, true},
+		{"small", &eventv1.Segment{End: segment.State, Relocatable: true}, false},
+		{"small", &eventv1.Segment{End: segment.State, LessMemory: true, Relocatable: true}, true},
+		{"small", &eventv1.Segment{End: segment.State, LessMemory: true}, false},
+		{"small", &eventv1.Segment{End: segment.Result, LessMemory: true, Relocatable: true}, false},
+		{"other", &eventv1.Segment{End: segment.State, LessMemory: true, Relocatable: true}, false},
+	} {
+		if got := suitsModule(c.segment, []byte(c.module), spec); got != c.want {
+			t.Errorf("%v of the module %q: got %t, want %t", c.segment, c.module, got, c.want)
+		}
+	}
+}

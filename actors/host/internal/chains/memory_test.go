@@ -75,12 +75,8 @@ func TestWorkersWithLessMemoryAreNotBlamed(t *testing.T) {
 	for _, seesTheSize := range []bool{false, true} {
 		run(t, func(t *testing.T, w *world) {
 			w.limitMemory()
-			honest := w.module
-			w.module = func(name []byte, a *answer) {
-				honest(name, a)
-				if seesTheSize && bytes.Equal(name, key(0)) {
-					a.body = "small" + a.body
-				}
+			if seesTheSize {
+				w.revealMemorySize()
 			}
 			w.refereeTime = 10 * segmentTime
 			id := w.submitPipeline("p", 1, 100*length, timed)
@@ -92,6 +88,30 @@ func TestWorkersWithLessMemoryAreNotBlamed(t *testing.T) {
 			}
 			w.wantJobs(0, 1, 2, 2, 3, 4)
 		})
+	}
+}
+
+// The referee confirms the states of the smaller module before the run fails.
+func TestCheckedResultIsThatOfTheLargerModule(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		w.limitMemory()
+		w.revealMemorySize()
+		id := w.submitPipeline("p", 1, 100*length, timed)
+		w.resumeWithMoreMemory(id, 0)
+		if w.wrongChunks(id) > 0 || len(w.caught) > 0 {
+			t.Errorf("the output is wrong, or %d workers were caught", len(w.caught))
+		}
+	})
+}
+
+// revealMemorySize makes the states of the module key(0) differ from those of the others.
+func (w *world) revealMemorySize() {
+	honest := w.module
+	w.module = func(name []byte, a *answer) {
+		honest(name, a)
+		if bytes.Equal(name, key(0)) {
+			a.body = "small" + a.body
+		}
 	}
 }
 

@@ -131,6 +131,7 @@ func (r *Runner) usable(ctx context.Context, c, earlier segment.Chain) ([]*event
 		s = proto.CloneOf(s)
 		s.Released = !stored
 		s.LessMemory = lessMemory
+		s.Relocatable = s.Relocatable || lessMemory && s.End == segment.State // See segment.Chain.Inheritance.
 		segments = append(segments, s)
 		if stored {
 			n = len(segments)

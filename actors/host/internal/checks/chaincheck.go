@@ -265,8 +265,8 @@ func (c *chainCheck) blame(ctx context.Context, wrong *eventv1.Segment, a sample
 	if err != nil {
 		return err
 	}
-	for _, w := range wrong.Workers {
-		if refuted {
+	if refuted {
+		for _, w := range wrong.Workers {
 			c.caught = append(c.caught, w.Worker)
 		}
 	}
@@ -289,7 +289,7 @@ func (c *chainCheck) review(ctx context.Context, wrong *eventv1.Segment, a sampl
 	if !j.RecordsRuling(a.Ruling) { // No fact would refer to the stored output.
 		return !wrong.LessMemory, nil
 	}
-	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit || wrong.LessMemory { // The workers had a lower limit.
+	if spec := j.Spec; a.Ruling.Fuel > spec.FuelLimit || wrong.LessMemory { // The workers had less fuel or less memory.
 		a = c.referees.runSample(ctx, ctx, sample.Request{
 			Spec: spec, Input: c.input, Trailer: c.trailer, Chunk: c.own.Spec.Input, Early: true, Long: true, Overdraws: true,
 		})
