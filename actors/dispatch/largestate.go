@@ -1,6 +1,9 @@
 package dispatch
 
-import "github.com/shardy-network/orchestrator/events/blocks"
+import (
+	"github.com/shardy-network/orchestrator/actors/segment"
+	"github.com/shardy-network/orchestrator/events/blocks"
+)
 
 // A segment with a large state lasts for many absences of a volunteer. If each caused a draw, most work would be done twice,
 // and colluders, who never leave, would collect its votes. Two rules prevent that:
@@ -17,8 +20,7 @@ const (
 	unfinishedFactor = 4
 	// minLongMs is the length below which a queued task saves more time, by overlapping the transfers, than it risks.
 	minLongMs = 600_000
-	// fuelPerLargeByte is the length of a segment for each byte of its state, as in package segment.
-	fuelPerLargeByte = 1 << 20
+	// nominalFuelPerUs converts a segment's length in fuel to a time.
 	nominalFuelPerUs = 10_000
 )
 
@@ -51,7 +53,7 @@ func (x *watch) longWaitUs(j *job, progressUs, similarUs int64) int64 {
 	waitUs := progressUs
 	switch {
 	case j.terms.continues && j.input > blocks.Threshold:
-		length := max(j.terms.fuel/limitPerSegment, j.input*fuelPerLargeByte) // The chunk's own limit may cut the segment's.
+		length := max(j.terms.fuel/limitPerSegment, j.input*segment.FuelPerLargeByte) // The chunk's own limit may cut the segment's.
 		waitUs += int64(min(length, j.terms.fuel) / nominalFuelPerUs)
 	case !anyResult:
 		similarUs = unfinishedFactor * max(similarUs, progressUs)

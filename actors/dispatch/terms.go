@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/segment"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -75,7 +76,7 @@ func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *term
 		bypass:         policy.BypassesStragglers(spec.GetKind(), p),
 		segment:        spec.GetSegment() != nil,
 		atLimit:        spec.GetSegment().GetAtLimit(),
-		largeState:     spec.GetSegment().GetSaveIntervalFuel() > 0 && expectsLargeOutput(spec.GetOutput()),
+		largeState:     segment.HasLargeState(spec),
 		largeOutput:    expectsLargeOutput(spec.GetOutput()),
 		continues:      spec.GetSegment().GetIndex() > 0,
 		memory:         spec.GetMinMemoryBytes(),

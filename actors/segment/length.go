@@ -26,16 +26,16 @@ const (
 	// fuelPerSmallByte keeps transfers below a tenth of the time. At 5 Mbit/s up and 20 down, a MiB takes 2.1 seconds,
 	// and this makes its segment last 27 at 1e10 fuel a second.
 	fuelPerSmallByte = 1 << 18
-	// fuelPerLargeByte gives a MiB 110 seconds. Workers save such a segment on their own disks, so its length decides
+	// FuelPerLargeByte gives a MiB 110 seconds. Workers save such a segment on their own disks, so its length decides
 	// only how much is lost if one leaves for good. maxLongFuel limits that to a day.
-	fuelPerLargeByte = 1 << 20
+	FuelPerLargeByte = 1 << 20
 	maxLongFuel      = 24 * 3600 * 10_000_000_000
 )
 
 func maxBytes(spec *eventv1.JobSpec) uint32 { return cmp.Or(spec.MaxStateBytes, SmallStateBytes) }
 
-// hasLargeState reports whether a job is a segment that may return a large state.
-func hasLargeState(spec *eventv1.JobSpec) bool {
+// HasLargeState reports whether a job is a segment that may return a large state.
+func HasLargeState(spec *eventv1.JobSpec) bool {
 	out := spec.GetOutput()
 	return spec.GetSegment().GetSaveIntervalFuel() > 0 && out.GetMaxBytes() > SmallStateBytes && !out.GetMaxBytesIsDefault()
 }
@@ -50,7 +50,7 @@ func (c Chain) settings() framing.Settings {
 	limit := maxBytes(c.Spec)
 	short := framing.Settings{MinLength: c.Spec.SegmentFuel, FuelPerByte: fuelPerSmallByte, MaxBytes: min(limit, SmallStateBytes)}
 	long := func(stateBytes uint64) framing.Settings {
-		return framing.Settings{MinLength: max(c.Spec.SegmentFuel, min(stateBytes*fuelPerLargeByte, maxLongFuel)), MaxBytes: limit}
+		return framing.Settings{MinLength: max(c.Spec.SegmentFuel, min(stateBytes*FuelPerLargeByte, maxLongFuel)), MaxBytes: limit}
 	}
 	isLarge := func(stateBytes uint64) bool { return SmallStateBytes < stateBytes && stateBytes <= uint64(limit) }
 	size := uint64(c.bodyBytes()) + uint64(framing.TrailerSize)

@@ -112,7 +112,7 @@ func (t *team) follow(s *eventv1.Segment, fuelLimit uint64) {
 // only if both were asked to continue. Otherwise a third must agree, which then stays with the chunk.
 func Margin(spec *eventv1.JobSpec, p *eventv1.JobPolicy, results []quorum.Result) uint32 {
 	asked := spec.GetSegment().GetWorkers()
-	if !hasLargeState(spec) || len(asked) == 0 || p.GetMargin() != 2 || p.MaxReplicas <= 2 {
+	if !HasLargeState(spec) || len(asked) == 0 || p.GetMargin() != 2 || p.MaxReplicas <= 2 {
 		return p.GetMargin()
 	}
 	for i := range results {
