@@ -103,17 +103,13 @@ func (d *TempDir) create(size uint64) (_ *os.File, release func(), _ error) {
 	if err := d.reserve(size); err != nil {
 		return nil, nil, err
 	}
-	file, err := os.CreateTemp(d.path, tempPattern)
+	file, discard, err := diskspace.CreateTemp(d.path, tempPattern)
 	if err != nil {
 		d.unreserve(size)
 		return nil, nil, err
 	}
-	named := os.Remove(file.Name()) != nil // Windows does not remove an open file.
 	return file, sync.OnceFunc(func() {
-		_ = file.Close() // Its content is no longer needed.
-		if named {
-			_ = os.Remove(file.Name())
-		}
+		discard()
 		d.unreserve(size)
 	}), nil
 }

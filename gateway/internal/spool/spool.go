@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/diskspace"
 )
 
 // ErrDropped means that a payload has lost its bytes, because their space was needed.
@@ -175,10 +177,10 @@ func (s *Spool) free(p *Payload, err error) {
 type tempFile struct {
 	dir string
 
-	mu     sync.Mutex // guards the fields below
-	file   *os.File
-	named  bool // whether the file still has its name
-	closed bool
+	mu      sync.Mutex // guards the fields below
+	file    *os.File
+	discard func() // closes file
+	closed  bool
 }
 
 func (f *tempFile) open() (*os.File, error) {
@@ -188,12 +190,12 @@ func (f *tempFile) open() (*os.File, error) {
 		return nil, os.ErrClosed
 	}
 	if f.file == nil {
-		file, err := os.CreateTemp(f.dir, filePattern)
+		file, discard, err := diskspace.CreateTemp(f.dir, filePattern)
 		if err != nil {
 			return nil, err
 		}
 		f.file = file
-		f.named = os.Remove(file.Name()) != nil // Windows does not remove an open file.
+		f.discard = discard
 	}
 	return f.file, nil
 }
@@ -202,11 +204,7 @@ func (f *tempFile) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
-	if f.file == nil {
-		return
-	}
-	_ = f.file.Close() // Its content is no longer needed.
-	if f.named {
-		_ = os.Remove(f.file.Name())
+	if f.file != nil {
+		f.discard()
 	}
 }
