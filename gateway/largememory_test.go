@@ -1,10 +1,9 @@
 package gateway_test
 
 import (
+	"context"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
@@ -59,6 +58,15 @@ func TestLargeMemoryIsProvenForAWaitingJob(t *testing.T) {
 	})
 }
 
+// sizeAsFuel lets a scripted worker read the size of a challenge from its fuel limit.
+type sizeAsFuel struct{ gateway.Challenges }
+
+func (s sizeAsFuel) Take(ctx context.Context, kind eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {
+	c, err := s.Challenges.Take(ctx, kind, size)
+	c.FuelLimit = size
+	return c, err
+}
+
 func TestMemoryIsProvenSoonAfterLongTasksHaveFreedIt(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
@@ -66,9 +74,7 @@ func TestMemoryIsProvenSoonAfterLongTasksHaveFreedIt(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			c.PingInterval = time.Hour
 			h = withDemand(d, dispatch.Demand{})
-			policy := proto.CloneOf(d.Admission())
-			policy.ProofTtlS = 24 * 3600 // The script cannot tell the first tier's challenge from the large ones.
-			d.Admission = func() *eventv1.AdmissionPolicy { return policy }
+			d.Challenges = sizeAsFuel{d.Challenges}
 		})
 		p := honestProfile()
 		p.MaxAllocationBytes = 2 << 30
@@ -85,7 +91,8 @@ func TestMemoryIsProvenSoonAfterLongTasksHaveFreedIt(t *testing.T) {
 			proven = max(proven, m.GetAdmitted().GetProven().GetMemoryBytes())
 			if c := m.GetBenchmarkChallenge(); c != nil {
 				a := rightAnswer(c)
-				if time.Now().Before(freed) && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY {
+				isLarge := c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && c.GetFuelLimit() > 512<<20
+				if time.Now().Before(freed) && !c.GetPrepare() && isLarge {
 					a = &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "running tasks occupy the memory"}
 				}
 				w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
