@@ -60,6 +60,9 @@ func (p *Program) Prepare(module []byte) error {
 	return nil
 }
 
+// Memory returns the size of a prepared module's memory, in bytes.
+func (p *Program) Memory() uint64 { return p.memory }
+
 // Joins reports whether a chunk of the stage derives from several outputs.
 func (p *Program) Joins() bool {
 	return p.Feed == eventv1.StageFeed_STAGE_FEED_GATHER || p.Feed == eventv1.StageFeed_STAGE_FEED_REDUCE

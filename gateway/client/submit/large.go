@@ -51,9 +51,15 @@ func readContentLimits(ctx context.Context, api *Remote) (contentLimits, error) 
 // raiseDefaultFuel gives a program with a large memory the time to process files of that size, unless a flag has set its
 // limit. The usual default would end even a plain checksum of a gigabyte.
 func (l contentLimits) raiseDefaultFuel(work *eventv1.JobSpec, memory uint64, f *Request) {
-	if memory > largeMemory && work.FuelLimit == ProgramFuel && !f.IsGiven("fuel") {
-		work.FuelLimit = max(ProgramFuel, min(largeProgramFuel, l.fuel))
+	work.FuelLimit = f.raisedFuel(work.FuelLimit, memory, l.fuel)
+}
+
+// raisedFuel returns the fuel limit of a stage with the given one, on a deployment that allows maxFuel.
+func (f *Request) raisedFuel(fuel, memory, maxFuel uint64) uint64 {
+	if memory > largeMemory && fuel == ProgramFuel && !f.IsGiven("fuel") {
+		return max(ProgramFuel, min(largeProgramFuel, maxFuel))
 	}
+	return fuel
 }
 
 // setDefaultOutput lets work without an output limit return as much as its memory can hold.

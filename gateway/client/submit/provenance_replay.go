@@ -65,6 +65,9 @@ func (r *Replay) Work(ctx context.Context, ws *Workspace, b *Batch, f *Request) 
 			return w, err
 		}
 		p.Resumable = resumable
+		if stage.req != nil && i < len(r.Recorded.Stages) { // The deployment has decided how far the default was raised.
+			p.Fuel = stage.req.raisedFuel(p.Fuel, p.Memory(), r.Recorded.Stages[i].Fuel)
+		}
 		w.Stages = append(w.Stages, p)
 	}
 	w.MaxFailures = f.MaxFailures

@@ -29,3 +29,14 @@ func TestChunkContinuesWithMoreMemory(t *testing.T) {
 	u.Stop()
 	u.CheckLog()
 }
+
+// Such a program has more fuel by default than its flags say.
+func TestRunWithALargeMemoryVerifies(t *testing.T) {
+	u := newSweepUser(t, site.Open(t, site.QuickPolicy()))
+	u.StartWorkers(2, "--memory", "768")
+	source, err := filepath.Abs("testdata/growing.c")
+	u.Must(err)
+	u.shell(0, "echo >in; clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -s -o p.wasm "+safetext.QuoteShell(source), "")
+	u.shell(0, "shardy run p.wasm --input in --memory 768 --provenance run.json -o out -- 1", "")
+	u.shell(0, "shardy verify run.json >/dev/null", "")
+}
