@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
@@ -150,5 +151,21 @@ func TestRefereeComputesAFailedLongSegmentOnlyForItsChunk(t *testing.T) {
 			t.Error("the output is wrong")
 		}
 		w.wantCaught(2)
+	})
+}
+
+func TestLongCheckAfterMoreMemoryIsDeferred(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		w.limitMemory()
+		id := w.submitPipeline("p", 1, 100*length, timed)
+		await(w, actors.PipelineAddress(id), pipeline.Done)
+		w.mu.Lock()
+		w.refereeTime = time.Hour
+		w.mu.Unlock()
+		w.resumeWithMoreMemory(id, 0)
+		w.sleepUntilDone(id)
+		if len(w.announced()) == 0 || w.wrongChunks(id) > 0 {
+			t.Errorf("the output is wrong, or no estimate was announced: %v", w.announced())
+		}
 	})
 }
