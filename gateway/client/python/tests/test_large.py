@@ -199,7 +199,7 @@ class FunctionTest(unittest.TestCase):
 
     def test_bytes_fit_the_memory_that_the_refusal_names(self) -> None:
         data = noise(40 * MIB)
-        with self.assertRaisesRegex(shardy.TransferError, "at least 130 MiB") as refusal:
+        with self.assertRaisesRegex(shardy.TransferError, "at least 131 MiB") as refusal:
             self.run_call(zlib.crc32, data, memory_bytes=100 * MIB)
         least = int(str(refusal.exception).partition("at least ")[2].split()[0])
         self.assertEqual(self.run_call(zlib.crc32, data, memory_bytes=least * MIB), (zlib.crc32(data), 1))
@@ -211,7 +211,7 @@ class FunctionTest(unittest.TestCase):
 
     def test_argument_that_cannot_fit_is_refused_before_the_upload(self) -> None:
         with mock.patch.object(_content, "_put", wraps=_content._put) as put:
-            with self.assertRaisesRegex(shardy.TransferError, "at least 150 MiB of memory, and its jobs have 128"):
+            with self.assertRaisesRegex(shardy.TransferError, "at least 151 MiB of memory, and its jobs have 128"):
                 self.run_call(len, bytes(50 * MIB), memory_bytes=128 * MIB)
             with self.assertRaisesRegex(shardy.TransferError, "at least 139 MiB"):  # A text is decoded from a copy.
                 self.run_call(len, " " * 30 * MIB, memory_bytes=128 * MIB)
