@@ -229,7 +229,11 @@ func TestComplexFunctionPostponesStops(t *testing.T) {
 	}
 	j := NewJob(t, programOf(newModule(), code, wasmbin.Locals{Count: locals, Type: wasmbin.I32}), link.Settings{})
 	empty := NewJob(t, programOf(newModule(), nil), link.Settings{})
-	if growth := len(j.Resumable) - len(j.Ordinary) - (len(empty.Resumable) - len(empty.Ordinary)); growth > 500 {
+	wrapper := len(empty.Resumable) - len(empty.Ordinary)
+	if wrapper > 12_000 {
+		t.Errorf("an empty module grows by %d bytes", wrapper)
+	}
+	if growth := len(j.Resumable) - len(j.Ordinary) - wrapper; growth > 500 {
 		t.Errorf("the module grows by %d bytes more than an empty one", growth)
 	}
 }
