@@ -3,6 +3,7 @@ package wasm
 import (
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
@@ -59,6 +60,9 @@ func (p *planner) plan(c *wasmbin.Code, byBlock bool) (vectors bool) {
 		i := c.Next()
 		vectors = vectors || i.Op == op.Vector
 		p.addInstruction(i, byBlock)
+		if p.options.FreeConversions {
+			memory64.SkipConversion(c)
+		}
 		dominator := p.current
 		if i.Op == op.Loop || endsBlock(i.Op) {
 			p.endCharge(top.region)

@@ -15,8 +15,11 @@ type Options struct {
 	Blocks bool
 	// First canonicalises vector NaNs as version 1 of the rewriter did, wherever one can arise.
 	// Results and fuel are the same, but the module runs more slowly.
-	First  bool
-	Limits Limits
+	First bool
+	// FreeConversions charges nothing for a conversion between 32 and 64 bits that follows a charged instruction. A program
+	// that package memory64 has lowered then uses about the fuel of a 32-bit build.
+	FreeConversions bool
+	Limits          Limits
 }
 
 // Rewrite lints a module and returns a copy with fuel metering. Fuel is charged on entry to every

@@ -38,8 +38,10 @@ func HasInitialiser(program []byte) bool {
 // Initialiser returns a job module that runs a program's initialiser, with the program's settings. Run it on
 // [InitialiserInput], and pass its output to [Snapshot]. Errors are of type *wasm.Error.
 func Initialiser(program []byte) (Form, error) {
+	var isLowered bool
 	job, err := wasmbin.CatchAs[wasm.Error](func() []byte {
 		m := parse(program)
+		isLowered = m.isLowered
 		m.checkSnapshotSupport()
 		m.startWith(reactorExport, initExport)
 		l := newLinker(m.encodeProgram())
@@ -54,7 +56,7 @@ func Initialiser(program []byte) (Form, error) {
 	if err != nil {
 		return Form{}, err
 	}
-	return meterLinked(job, false)
+	return meterLinked(job, isLowered, false)
 }
 
 // startWith exports as _start a new function that calls those of the named exports that exist, in order.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
@@ -21,12 +22,13 @@ var (
 // A module is a decoded program.
 type module struct {
 	*wasmbin.Module
-	isGo bool // Go has compiled it
+	isGo      bool // Go has compiled it
+	isLowered bool // it was compiled for a 64-bit memory
 }
 
 func parse(program []byte) module {
 	m := wasmbin.Decode(program, wasmbin.Dialect{Exceptions: true, OtherImport: refuseOtherImport})
-	return module{Module: m, isGo: m.CustomData("go:buildid") != nil}
+	return module{Module: m, isGo: m.CustomData("go:buildid") != nil, isLowered: m.CustomData(memory64.Section) != nil}
 }
 
 func refuseOtherImport(module, name string) {
@@ -76,11 +78,11 @@ func (m module) hasProcedure(name string) bool {
 	return exists
 }
 
-// encodeProgram returns the module with sorted exports. Of the custom sections, it keeps the names and the settings.
+// encodeProgram returns the module with sorted exports. Of the custom sections, it keeps those that linking reads.
 func (m module) encodeProgram() []byte {
 	slices.SortFunc(m.Exports, func(a, b wasmbin.Export) int { return strings.Compare(a.Name, b.Name) })
 	m.Custom = slices.DeleteFunc(m.Custom, func(c wasmbin.Custom) bool {
-		return c.Name != wasmbin.NameSection && c.Name != settingsSection
+		return c.Name != wasmbin.NameSection && c.Name != settingsSection && c.Name != memory64.Section
 	})
 	return m.Encode()
 }

@@ -48,15 +48,17 @@ func Prepare(module []byte, reviewed bool) (f Form, err error) {
 		return Form{}, err
 	}
 	resumable := l.resumable
-	f, err = meterLinked(l.Encode(), reviewed)
+	f, err = meterLinked(l.Encode(), l.isLowered, reviewed)
 	if err != nil || resumable == nil {
 		return f, err
 	}
 	return wasmbin.CatchAs[wasm.Error](func() Form { return makeResumable(f, *resumable) })
 }
 
-func meterLinked(linked []byte, reviewed bool) (Form, error) {
-	f, err := meter(linked, Metering, reviewed)
+func meterLinked(linked []byte, isLowered, reviewed bool) (Form, error) {
+	options := Metering
+	options.FreeConversions = isLowered
+	f, err := meter(linked, options, reviewed)
 	f.Plain, f.Program = f.Metered, err == nil
 	return f, err
 }

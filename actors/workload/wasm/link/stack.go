@@ -76,6 +76,8 @@ func (l *linker) findStackBelow(end uint32) {
 		l.stack.uses = append(l.stack.uses, survey.visit(l.Code(f)))
 	}
 	switch {
+	case l.isLowered:
+		l.stack.kind = firstStack
 	case !survey.isStack:
 	case survey.above > survey.below:
 		l.stack.kind = firstStack

@@ -26,6 +26,11 @@ type Instruction struct {
 // IsCall reports whether the instruction is a direct or an indirect call.
 func (i *Instruction) IsCall() bool { return i.Op == op.Call || i.Op == op.CallIndirect }
 
+// IsAccess reports whether the instruction is a load or a store. Its first operand is then the address.
+func (i *Instruction) IsAccess() bool {
+	return plainShapes[i.Op].bytes != 0 || i.Op == op.Vector && vectorShapes[i.Sub].bytes != 0
+}
+
 // ChangesTable reports whether the instruction changes a table or drops an element segment.
 func (i *Instruction) ChangesTable() bool {
 	return i.Op == op.TableSet || i.Op == op.Misc && i.Sub >= op.TableInit && i.Sub != op.TableSize
@@ -255,6 +260,9 @@ func (c *Code) access(bytes uint32) int64 {
 	c.needMemory()
 	if flags := c.U32(); bytes>>flags == 0 {
 		c.fail(ErrUnsupported, "memory access has invalid alignment or selects another memory (flags %#x)", flags)
+	}
+	if c.module.Dialect.Memory64 {
+		return int64(c.U64())
 	}
 	return int64(c.U32())
 }

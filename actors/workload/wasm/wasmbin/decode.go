@@ -1,6 +1,7 @@
 package wasmbin
 
 import (
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
@@ -10,6 +11,9 @@ import (
 type Dialect struct {
 	// Exceptions permits both encodings of exceptions.
 	Exceptions bool
+	// Memory64 requires that the memory and the tables have 64-bit addresses. [Module.Check], [Module.Encode] and
+	// [Code.Effect] take them for 32-bit ones, so such a module is only for package memory64 to lower.
+	Memory64 bool
 	// OtherImport is called for an import that is not a function, so that it can refuse it in its own words. If it
 	// returns, a memory is taken for the module's own, and anything else is refused.
 	OtherImport func(module, name string)
@@ -186,8 +190,14 @@ func (d *decoder) addBodies() {
 }
 
 func (d *decoder) size() (s Size) {
-	const bounded, shared = 1, 2
+	const bounded, shared, wide = 1, 2, 4
 	flags := d.Byte()
+	if d.Dialect.Memory64 {
+		if flags&wide == 0 {
+			d.fail(ErrUnsupported, "a 64-bit program has a 32-bit memory or table")
+		}
+		flags &^= wide
+	}
 	if flags&^bounded == shared {
 		d.fail(ErrThreads, "the memory is shared: %s", FeatureThreads)
 	}
@@ -264,6 +274,18 @@ func (d *decoder) constant(want byte) Instruction {
 	return i
 }
 
+// address reads the constant expression that places a segment.
+func (d *decoder) address() uint32 {
+	if !d.Dialect.Memory64 {
+		return uint32(d.constant(I32).Value)
+	}
+	address := uint64(d.constant(I64).Value)
+	if address > math.MaxUint32 {
+		d.fail(ErrTooLarge, "a segment lies beyond 4 GiB")
+	}
+	return uint32(address)
+}
+
 func (d *decoder) export() Export {
 	e := Export{Name: d.name(), Kind: d.Byte()}
 	if e.Kind > TagKind {
@@ -290,7 +312,7 @@ func (d *decoder) element() Element {
 		if e.flags&segmentExplicit != 0 {
 			e.Table = d.U32()
 		}
-		e.Offset = uint32(d.constant(I32).Value)
+		e.Offset = d.address()
 	}
 	switch {
 	case e.flags&(segmentInactive|segmentExplicit) == 0:
@@ -324,7 +346,7 @@ func (d *decoder) segment() (s Segment) {
 		if d.Memory == nil || flags == segmentExplicit && d.U32() != 0 {
 			d.fail(ErrMemory, "a data segment refers to a memory that does not exist")
 		}
-		s.Address = uint32(d.constant(I32).Value)
+		s.Address = d.address()
 	}
 	s.Bytes = d.Bytes(d.U32())
 	return s

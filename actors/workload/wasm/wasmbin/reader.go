@@ -1,6 +1,9 @@
 package wasmbin
 
-import "unicode/utf8"
+import (
+	"encoding/binary"
+	"unicode/utf8"
+)
 
 // A Reader decodes the numbers and strings in a part of a module.
 type Reader struct {
@@ -70,6 +73,19 @@ func (r *Reader) U32() (v uint32) {
 
 // I32 reads a signed LEB128 integer.
 func (r *Reader) I32() int32 { return int32(r.signed(32)) }
+
+// U64 reads an unsigned LEB128 integer.
+func (r *Reader) U64() uint64 {
+	v, size := binary.Uvarint(r.Rest())
+	if size <= 0 {
+		r.fail(ErrMalformed, "LEB128 integer is incomplete, or does not fit in 64 bits")
+	}
+	r.At += size
+	return v
+}
+
+// I64 reads a signed LEB128 integer.
+func (r *Reader) I64() int64 { return r.signed(64) }
 
 // signed reads a signed LEB128 integer of 32, 33 or 64 bits.
 func (r *Reader) signed(bits uint) (v int64) {

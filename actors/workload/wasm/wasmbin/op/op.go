@@ -37,8 +37,14 @@ const (
 	TableGet     = 0x25
 	TableSet     = 0x26
 	I32Load      = 0x28
+	I64Load      = 0x29
 	F32Load      = 0x2a
 	F64Load      = 0x2b
+	I32Load8U    = 0x2d
+	I32Load16U   = 0x2f
+	I64Load8U    = 0x31
+	I64Load16U   = 0x33
+	I64Load32U   = 0x35
 	I32Store     = 0x36
 	I64Store     = 0x37
 	F32Store     = 0x38
@@ -61,6 +67,7 @@ const (
 	I64IsZero    = 0x50
 	I64NotEqual  = 0x52
 	I64LessS     = 0x53
+	I64LessU     = 0x54
 	I64AtLeastS  = 0x59
 	F32Equal     = 0x5b
 	F64Equal     = 0x61
@@ -84,12 +91,14 @@ const (
 	I64Mul       = 0x7e
 	I64RemS      = 0x81
 	I64RemU      = 0x82
+	I64And       = 0x83
 	I64Or        = 0x84
 	I64Shl       = 0x86
 	I64ShrU      = 0x88
 	F32Copysign  = 0x98
 	F64Copysign  = 0xa6
 	I32Wrap      = 0xa7
+	I64ExtendS   = 0xac
 	I64ExtendU   = 0xad
 	I32Reinterp  = 0xbc
 	I64Reinterp  = 0xbd
