@@ -49,6 +49,7 @@ parse_arguments() {
 check_tools() {
 	local missing
 	mapfile -t missing < <(missing_packages make:make patch:patch tclsh:tcl zic:libc-bin)
+	[[ -f $(clang-19 --target=wasm32-wasi -print-libgcc-file-name 2>/dev/null) ]] || missing+=(libclang-rt-19-dev-wasm32)
 	if $with_numpy; then
 		command -v ninja >/dev/null || missing+=(ninja-build)
 		[[ -f $cxx_libraries/libc++.a ]] || missing+=(libc++-19-dev-wasm32)

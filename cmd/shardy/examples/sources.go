@@ -38,7 +38,7 @@ func Sources() []Source {
 		},
 		{
 			Name: "factor", About: "find prime factors: an ordinary program in C", Split: "lines", File: "factor.c",
-			Needs: "shardy in PATH, and clang 19 (Debian: clang-19 lld-19 llvm-19 libclang-rt-19-dev-wasm32)",
+			Needs: "shardy in PATH, and clang 19 (Debian: clang-19 lld-19 llvm-19 make)",
 			Build: []string{"shardy", "cc", "-O2", "-o", "factor.wasm", "factor.c"},
 			Or: []string{
 				"clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-Wl,--stack-first,-z,stack-size=8388608",

@@ -11,7 +11,7 @@ var (
 	commonLine = regexp.MustCompile(`(?m)^@(\S+) = common (?:\w+ )*?global (.*?) \S+(?:, align .*)?$`)
 	typeLine   = regexp.MustCompile(`(?m)^(%\S+) = type (.*)$`)
 	typeName   = regexp.MustCompile(`%[^\s,\]]+`)
-	equalSizes = strings.NewReplacer("ptr", "i32", "float", "i32", "double", "i64")
+	equalSizes = strings.NewReplacer("ptr", "i64", "float", "i32", "double", "i64")
 )
 
 // withWeakCommons edits a listing of LLVM.

@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-const target = "--target=wasm32-wasi"
+const target = "--target=wasm64-wasi"
 
 // maxProgramBytes limits the size of a linked program that is read back.
 const maxProgramBytes = 1 << 30
@@ -23,12 +23,8 @@ var commonFlags = []string{
 	"-fwasm-exceptions", "-mllvm", "-wasm-enable-sjlj",
 	"-femulated-tls", // See threadLocals.
 	"-D__unix__", "-D__unix", "-D__shardy__",
-	// Programs apply these functions for long to uint64_t, which would lose its upper half.
-	"-D__builtin_popcountl(x)=(sizeof((x)+0)>4?__builtin_popcountll(x):__builtin_popcount(x))",
-	"-D__builtin_clzl(x)=(sizeof((x)+0)>4?__builtin_clzll(x):__builtin_clz(x))",
-	"-D__builtin_ctzl=__builtin_ctzll", "-D__builtin_ffsl=__builtin_ffsll", "-D__builtin_parityl=__builtin_parityll",
 	"-Qunused-arguments", "-Wno-unknown-warning-option", "-Wno-ignored-optimization-argument",
-	"-Werror=shift-count-overflow", // An expression such as 1L << 40 has no value if long has 32 bits.
+	"-Werror=shift-count-overflow", // GCC gives 1 << 40 the value 0, and clang gives it none.
 }
 
 // cFlags accept the old C that GCC accepted until version 14.
@@ -57,11 +53,11 @@ func (r *request) compilerArgs(root string, source input) []string {
 	}
 	// In WebAssembly, a call traps unless it has the exact type of the function. Old C often declares functions wrongly
 	// or not at all, and the linker can adapt such calls only in bitcode.
-	if source.language == C && r.goal != text {
+	if source.language == C && r.goal < assembly {
 		args = append(args, "-flto")
 	}
 	args = append(args, r.flags...)
-	if r.common && source.language == C && r.goal != text {
+	if r.common && source.language == C && r.goal < assembly {
 		args = append(args, "-fcommon")
 	}
 	return append(args, "-isystem", filepath.Join(include, "x86"))
@@ -118,26 +114,41 @@ func objectName(source string) string {
 func (t Toolchain) compileOne(ctx context.Context, r *request, root string, source input, output string) error {
 	args := append(r.compilerArgs(root, source), "-c")
 	file := []string{"-x", string(source.language), source.word}
-	if r.goal == text || output == "-" || source.language != C && source.language != CXX {
+	if r.goal == text || !source.language.hasListing() {
 		if output != "" {
 			args = append(args, "-o", output)
 		}
 		return t.run(ctx, "clang", append(args, file...)...)
 	}
-	// The listing goes to the object's own file, because -MD derives its names from that.
-	output = cmp.Or(output, objectName(source.word))
+	name := objectName(source.word)
+	if r.goal == assembly {
+		name = strings.TrimSuffix(name, ".o") + ".s"
+	}
+	output = cmp.Or(output, name)
 	args = append(args, "-o", output)
-	err := t.compileWithFormats(ctx, slices.Concat(args, listingFlags, file))
+	listing, err := t.writeListing(ctx, slices.Concat(args, listingFlags, file), output)
+	if err != nil {
+		return err
+	}
+	t.In = strings.NewReader(adaptListing(listing))
+	return t.run(ctx, "clang", append(args, "-Wno-override-module", "-x", "ir", "-")...)
+}
+
+// writeListing runs clang, and returns its output. That goes to the object's own file, because -MD derives its names from it.
+func (t Toolchain) writeListing(ctx context.Context, args []string, output string) (string, error) {
+	var printed strings.Builder
+	if output == "-" {
+		t.Out = &printed
+	}
+	err := t.run(ctx, "clang", args...)
+	if output == "-" {
+		return printed.String(), err
+	}
 	var listing []byte
 	if err == nil {
 		listing, err = written.File(output, maxProgramBytes)
 	}
-	// make would take the listing for a finished object.
-	if err := cmp.Or(err, removeOutput(output)); err != nil {
-		return err
-	}
-	t.In = strings.NewReader(adaptListing(string(listing)))
-	return t.run(ctx, "clang", append(args, "-Wno-override-module", "-x", "ir", "-")...)
+	return string(listing), cmp.Or(err, removeOutput(output)) // make would take the listing for a finished object.
 }
 
 func (t Toolchain) compileAndLink(ctx context.Context, r *request, root string) error {

@@ -8,12 +8,12 @@
 // # Compilation
 //
 //  1. The command line of GCC is parsed, and the options that only concern a native build are dropped (request.go).
-//  2. clang compiles each file to a listing of unoptimised LLVM code. If it reports a printf or scanf format that is
-//     wrong for 32 bits, a corrected copy is compiled instead (formats.go). The user's files never change.
-//  3. The listing is edited where clang has no option: for conversions of floats, errno, common variables and the
-//     remaining formats (listing.go). clang then compiles it.
-//  4. The linker runs with the libraries of package sysroot (link.go). Each thread then gets its own thread-local
-//     variables, and runs of zeros are removed from the data.
+//  2. clang compiles each file for wasm64, to a listing of unoptimised LLVM code.
+//  3. The listing is edited where clang has no option: for variadic arguments, conversions of floats, errno and common
+//     variables (listing.go). clang then compiles it.
+//  4. The linker runs with the libraries of package sysroot (link.go).
+//  5. Each thread gets its own thread-local variables, package memory64 lowers the memory to 32 bits, calls of the wrong
+//     type are adapted, and runs of zeros are removed from the data (program.go).
 //
 // The package calls the linker itself, so the result depends neither on the host's libraries nor on whether wasm-opt is
 // installed. The result is an ordinary WASI program, which admission treats like any other.

@@ -1,24 +1,20 @@
 package toolchain
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // reactorFlag asks for a program without main.
 const reactorFlag = "-mexec-model=reactor"
 
-// codeFlags repeat those of commonFlags that the linker needs to compile bitcode.
+// codeFlags repeat those of commonFlags that the linker needs, mostly to compile bitcode.
 var codeFlags = []string{
+	"-mwasm64",
 	"-mllvm", "-wasm-enable-eh", "-mllvm", "-exception-model=wasm", "-mllvm", "-wasm-enable-sjlj",
 	"-mllvm", "-emulated-tls",
 }
@@ -27,6 +23,7 @@ var codeFlags = []string{
 // functions stay for stack traces.
 var programFlags = []string{
 	"--stack-first", "-z", "stack-size=8388608", "--strip-debug", "--keep-section=name", "--export=shardy_enter_directory",
+	"--export=" + variantsExport,
 }
 
 // wrappedCalls are the calls of WASI that descriptors.c and hooks.c of the sysroot intercept.
@@ -37,7 +34,7 @@ var wrappedCalls = []string{
 
 // linkerArgs returns the arguments that link a program, except for the names of the outputs.
 func (r *request) linkerArgs(root string, inputs []string) []string {
-	lib := filepath.Join(root, "lib", "wasm32-wasi")
+	lib := filepath.Join(root, "lib", "wasm64-wasi")
 	args := slices.Concat(codeFlags, programFlags)
 	args = append(args, "--wrap=fopen", "--wrap=freopen") // See append.c.
 	for _, call := range wrappedCalls {
@@ -69,7 +66,7 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 	}
 	switch r.goal {
 	case relocatable:
-		return t.run(ctx, "wasm-ld", slices.Concat(codeFlags, inputs, []string{"--relocatable", "-o", output})...)
+		return t.callLinker(ctx, slices.Concat(codeFlags, inputs, []string{"--relocatable", "-o", output}))
 	case sharedLibrary:
 		members := slices.DeleteFunc(inputs, func(in string) bool { return strings.HasPrefix(in, "-") || isShared(in) })
 		return t.run(ctx, "llvm-ar", append([]string{"qcsLD", output}, members...)...)
@@ -78,7 +75,6 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 	if err != nil {
 		return err
 	}
-	module = omitZeros(module)
 	if r.executable && filepath.Ext(output) != ".wasm" {
 		self, err := os.Executable()
 		if err != nil {
@@ -87,42 +83,6 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 		module = append(launcher(self), module...)
 	}
 	return os.WriteFile(output, module, 0o777)
-}
-
-// invalidCall matches, in the linker's map, the stub for a call that link-time optimisation could not adapt.
-var invalidCall = regexp.MustCompile(`\(\.L(\w+)_bitcast_invalid\)`)
-
-func (t Toolchain) linkProgram(ctx context.Context, args []string, scratch string) ([]byte, error) {
-	module, locals, err := t.runLinker(ctx, args, scratch)
-	if err != nil || len(locals) == 0 || !bytes.Contains(module, []byte(localsMarker)) {
-		return module, err
-	}
-	// Only a program with threads gets this option, with which the linker crashes on some undefined weak variables.
-	module, locals, err = t.runLinker(ctx, append(args, "--emit-relocs"), scratch)
-	if err != nil {
-		return nil, err
-	}
-	return separateThreadLocals(module, locals)
-}
-
-// runLinker returns a program and its thread-local variables.
-func (t Toolchain) runLinker(ctx context.Context, args []string, scratch string) ([]byte, []variable, error) {
-	output := filepath.Join(scratch, "program")
-	mapFile := filepath.Join(scratch, "map")
-	var removed strings.Builder
-	t.Out = &removed
-	if err := t.run(ctx, "wasm-ld", append(args, "--print-gc-sections", "-Map="+mapFile, "-o", output)...); err != nil {
-		return nil, nil, err
-	}
-	layout, err := written.File(mapFile, maxProgramBytes)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, m := range invalidCall.FindAllSubmatch(layout, -1) {
-		fmt.Fprintf(t.Err, "warning: function signature mismatch: a call of %s will trap; declare it correctly\n", m[1])
-	}
-	module, err := written.File(output, maxProgramBytes)
-	return module, threadLocals(removed.String(), string(layout)), err
 }
 
 var isShared = words(`[^-].*\.so(\.[0-9]+)*`)

@@ -8,10 +8,9 @@ import (
 )
 
 // listingFlags make clang write its unoptimised code as text, in LLVM's assembly language.
-var listingFlags = []string{"-S", "-emit-llvm", "-fno-lto", "-Xclang", "-disable-llvm-passes"}
+var listingFlags = []string{"-S", "-emit-llvm", "-fno-lto", "-Xclang", "-disable-llvm-passes", "-fno-discard-value-names"}
 
 var (
-	stringLine = regexp.MustCompile(`^(@\S+) = [^=]*constant \[\d+ x i8\] c"([^"]*)\\00"`)
 	// The groups are the result, the signedness, the operand with its type, and the result's type.
 	floatCast = regexp.MustCompile(`^  (%\S+) = fpto([su])i ((?:float|double) \S+) to (i8|i16|i32|i64)\n`)
 	// The groups are the result, its type, the function and the arguments.
@@ -22,22 +21,18 @@ var (
 
 // adaptListing makes code behave as it does on x86-64, in ways for which clang has no option.
 func adaptListing(listing string) string {
-	e := listingEditor{strings: map[string]string{}, definitions: map[string]string{}, declared: map[string]bool{}}
+	e := listingEditor{declared: map[string]bool{}}
 	setErrno := usesErrno(listing)
-	scans := strings.Contains(listing, "scanf") || longConversion.MatchString(listing)
 	for line := range strings.Lines(listing) {
-		if scans {
-			e.noteDefinition(line)
-		}
 		switch {
-		case strings.HasPrefix(line, "@") && strings.Contains(line, ` c"`):
-			if m := stringLine.FindStringSubmatch(line); m != nil {
-				e.strings[m[1]] = m[2]
-			}
-		case strings.HasPrefix(line, "  ") && strings.Contains(line, ", ...) ") && !strings.Contains(line, " musttail "):
-			line = e.correctCall(line)
-		case strings.HasPrefix(line, "  ") && strings.Contains(line, "scanf("):
-			line = e.checkListScan(line)
+		case strings.HasPrefix(line, "define ") && strings.Contains(line, "...) "):
+			line = e.noteVariadic(line)
+		case strings.Contains(line, "...) "):
+			line = padArguments(line)
+		case strings.HasPrefix(line, "  %argp.next"):
+			line = widenStep(line)
+		case strings.Contains(line, " @llvm.frexp."):
+			line = replaceFrexp(line)
 		case strings.Contains(line, " = fpto"):
 			line = e.adaptCast(line)
 		case setErrno && (strings.Contains(line, " = call ") || strings.Contains(line, " = frem ")):
@@ -45,16 +40,15 @@ func adaptListing(listing string) string {
 		}
 		e.out.WriteString(line)
 	}
-	return withWeakCommons(e.out.String()) + e.added.String()
+	return withWeakCommons(e.out.String()) + e.added.String() + e.variadicLines()
 }
 
 type listingEditor struct {
-	strings     map[string]string // the constant strings by their names, with the listing's escapes
-	definitions map[string]string // by name; see noteDefinition
-	out         strings.Builder   // the lines before the current one
-	added       strings.Builder   // further definitions and declarations
-	declared    map[string]bool
-	names       int
+	out      strings.Builder // the lines before the current one
+	added    strings.Builder // further definitions and declarations
+	variadic []string        // the names of functions; see noteVariadic
+	declared map[string]bool
+	names    int
 }
 
 func (e *listingEditor) newName() string {
@@ -95,6 +89,27 @@ func (e *listingEditor) adaptCast(line string) string {
 	return fmt.Sprintf("  %s = trunc i64 %s to %s\n", result, e.compute("fptosi %s to i64", value), kind)
 }
 
+// frexpDeclaration has the type of the float and the suffix of the name as its groups.
+var frexpDeclaration = regexp.MustCompile(`^declare \{ (\w+), i32 \} @llvm\.frexp\.(\w+)\.i32\(`)
+
+// replaceFrexp replaces the intrinsic behind std::frexp, for which LLVM 19 passes a 32-bit pointer to the C library.
+func replaceFrexp(line string) string {
+	m := frexpDeclaration.FindStringSubmatch(line)
+	if m == nil {
+		return strings.Replace(line, " @llvm.frexp.", " @shardy.frexp.", 1)
+	}
+	return fmt.Sprintf(`declare %[1]s @__shardy_frexp_%[2]s(%[1]s, ptr) nounwind
+define internal { %[1]s, i32 } @shardy.frexp.%[2]s.i32(%[1]s %%x) nounwind {
+  %%address = alloca i32
+  %%fraction = call %[1]s @__shardy_frexp_%[2]s(%[1]s %%x, ptr %%address)
+  %%exponent = load i32, ptr %%address
+  %%first = insertvalue { %[1]s, i32 } poison, %[1]s %%fraction, 0
+  %%both = insertvalue { %[1]s, i32 } %%first, i32 %%exponent, 1
+  ret { %[1]s, i32 } %%both
+}
+`, m[1], m[2])
+}
+
 // usesErrno reports whether a function other than those of the C++ library uses errno.
 func usesErrno(listing string) bool {
 	isOwn := false
@@ -114,7 +129,7 @@ func (e *listingEditor) reportMathError(line string) string {
 	if m == nil {
 		return ""
 	}
-	result, kind, args := m[1], m[2], splitArguments(m[4])
+	result, kind, args := m[1], m[2], strings.Split(m[4], ", ")
 	first, last := args[0], args[len(args)-1]
 	if !strings.HasPrefix(first, kind) || !strings.HasPrefix(last, kind) { // This is the program's own function.
 		return ""

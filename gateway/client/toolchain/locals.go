@@ -54,16 +54,12 @@ func threadLocals(removed, layout string) (variables []variable) {
 // separateThreadLocals gives each thread its own copies of the variables. It lists them in the module's table, and makes
 // the code add a variable's displacement wherever it uses its address. The module must have been linked with
 // --emit-relocs, whose sections are removed.
-func separateThreadLocals(module []byte, variables []variable) ([]byte, error) {
-	return wasmbin.Catch(func() []byte {
-		m := wasmbin.Decode(module, wasmbin.Dialect{Exceptions: true})
-		if displacements, ok := listThreadLocals(m, variables); ok {
-			displace(m, findUses(m, codeSection(module), variables), displacements)
-		}
-		m.Custom = slices.DeleteFunc(m.Custom, func(c wasmbin.Custom) bool {
-			return c.Name == "linking" || strings.HasPrefix(c.Name, "reloc.")
-		})
-		return m.Encode()
+func separateThreadLocals(l linked, variables []variable) {
+	if displacements, ok := listThreadLocals(l.Module, variables); ok {
+		displace(l.Module, findUses(l.Module, codeSection(l.binary), variables), displacements)
+	}
+	l.Custom = slices.DeleteFunc(l.Custom, func(c wasmbin.Custom) bool {
+		return c.Name == "linking" || strings.HasPrefix(c.Name, "reloc.")
 	})
 }
 
@@ -97,9 +93,9 @@ func codeSection(module []byte) wasmbin.Section {
 // A use is the address of a variable in an instruction.
 type use struct{ offset, variable int }
 
-// relocationsWithAddend lists the types of relocations that can occur in 32-bit code and have an addend. All refer to
+// relocationsWithAddend lists the types of relocations that can occur in 64-bit code and have an addend. All refer to
 // memory; see Linking.md of WebAssembly's tool conventions.
-var relocationsWithAddend = []byte{3, 4, 11, 21}
+var relocationsWithAddend = []byte{14, 15, 17, 25}
 
 // findUses returns the uses of the variables, in the order of their offsets in the module. An address alone does not
 // identify its variable, because the compiler folds the -1 of v[i-1] into it.
@@ -113,7 +109,7 @@ func findUses(m *wasmbin.Module, code wasmbin.Section, variables []variable) (us
 		if !slices.Contains(relocationsWithAddend, kind) {
 			continue
 		}
-		address := uint32((&wasmbin.Reader{Data: code.Data, At: offset}).I32() - r.I32())
+		address := uint32((&wasmbin.Reader{Data: code.Data, At: offset}).I64() - r.I64())
 		if n := slices.IndexFunc(variables, func(v variable) bool { return v.Address == address }); n >= 0 {
 			uses = append(uses, use{offset: code.Base + offset, variable: n})
 		}
@@ -130,7 +126,7 @@ func displace(m *wasmbin.Module, uses []use, displacements uint32) {
 			if uses[0].offset >= e.Base+i.End {
 				continue
 			}
-			add := wasmbin.Asm{}.I32(displacements+4*uint32(uses[0].variable)).Op(op.I32Load, 2, 0, op.I32Add)
+			add := wasmbin.Asm{}.I64(int64(displacements)+4*int64(uses[0].variable)).Op(op.I64Load32U, 2, 0, op.I64Add)
 			uses = uses[1:]
 			switch operands := e.Effect(i).Params; len(operands) {
 			case 0:

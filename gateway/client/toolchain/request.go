@@ -33,6 +33,11 @@ func LanguageOf(file string) Language {
 
 func (l Language) isCXX() bool { return strings.HasPrefix(string(l), string(CXX)) }
 
+// hasListing reports whether clang compiles the language to code, and not to a precompiled header.
+func (l Language) hasListing() bool {
+	return slices.Contains([]Language{C, CXX, "cpp-output", "c++-cpp-output"}, l)
+}
+
 // A goal is the kind of output that a command line asks for. If it asks for several, the greatest applies.
 type goal int
 
@@ -41,7 +46,8 @@ const (
 	sharedLibrary
 	relocatable
 	object
-	text // preprocessed source, dependencies, assembly or only diagnostics
+	assembly
+	text // preprocessed source, dependencies or only diagnostics
 )
 
 // An input is a source file, or an argument of the linker if it has no language.
@@ -110,7 +116,7 @@ var sseVersions = map[string]int{
 
 var goals = map[string]goal{
 	"-shared": sharedLibrary, "-r": relocatable, "-c": object,
-	"-E": text, "-M": text, "-MM": text, "-S": text, "-fsyntax-only": text,
+	"-E": text, "-M": text, "-MM": text, "-S": assembly, "-fsyntax-only": text,
 }
 
 // parse interprets the arguments of the compiler command for a language.
@@ -179,8 +185,6 @@ func (r *request) addOption(option, value string) {
 		r.executable = true
 	case option == "-fcommon", option == "-fno-common":
 		r.common = option == "-fcommon"
-	case option == "-w": // It would override formatFlags.
-		r.flags = append(r.flags, "-Wno-everything")
 	case option == "-shared", option == "-r":
 	case slices.Contains([]string{"-I", "-isystem", "-L"}, option) && isHostDirectory(path.Clean(value)):
 	case option == "-L", option == "-l":

@@ -34,7 +34,7 @@ func findTool(name string) (string, error) {
 			return path, nil
 		}
 	}
-	install := "sudo apt-get install clang-19 lld-19 llvm-19 libclang-rt-19-dev-wasm32"
+	install := "sudo apt-get install clang-19 lld-19 llvm-19"
 	if runtime.GOOS != "linux" {
 		install = "conda install -c conda-forge clang=19 lld=19 llvm-tools=19"
 	}

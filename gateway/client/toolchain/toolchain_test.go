@@ -2,6 +2,7 @@ package toolchain
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -95,27 +96,27 @@ func FuzzLauncher(f *testing.F) {
 	})
 }
 
-const (
-	sampleSource = "\n\"%-4ld %lu %llx\"\n"
-	sampleFixes  = `fix-it:"a.c":{2:2-2:7}:"%-4llu"
-fix-it:"a.c":{2:8-2:11}:"%d"
-fix-it:"a.c":{2:12-2:16}:"%zx"
-fix-it:"a.c":{2:2-2:7}:"%-4llu"
-`
-)
-
-func TestFixesChangeOnlySizes(t *testing.T) {
-	if got, want := applyFixes(sampleSource, parseFixes(sampleFixes)["a.c"]), "\n\"%-4lld %lu %zx\"\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+func TestVariadicArgumentsTakeEightBytes(t *testing.T) {
+	for line, want := range map[string]string{
+		`  %n = call i32 (ptr, i32, ...) @f(ptr @s, i32 1, i32 noundef %x, i64 2, double 1.0, float %y) #3`: `  %n = call i32 (ptr, i32, ...) @f(ptr @s, i32 1, i32 noundef %x, i32 0, i64 2, double 1.0, float %y, i32 0) #3`,
+		`  invoke void (...) %p(ptr byval(%"a<int, (2>") %v, i8 1) [ "funclet"(token %0) ]`:                 `  invoke void (...) %p(ptr byval(%"a<int, (2>") %v, i8 1, i32 0) [ "funclet"(token %0) ]`,
+		`  call void (ptr, ...) @f(ptr getelementptr (i8, ptr @s, i32 1), <2 x i32> <i32 1, i32 2>)`:        "",
+		`declare i32 @printf(ptr, ...) #1`:                                 "",
+		`@s = constant [30 x i8] c"  call void (...) @f(i32 1)\00"`:        "",
+		`  %argp.next2 = getelementptr inbounds i8, ptr %argp.cur1, i64 4`: `  %argp.next2 = getelementptr inbounds i8, ptr %argp.cur1, i64 8`,
+		`  %argp.next = getelementptr inbounds i8, ptr %argp.cur, i64 48`:  "",
+	} {
+		if got := adaptListing(line + "\n"); got != cmp.Or(want, line)+"\n" {
+			t.Errorf("got  %swant %s", got, cmp.Or(want, line))
+		}
 	}
 }
 
-func FuzzFixes(f *testing.F) {
-	f.Add(sampleSource, sampleFixes)
-	withoutLengths := strings.NewReplacer("l", "", "j", "", "z", "", "t", "", "L", "", "q", "").Replace
-	f.Fuzz(func(t *testing.T, source, messages string) {
-		if got := applyFixes(source, parseFixes(messages)["a.c"]); withoutLengths(got) != withoutLengths(source) {
-			t.Errorf("%q became %q", source, got)
+func FuzzArguments(f *testing.F) {
+	f.Add(`i32 1, ptr byval(%"a, b") %v, <2 x i8> <i8 1, i8 2>) #1`)
+	f.Fuzz(func(t *testing.T, text string) {
+		if args, rest := cutArguments(text); strings.Join(args, ", ")+rest != text {
+			t.Errorf("%q became %q and %q", text, args, rest)
 		}
 	})
 }

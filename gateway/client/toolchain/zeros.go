@@ -12,26 +12,17 @@ const zeroBlockBytes = 16 << 10
 
 // omitZeros removes the long runs of zeros from a linked program's data, because a new memory is zero anyway. The linker
 // writes out the whole of an array with a partial initialiser, and with --emit-relocs even one that has none.
-func omitZeros(module []byte) []byte {
-	smaller, err := wasmbin.Catch(func() []byte {
-		m := wasmbin.Decode(module, wasmbin.Dialect{Exceptions: true})
-		var parts []wasmbin.Segment
-		for _, s := range m.Data {
-			if s.Passive { // The code refers to the segments by their indices.
-				return module
-			}
-			parts = append(parts, nonzeroParts(s)...)
+func omitZeros(m *wasmbin.Module) {
+	var parts []wasmbin.Segment
+	for _, s := range m.Data {
+		if s.Passive { // The code refers to the segments by their indices.
+			return
 		}
-		if dataBytes(m.Data)-dataBytes(parts) < zeroBlockBytes {
-			return module
-		}
-		m.Data = parts
-		return m.Encode()
-	})
-	if err != nil { // Admission explains why it does not accept such a program.
-		return module
+		parts = append(parts, nonzeroParts(s)...)
 	}
-	return smaller
+	if dataBytes(m.Data)-dataBytes(parts) >= zeroBlockBytes {
+		m.Data = parts
+	}
 }
 
 func dataBytes(segments []wasmbin.Segment) (sum int) {

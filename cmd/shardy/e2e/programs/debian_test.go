@@ -18,7 +18,7 @@ import (
 // toolchainVersion returns text that changes with everything that `shardy build` contributes to a program.
 func toolchainVersion(t testing.TB) string {
 	return output(t, "", "", site.Binary, "cc", "-print-sysroot") + output(t, "", "", site.Binary, "cc", "--version") +
-		output(t, "../../../../gateway/client/toolchain", "", "sh", "-c", "ls *.go | grep -v _test | xargs sha256sum")
+		output(t, "../../../../gateway/client/toolchain", "", "sh", "-c", "ls *.go ../../../actors/workload/wasm/memory64/*.go | grep -v _test | xargs sha256sum")
 }
 
 // compile returns the directory of a build, which is kept until the source, the command or the version changes.

@@ -51,12 +51,6 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			int main() { std::ostringstream s; for (int i = 0; i < 100; i++) s << std::string(1000000, 'x'); }`,
 			"raise --memory",
 		},
-		{"scan.c", `#include <stdio.h>
-			#define READ(v) scanf("%ld", &v)
-			int main() { long long v; READ(v); }`, "does not fit its integer"},
-		{"target.c", `#include <stdio.h>
-			void parse(char *format, void *to) { sscanf("1", format, to); }
-			int main() { long long v; parse("%ld", &v); }`, "use %zd or SCNd64"},
 		{"undeclared.c", `int main(int n, char **v) { return qsort(1.5, n); }`, "a call of qsort will trap"},
 		{"barrier.c", `#include <omp.h>
 			int v[2];
@@ -84,12 +78,9 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			v[0] = omp_get_num_threads();
 			#pragma omp parallel num_threads(2)
 			v[omp_get_thread_num()] = 1; }`, "could have only one"},
-		{"mixed.cpp", `#include <stdio.h>
-			template <class T> void show(T v) { printf("%ld", v); }
-			int main() { show(1L); show(1LL); }`, "both 32 and 64 bits"},
 		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
 		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
-		{"shift.c", "int main(int n, char **v) { return n > 1L << 40; }", "shift count >= width of type"},
+		{"shift.c", "int main(int n, char **v) { return n > 1 << 40; }", "shift count >= width of type"},
 		{"host.c", "#include <gnu/libc-version.h>\nint main() {}", "host.c does not compile"},
 	} {
 		t.Run(c.file, func(t *testing.T) {
@@ -132,7 +123,7 @@ func TestBuildSystems(t *testing.T) {
 			AC_CHECK_FUNC([epoll_create], [AC_MSG_ERROR([found])])
 			AC_RUN_IFELSE([AC_LANG_PROGRAM([], [return 3;])], [AC_MSG_ERROR([succeeded])], [:])
 			AC_CHECK_SIZEOF([long])
-			$CC -fcommon -o p main.c set.c "-DFACTOR=($ac_cv_sizeof_long + 3)"`,
+			$CC -fcommon -o p main.c set.c "-DFACTOR=($ac_cv_sizeof_long - 1)"`,
 	}
 	for name, script := range map[string]string{
 		"make":     `"$0" build make`,

@@ -13,7 +13,7 @@ import (
 )
 
 var usualCauses = []string{
-	"long, size_t and pointers have 32 bits in a job: use int64_t or long long for large values",
+	"long, size_t and pointers have 32 bits unless this release's `shardy cc` has built the program",
 	"rand and qsort differ unless `shardy cc` has built the program, and some of C++'s distributions always do",
 	"a job has its own clock and /dev/urandom: pass a fixed seed, and print times to standard error",
 	"exp, sin and the like, long double and fused multiply-add may round the last digit differently",

@@ -18,14 +18,14 @@ cache=$(realpath -m "${XDG_CACHE_HOME:-$HOME/.cache}/shardy/sysroot-build")
 
 (($# == 1)) || fail "usage: build.sh DIR"
 target=$(realpath -m "$1")
-mapfile -t missing < <(missing_packages llvm-nm-19:llvm-19)
+mapfile -t missing < <(missing_packages llvm-nm-19:llvm-19 make:make)
 refuse_missing "${missing[@]}"
 
 lock_cache
 [[ ! -d $target ]] || exit 0
 say "preparing the C and C++ libraries, which happens only once"
-libraries=$cache/libraries-$(hash_inputs sources.txt compile.sh config_site.h)
-compile "the C++ library" "$libraries" sources.txt compile.sh
+libraries=$cache/libraries-$(hash_inputs sources.txt compile.sh cc.sh variadic.awk config_site.h)
+compile "the C and C++ libraries" "$libraries" sources.txt compile.sh
 
 mkdir -p "$(dirname "$target")"
 staging=$(mktemp -d "$(dirname "$target")/.sysroot.XXXXXX")

@@ -19,9 +19,6 @@ missing_packages() {
 		flock:util-linux "$@"; do
 		command -v "${pair%:*}" >/dev/null || echo "${pair#*:}"
 	done
-	if ! command -v clang-19 >/dev/null || [[ ! -f $(clang-19 --target=wasm32-wasi -print-libgcc-file-name) ]]; then
-		echo libclang-rt-19-dev-wasm32
-	fi
 }
 
 # refuse_missing [PACKAGE...] fails if a package is named.

@@ -3,7 +3,7 @@
 set -euo pipefail
 shopt -s extglob
 here=$(dirname "${BASH_SOURCE[0]}")
-readonly lib=root/lib/wasm32-wasi
+readonly lib=root/lib/wasm64-wasi
 
 # wasi-libc keeps musl's declarations of what WASI lacks, behind a condition. A function that is declared here and not
 # defined in libc/ is an error of the link.
@@ -12,7 +12,7 @@ reveal_declarations() (
 	local hidden='^#ifdef __wasilibc_unmodified_upstream'
 	sed -i -E -e "s,$hidden( /\* WASI (has no|libc doesn't build).*)?\$,#if 1," -e 's/defined\(_REENTRANT\)/1/' \
 		{limits,malloc,pthread,sched,signal,stdio,stdlib,time,unistd}.h sys/{stat,time}.h
-	sed -i "s,$hidden.*,#if 1," sys/resource.h
+	sed -i "s,$hidden.*,#if 1," sys/resource.h inttypes.h # The alternative to the latter has the formats of clang's own types.
 	sed -i 's/(defined __wasilibc_use_wasip2)/1/' sys/socket.h
 	sed -i -E -e 's/defined\(_WASI_EMULATED_\w+\)/1/' -e 's/^#ifdef _WASI_EMULATED_\w+/#if 1/' \
 		-e 's/^#ifndef _WASI_EMULATED_\w+/#if 0/' ./*.h sys/*.h bits/*.h
@@ -44,7 +44,7 @@ match_gcc() (
 		-e '/ pow(const complex<_Tp>& __x, const _Up& __y)/,/^}/s/pow(res.*/__linux_pow(result_type(__x), __y);/' complex
 	# The results of mt19937 and minstd_rand have these types.
 	sed -i -E '/(fast|FAST)(16|32)/s/(int|INT)(16|32)_/\164_/' ../../bits/stdint.h
-	sed -i -E '/FAST(16|32)/s/"h?/"ll/' ../../inttypes.h
+	sed -i -E '/FAST(16|32)/s/"h?/"l/' ../../inttypes.h
 	# A heap prefers the right one of two equal children, and does not count the element that a pop displaces.
 	sed -i -E 's/__comp\(\*__child_i, (\*\(__child_i \+ difference_type\(1\)\))\)/!__comp(\1, *__child_i)/' \
 		__algorithm/sift_down.h
@@ -89,11 +89,17 @@ intrinsics() {
 # Old programs declare main, srand and qsort wrongly or not at all. The linker can adapt a call to a different signature
 # only if both sides are bitcode.
 compile_library() {
-	local cc=(clang-19 --target=wasm32-wasi --sysroot=root -O2 -Wall -Werror -D_GNU_SOURCE -c -fwasm-exceptions
+	local file name
+	local cc=(bash "$here/cc.sh" --sysroot=root -O2 -Wall -Werror -D_GNU_SOURCE -fwasm-exceptions
 		-mllvm -wasm-enable-sjlj -msimd128 -mbulk-memory -mnontrapping-fptoint -msign-ext)
 	cp -r "$here/libc" . # The objects must not depend on the path of the sources.
-	"${cc[@]}" -flto libc/@(start|main|random|qsort).c
-	"${cc[@]}" libc/!(start|main|random|qsort).c
+	for file in libc/*.c; do
+		name=$(basename "$file" .c)
+		case $name in
+		start | main | random | qsort) "${cc[@]}" -flto -o "$name.o" -c "$file" ;;
+		*) "${cc[@]}" -o "$name.o" -c "$file" ;;
+		esac
+	done
 }
 
 # merge_library adds the objects to libc.a, and removes the members that define the same symbols.
@@ -115,7 +121,7 @@ merge_library() {
 add_empty_libraries() {
 	local name
 	for name in atomic c++abi c++fs dl gcc gcc_s gomp nsl omp stdc++ stdc++fs supc++ setjmp c-printscan-long-double \
-		wasi-emulated-{getpid,mman,process-clocks,pthread,signal}; do
+		crypt m pthread resolv rt util xnet wasi-emulated-{getpid,mman,process-clocks,pthread,signal}; do
 		echo '!<arch>' >"$lib/lib$name.a"
 	done
 	mkdir root/lib/pkgconfig

@@ -23,7 +23,7 @@ import (
 	"runtime"
 )
 
-//go:embed *.sh sources.txt config_site.h additions all:include libc
+//go:embed *.sh *.awk sources.txt config_site.h additions all:include libc
 var inputs embed.FS
 
 // Name returns the name of the sysroot's directory.

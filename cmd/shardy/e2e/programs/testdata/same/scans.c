@@ -1,4 +1,4 @@
-// scanf fills a long and an int64_t for %ld, also if the format is in a variable or passes through another function.
+// scanf fills a long and an int64_t alike, also if the format is in a variable or passes through another function.
 #include <stdarg.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -9,4 +9,4 @@
 #define __THROW
 #define __P(parameters) parameters
 #define __STRING(text) #text
-#define __WORDSIZE 32
+#define __WORDSIZE 64

@@ -1,0 +1,129 @@
+package toolchain
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
+)
+
+// A call in WebAssembly traps unless it has the exact type of its function. On x86-64, an int, a long and a pointer share
+// one register, and old C mixes them freely: it passes 0 to an undeclared function that takes a pointer, or starts a thread
+// in a function that takes an int. This file converts such integers, in a program that has been lowered.
+
+// stubName matches the function that takes the place of a direct call with the wrong type. The groups are the callee's name
+// in the form of link-time optimisation, the mark of such a stub that traps, and the name in the form of the linker, whose
+// stubs always trap.
+var stubName = regexp.MustCompile(`^(?:\.L(.+)_bitcast(_invalid)?[.\d]*|signature_mismatch:(.+))$`)
+
+// A stub is such a function that needs other code.
+type stub struct {
+	index    uint32
+	callee   string
+	variadic bool
+}
+
+// findStubs returns the stubs that trap, and those that pack variadic arguments, which they do without padding.
+func findStubs(m *wasmbin.Module) (stubs []stub) {
+	variadic := strings.Fields(string(m.CustomData(variadicSection)))
+	for index, name := range m.FunctionNames() {
+		match := stubName.FindStringSubmatch(name)
+		if match == nil {
+			continue
+		}
+		s := stub{index: index, callee: match[1] + match[3]}
+		s.variadic = slices.Contains(variadic, s.callee)
+		if s.variadic || match[2] != "" || match[3] != "" {
+			stubs = append(stubs, s)
+		}
+	}
+	return stubs
+}
+
+// adaptDirectCalls makes the stubs call their functions, which the linker must have kept although nothing refers to them. It
+// returns the names of the functions of which a call traps.
+func adaptDirectCalls(m *wasmbin.Module) (trapping []string) {
+	byName := map[string][]uint32{}
+	for index, name := range m.FunctionNames() {
+		byName[name] = append(byName[name], index)
+	}
+	for _, s := range findStubs(m) {
+		code, ok := s.code(m, byName[s.callee])
+		if !ok {
+			trapping = append(trapping, s.callee)
+			code = wasmbin.Asm{op.Unreachable}
+		}
+		m.Functions[int(s.index)-len(m.Imports)].Body = code.Body()
+	}
+	slices.Sort(trapping)
+	return slices.Compact(trapping)
+}
+
+// code reports false if the call cannot be adapted, or if a static function makes the callee's name ambiguous.
+func (s stub) code(m *wasmbin.Module, candidates []uint32) (wasmbin.Asm, bool) {
+	if len(candidates) != 1 {
+		return nil, false
+	}
+	caller, callee := m.SignatureOf(s.index), m.SignatureOf(candidates[0])
+	call := wasmbin.Asm{}.Call(candidates[0])
+	if s.variadic && callee.Params != "" {
+		callee.Params = callee.Params[:len(callee.Params)-1] // The last one is the address of the variadic arguments.
+		call = withVariadicArguments(call, caller.Params, len(callee.Params))
+	}
+	return adapter(caller, callee, call)
+}
+
+// withVariadicArguments returns a call that also passes the parameters after the fixed ones, in a new frame of the stack.
+func withVariadicArguments(call wasmbin.Asm, params string, fixed int) (b wasmbin.Asm) {
+	const stackPointer, slotBytes, stackAlign = 0, 8, 16
+	size := uint32(max(len(params)-fixed, 0)*slotBytes+stackAlign) &^ (stackAlign - 1)
+	b = b.GetGlobal(stackPointer).I32(size).Op(op.I32Sub).SetGlobal(stackPointer)
+	for n := fixed; n < len(params); n++ {
+		t := params[n]
+		b = b.GetGlobal(stackPointer).Get(uint32(n))
+		if t == wasmbin.I32 {
+			t = wasmbin.I64
+			b = b.Op(op.I64ExtendU)
+		}
+		b = b.Store(t, uint32(n-fixed)*slotBytes)
+	}
+	b = b.GetGlobal(stackPointer).Op(op.I64ExtendU).Op(call...)
+	return b.GetGlobal(stackPointer).I32(size).Op(op.I32Add).SetGlobal(stackPointer)
+}
+
+// adapter returns the code of a function with the caller's type, which passes its parameters to a call of the callee's type.
+// Surplus values are dropped, and missing ones are zero. It reports false if an integer meets a float.
+func adapter(caller, callee wasmbin.Signature, call wasmbin.Asm) (b wasmbin.Asm, ok bool) {
+	ok = len(caller.Results) <= 1 && len(callee.Results) <= 1
+	convert := func(from, to byte) {
+		switch {
+		case from == wasmbin.I32 && to == wasmbin.I64:
+			b = b.Op(op.I64ExtendS)
+		case from == wasmbin.I64 && to == wasmbin.I32:
+			b = b.Op(op.I32Wrap)
+		case from != to:
+			ok = false
+		}
+	}
+	for n, t := range []byte(callee.Params) {
+		if n >= len(caller.Params) {
+			b = b.Zero(t)
+			continue
+		}
+		b = b.Get(uint32(n))
+		convert(caller.Params[n], t)
+	}
+	b = b.Op(call...)
+	switch {
+	case caller.Results == callee.Results:
+	case caller.Results == "":
+		b = b.Op(op.Drop)
+	case callee.Results == "":
+		b = b.Zero(caller.Results[0])
+	default:
+		convert(callee.Results[0], caller.Results[0])
+	}
+	return b, ok
+}

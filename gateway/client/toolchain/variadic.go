@@ -1,0 +1,87 @@
+package toolchain
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// On x86-64, every variadic argument takes at least 8 bytes. Programs rely on that when they print a size_t with %d, or end a
+// list of pointers with a plain 0. WebAssembly packs the smaller ones into 4 bytes, which would shift all later arguments.
+// Callers therefore add four zero bytes after such an argument, and va_arg skips them.
+//
+// variadic.awk of the sysroot does the same for its libraries.
+
+var (
+	// The group is the list of a variadic function's fixed parameters. The match ends before the first argument.
+	variadicCall = regexp.MustCompile(`^  [^(]*\b(?:call|invoke) .*?\(([^()]*)\.\.\.\) [@%](?:"[^"]*"|[^\s(]+)\(`)
+	// This is the step of va_arg, whose result has this name only with -fno-discard-value-names.
+	shortStep = regexp.MustCompile(`^(  %argp\.next\d* = getelementptr .*, i64) 4\b`)
+	// The group is the name of a variadic function.
+	variadicDefinition = regexp.MustCompile(`^define [^@]*@([\w$]+)\(.*\.\.\.\) `)
+	isShort            = words(`i[1-9] i[12][0-9] i3[0-2] float`)
+)
+
+// variadicSection is the custom section with the names of a program's variadic functions, each followed by a space. The
+// linker joins those of all objects. A call without a prototype cannot be adapted without it.
+const variadicSection = "shardy.variadic"
+
+// noteVariadic lists a function that other files can call, and returns its definition with the attribute "thunk". Link-time
+// optimisation then leaves a call without a prototype to adaptDirectCalls, instead of passing its arguments unpadded.
+func (e *listingEditor) noteVariadic(line string) string {
+	m := variadicDefinition.FindStringSubmatch(line)
+	if m == nil || strings.HasPrefix(line, "define internal ") {
+		return line
+	}
+	e.variadic = append(e.variadic, m[1])
+	return m[0] + strings.Replace(line[len(m[0]):], "#", `"thunk" #`, 1)
+}
+
+// variadicLines returns the lines that add the listed functions to variadicSection.
+func (e *listingEditor) variadicLines() string {
+	if len(e.variadic) == 0 {
+		return ""
+	}
+	const node = "!999999999" // clang numbers its own nodes from 0.
+	return fmt.Sprintf("!wasm.custom_sections = !{%s}\n%[1]s = !{!%q, !%q}\n", node, variadicSection, strings.Join(e.variadic, " ")+" ")
+}
+
+// widenStep returns a line with the step of va_arg corrected.
+func widenStep(line string) string { return shortStep.ReplaceAllString(line, "$1 8") }
+
+// padArguments returns a line with the short variadic arguments of its call padded.
+func padArguments(line string) string {
+	m := variadicCall.FindStringSubmatch(line)
+	if m == nil {
+		return line
+	}
+	args, rest := cutArguments(line[len(m[0]):])
+	for n := strings.Count(m[1], ","); n < len(args); n++ {
+		if kind, _, _ := strings.Cut(args[n], " "); isShort(kind) {
+			args[n] += ", i32 0"
+		}
+	}
+	return m[0] + strings.Join(args, ", ") + rest
+}
+
+// cutArguments splits the text after the opening parenthesis of a call. rest begins with the closing one.
+func cutArguments(text string) (args []string, rest string) {
+	start, depth, quoted := 0, 0, false
+	for at, c := range []byte(text) {
+		switch {
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+		case c == ')' && depth == 0:
+			return append(args, text[start:at]), text[at:]
+		case strings.IndexByte("([{<", c) >= 0:
+			depth++
+		case strings.IndexByte(")]}>", c) >= 0:
+			depth--
+		case depth == 0 && strings.HasPrefix(text[at:], ", "):
+			args = append(args, text[start:at])
+			start = at + len(", ")
+		}
+	}
+	return append(args, text[start:]), ""
+}
