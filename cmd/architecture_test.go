@@ -202,6 +202,9 @@ func checkExternalImport(t *testing.T, s source, name string, test bool) {
 		if prefix == "net" && name != "net" && name != "net/http" || name == "math/rand/v2" {
 			continue
 		}
+		if test && prefix == "github.com/tetratelabs/wazero" && s.dir == "actors/workload/wasm/memory64" {
+			continue // Only an engine can show that two lowerings of a function behave alike.
+		}
 		if !under(s.dir, roots) {
 			t.Errorf("%s imports %s; only %v may", s.file, name, roots)
 		}
