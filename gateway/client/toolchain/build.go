@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/client/toolchain/internal/library"
 )
 
 // cmakeSettings keep CMake from finding the host's libraries. They do not declare a cross-compilation, because the
@@ -23,11 +25,13 @@ set(CMAKE_STRIP "${CMAKE_CURRENT_LIST_DIR}/strip" CACHE FILEPATH "")
 set(CMAKE_SKIP_RPATH ON)
 set(CMAKE_LINK_DEPENDS_USE_LINKER OFF)
 list(APPEND CMAKE_FIND_ROOT_PATH [==[%s]==] ${CMAKE_PREFIX_PATH} "${CMAKE_SOURCE_DIR}" "${CMAKE_BINARY_DIR}")
+list(APPEND CMAKE_FIND_ROOT_PATH "${CMAKE_CURRENT_LIST_DIR}")
 list(APPEND CMAKE_LIBRARY_PATH /lib/wasm64-wasi)
 set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)
+include("${CMAKE_CURRENT_LIST_DIR}/libraries.cmake")
 `
 
 // Build runs a command, such as make, in an environment whose compilers and tools are those of the toolchain.
@@ -49,8 +53,10 @@ func (t Toolchain) Build(ctx context.Context, command []string) error {
 	}
 	// env looks for the command in the new PATH, and accepts settings such as CFLAGS=-O3 before it.
 	c := t.command(ctx, "env", command...)
-	c.Env = append(c.Env, buildVariables(dir, root, os.Getenv("PATH"))...)
-	return c.Run()
+	return withReports(t.Err, func(setting string) error {
+		c.Env = slices.Concat(c.Env, buildVariables(dir, root, os.Getenv("PATH")), []string{setting})
+		return c.Run()
+	})
 }
 
 func buildVariables(tools, root, path string) []string {
@@ -64,7 +70,7 @@ func buildVariables(tools, root, path string) []string {
 		"PATH=" + tools + ":" + path,
 		"CC=" + prefix + "gcc", "CXX=" + prefix + "g++", // Some scripts optimise only if they know the name.
 		"AR=" + prefix + "ar", "RANLIB=" + prefix + "ranlib", "NM=" + prefix + "nm", "STRIP=" + prefix + "strip",
-		"PKG_CONFIG_LIBDIR=" + filepath.Join(root, "lib", "pkgconfig"), "PKG_CONFIG_PATH=",
+		"PKG_CONFIG_LIBDIR=" + filepath.Join(root, "lib", "pkgconfig") + ":" + tools, "PKG_CONFIG_PATH=",
 		"CMAKE_TOOLCHAIN_FILE=" + filepath.Join(tools, "toolchain.cmake"),
 	}
 }
@@ -80,10 +86,9 @@ func toolFiles(root string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	files := map[string]string{
-		"toolchain.cmake": fmt.Sprintf(cmakeSettings, root),
-		"strip":           script("true", ""), // The linker has kept only the names that stack traces need.
-	}
+	files := library.DiscoveryFiles()
+	files["toolchain.cmake"] = fmt.Sprintf(cmakeSettings, root)
+	files["strip"] = script("true", "") // The linker has kept only the names that stack traces need.
 	for _, name := range []string{"cc", "gcc", "clang"} {
 		files[name] = script(self, "cc "+executableFlag)
 	}

@@ -73,6 +73,9 @@ func (t Toolchain) Compile(ctx context.Context, command Language, args []string)
 	if err != nil {
 		return err
 	}
+	if i := slices.IndexFunc(r.flags, func(flag string) bool { return strings.HasPrefix(flag, printLibraryFlag) }); i >= 0 {
+		return t.printLibrary(ctx, &r, strings.TrimPrefix(r.flags[i], printLibraryFlag))
+	}
 	printSysroot := slices.Contains(r.flags, "-print-sysroot")
 	if !r.hasFiles && !printSysroot { // This is a query such as --version.
 		return t.run(ctx, "clang", append(r.flags, target)...)
@@ -118,7 +121,7 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 		if output != "" {
 			args = append(args, "-o", output)
 		}
-		return t.run(ctx, "clang", append(args, file...)...)
+		return t.preprocess(ctx, r, source, append(args, file...))
 	}
 	name := objectName(source.word)
 	if r.goal == assembly {
@@ -126,7 +129,7 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 	}
 	output = cmp.Or(output, name)
 	args = append(args, "-o", output)
-	listing, err := t.writeListing(ctx, slices.Concat(args, listingFlags, file), output)
+	listing, err := t.writeListing(ctx, r, source, slices.Concat(args, listingFlags, file), output)
 	if err != nil {
 		return err
 	}
@@ -135,12 +138,12 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 }
 
 // writeListing runs clang, and returns its output. That goes to the object's own file, because -MD derives its names from it.
-func (t Toolchain) writeListing(ctx context.Context, args []string, output string) (string, error) {
+func (t Toolchain) writeListing(ctx context.Context, r *request, source input, args []string, output string) (string, error) {
 	var printed strings.Builder
 	if output == "-" {
 		t.Out = &printed
 	}
-	err := t.run(ctx, "clang", args...)
+	err := t.preprocess(ctx, r, source, args)
 	if output == "-" {
 		return printed.String(), err
 	}

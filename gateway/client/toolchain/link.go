@@ -71,7 +71,11 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 		members := slices.DeleteFunc(inputs, func(in string) bool { return strings.HasPrefix(in, "-") || isShared(in) })
 		return t.run(ctx, "llvm-ar", append([]string{"qcsLD", output}, members...)...)
 	}
-	module, err := t.linkProgram(ctx, r.linkerArgs(root, withSharedLibraries(inputs, exists)), scratch)
+	inputs, err := t.withLibraries(ctx, r, inputs)
+	if err != nil {
+		return err
+	}
+	module, err := t.linkProgram(ctx, r, r.linkerArgs(root, withSharedLibraries(inputs, exists)), scratch)
 	if err != nil {
 		return err
 	}

@@ -26,11 +26,12 @@ type linked struct {
 }
 
 // linkProgram links a second time if the first output shows that the later steps need more.
-func (t Toolchain) linkProgram(ctx context.Context, args []string, scratch string) ([]byte, error) {
+func (t Toolchain) linkProgram(ctx context.Context, r *request, args []string, scratch string) ([]byte, error) {
 	l, err := t.runLinker(ctx, args, scratch)
 	if err != nil {
 		return nil, err
 	}
+	fmt.Fprint(t.Err, r.licenceNote(l.layout))
 	removed := l.removed
 	hasThreads := len(threadLocals(removed, l.layout)) > 0 && bytes.Contains(l.binary, []byte(localsMarker))
 	var more []string

@@ -62,6 +62,7 @@ type request struct {
 	output     string
 	flags      []string // the options of the compiler
 	inputs     []input
+	libraries  []builtLibrary // those that the steps so far have used
 	hasFiles   bool
 	cxx        bool // The program may contain C++.
 	common     bool // Several files may define the same uninitialised variable.

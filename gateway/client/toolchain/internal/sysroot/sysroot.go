@@ -26,10 +26,26 @@ import (
 //go:embed *.sh *.awk sources.txt config_site.h additions all:include libc
 var inputs embed.FS
 
+// Downloader is the script debian.sh, for other builds from Debian's sources.
+//
+//go:embed debian.sh
+var Downloader []byte
+
 // Name returns the name of the sysroot's directory.
 func Name() (string, error) {
+	hash, err := hashInputs("")
+	return "sysroot-" + hash, err
+}
+
+// HeadersHash returns a hash of the inputs that can affect the compilation of a file, as opposed to a link.
+func HeadersHash() (string, error) { return hashInputs("libc") }
+
+func hashInputs(skippedDir string) (string, error) {
 	hash := sha256.New()
 	err := fs.WalkDir(inputs, ".", func(path string, entry fs.DirEntry, err error) error {
+		if path == skippedDir {
+			return fs.SkipDir
+		}
 		if err != nil || entry.IsDir() {
 			return err
 		}
@@ -37,7 +53,7 @@ func Name() (string, error) {
 		fmt.Fprintf(hash, "%s %d %s", path, len(content), content)
 		return err
 	})
-	return fmt.Sprintf("sysroot-%.8x", hash.Sum(nil)), err
+	return fmt.Sprintf("%.8x", hash.Sum(nil)), err
 }
 
 // Build builds the sysroot as dir, and reports its progress. Concurrent calls wait for one build, even across
