@@ -16,8 +16,9 @@ import (
 )
 
 // cmakeSettings keep CMake from finding the host's libraries. They do not declare a cross-compilation, because the
-// programs of a build can run.
-const cmakeSettings = `set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/cc")
+// programs of a build can run. CMake then takes the host's processor for the target's, so that must not be x86.
+const cmakeSettings = `set(CMAKE_HOST_SYSTEM_PROCESSOR wasm64)
+set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/cc")
 set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/c++")
 set(CMAKE_AR "${CMAKE_CURRENT_LIST_DIR}/ar" CACHE FILEPATH "")
 set(CMAKE_RANLIB "${CMAKE_CURRENT_LIST_DIR}/ranlib" CACHE FILEPATH "")
@@ -32,6 +33,13 @@ set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)
 include("${CMAKE_CURRENT_LIST_DIR}/libraries.cmake")
+`
+
+// configSite keeps configure from choosing assembly for x86, unless the user names a system. Setting the cached value bypasses
+// config.sub, whose older versions refuse the name, and does not declare a cross-compilation either.
+const configSite = `if test -z "$build_alias$host_alias"; then
+  ac_cv_build=wasm64-unknown-linux-gnu
+fi
 `
 
 // Build runs a command, such as make, in an environment whose compilers and tools are those of the toolchain.
@@ -72,6 +80,7 @@ func buildVariables(tools, root, path string) []string {
 		"AR=" + prefix + "ar", "RANLIB=" + prefix + "ranlib", "NM=" + prefix + "nm", "STRIP=" + prefix + "strip",
 		"PKG_CONFIG_LIBDIR=" + filepath.Join(root, "lib", "pkgconfig") + ":" + tools, "PKG_CONFIG_PATH=",
 		"CMAKE_TOOLCHAIN_FILE=" + filepath.Join(tools, "toolchain.cmake"),
+		"CONFIG_SITE=" + filepath.Join(tools, "config.site"),
 	}
 }
 
@@ -88,6 +97,7 @@ func toolFiles(root string) (map[string]string, error) {
 	}
 	files := library.DiscoveryFiles()
 	files["toolchain.cmake"] = fmt.Sprintf(cmakeSettings, root)
+	files["config.site"] = configSite
 	files["strip"] = script("true", "") // The linker has kept only the names that stack traces need.
 	for _, name := range []string{"cc", "gcc", "clang"} {
 		files[name] = script(self, "cc "+executableFlag)

@@ -130,12 +130,29 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 	output = cmp.Or(output, name)
 	args = append(args, "-o", output)
 	listing, err := t.writeListing(ctx, r, source, slices.Concat(args, listingFlags, file), output)
+	if errors.Is(err, errAssembly) || source.isEditable() && listsAssembly(listing) {
+		listing, err = t.listWithoutCPUQueries(ctx, r, source, args, output)
+	}
 	if err != nil {
 		return err
 	}
 	t.In = strings.NewReader(adaptListing(listing))
 	return t.run(ctx, "clang", append(args, "-Wno-override-module", "-x", "ir", "-")...)
 }
+
+// listWithoutCPUQueries preprocesses a source file, edits it, and returns the listing of the result.
+func (t Toolchain) listWithoutCPUQueries(ctx context.Context, r *request, source input, args []string, output string) (string, error) {
+	text, err := t.writeListing(ctx, r, source, slices.Concat(args, []string{"-E", "-x", string(source.language), source.word}), output)
+	if err != nil {
+		return "", err
+	}
+	t.In = strings.NewReader(withoutCPUQueries(text))
+	edited := input{word: "-", language: preprocessed[source.language]}
+	return t.writeListing(ctx, r, edited, slices.Concat(args, listingFlags, []string{"-x", string(edited.language), "-"}), output)
+}
+
+// preprocessed gives the language of the preprocessor's output.
+var preprocessed = map[Language]Language{C: "cpp-output", CXX: "c++-cpp-output"}
 
 // writeListing runs clang, and returns its output. That goes to the object's own file, because -MD derives its names from it.
 func (t Toolchain) writeListing(ctx context.Context, r *request, source input, args []string, output string) (string, error) {

@@ -116,24 +116,28 @@ func (t Toolchain) printLibrary(ctx context.Context, r *request, name string) er
 var missingHeader = regexp.MustCompile(`error: .*'([^'\n]+)' file not found`)
 
 // preprocess runs clang on a source file. If a header is missing that a library has, it runs clang again with that library,
-// which it adds to the request. Only the output of the last run is shown.
+// which it adds to the request. Only the output of the last run is shown. It returns errAssembly in silence if
+// withoutCPUQueries may help.
 func (t Toolchain) preprocess(ctx context.Context, r *request, source input, args []string) error {
 	args, used, err := t.withoutHostHeaders(ctx, r, args)
 	if err != nil {
 		return err
 	}
-	var text []byte
+	var piped []byte
 	if source.word == "-" && t.In != nil {
-		text, err = io.ReadAll(t.In)
+		piped, err = io.ReadAll(t.In)
 		if err != nil {
 			return err
 		}
 	}
 	for {
 		var out, messages bytes.Buffer
-		attempt := Toolchain{In: bytes.NewReader(text), Out: &out, Err: &messages}
+		attempt := Toolchain{In: bytes.NewReader(piped), Out: &out, Err: &messages}
 		failure := attempt.run(ctx, "clang", slices.Concat(colourFlags(t.Err), args, headerFlags(used))...)
 		recipe, ok := missingLibrary(messages.String())
+		if failure != nil && !ok && r.goal != text && source.isEditable() && refusedRegister.Match(messages.Bytes()) {
+			return errAssembly
+		}
 		if failure == nil || !ok || isUsed(used, recipe) {
 			r.libraries = append(r.libraries, used...)
 			return errors.Join(failure, flush(&messages, t.Err), flush(&out, t.Out))
@@ -241,6 +245,9 @@ func (t Toolchain) withLibraries(ctx context.Context, r *request, inputs []strin
 	inputs = slices.DeleteFunc(slices.Clone(inputs), func(in string) bool { return strings.HasPrefix(in, "-L"+ours+"/") })
 	for i, in := range inputs {
 		name := requestedLink(in, inputs, ours)
+		if err := library.CheckLink(name); err != nil {
+			return nil, err
+		}
 		recipe, ok := library.WithLink(name)
 		if !ok {
 			continue

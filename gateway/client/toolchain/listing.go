@@ -28,6 +28,7 @@ func adaptListing(listing string) string {
 		case strings.HasPrefix(line, "define ") && strings.Contains(line, "...) "):
 			line = e.noteVariadic(line)
 		case strings.Contains(line, "...) "):
+			e.forbidAdapting(line)
 			line = padArguments(line)
 		case strings.HasPrefix(line, "  %argp.next"):
 			line = widenStep(line)

@@ -17,27 +17,65 @@ const (
 	maxPointers    = 1 << 15
 )
 
-// A pointerAdapter adapts calls through pointers. The *shape* of a type ignores the sizes of its integers, and the types
-// in the table that share a shape are its *variants*, which are numbered from 1. An array in the program's memory has the
-// variant of each function in the table. A call that finds another variant than its own goes to a dispatcher instead,
-// which finds the pointer in a global.
+// A pointerAdapter adapts calls through pointers. The types of the functions in the table are the *variants*, which are
+// numbered from 1. An array in the program's memory has the variant of each function, or 0 if calls of it are not adapted.
+//
+// A call that finds another variant than its own goes to the *dispatcher* for its type instead, which finds the pointer in
+// a global. That passes the arguments, as 64-bit integers, to the one *converter*, which makes the call that the variant needs.
+// The code therefore grows with the sum of the numbers of call types and variants, and not with their product.
 type pointerAdapter struct {
 	*wasmbin.Module
-	array       uint32                                    // its address
-	pointer     uint32                                    // the global
-	variants    map[wasmbin.Signature][]wasmbin.Signature // by shape
-	dispatchers map[wasmbin.Signature]uint32              // the position in the table, by the type of the call
+	array       uint32 // its address
+	pointer     uint32 // the global
+	variants    []wasmbin.Signature
+	width       int                          // the most parameters that a variant has
+	dispatchers map[wasmbin.Signature]uint32 // the position in the table, by the type of the call
 }
 
-func shapeOf(s wasmbin.Signature) wasmbin.Signature {
-	narrow := func(types string) string {
-		return strings.ReplaceAll(types, wasmbin.Types(wasmbin.I64), wasmbin.Types(wasmbin.I32))
+// A type's *kinds* have four bits for its result, followed by four for each parameter. One of the four is set.
+const (
+	absentKind = 1 << iota
+	integerKind
+	floatKind
+	doubleKind
+
+	anyValue  = integerKind | floatKind | doubleKind
+	kindBits  = 4
+	maxParams = 64/kindBits - 1
+)
+
+var kindOfType = map[byte]uint64{wasmbin.I32: integerKind, wasmbin.I64: integerKind, wasmbin.F32: floatKind, wasmbin.F64: doubleKind}
+
+// kindsOf reports false for a type whose calls are not adapted.
+func kindsOf(s wasmbin.Signature) (kinds uint64, ok bool) {
+	ok = len(s.Results) <= 1 && len(s.Params) <= maxParams
+	add := func(position int, types string) {
+		kind := uint64(absentKind)
+		if types != "" {
+			kind = kindOfType[types[0]]
+		}
+		ok = ok && kind != 0
+		kinds |= kind << (position * kindBits)
 	}
-	return wasmbin.Signature{Params: narrow(s.Params), Results: narrow(s.Results)}
+	add(0, s.Results)
+	for n := range maxParams {
+		add(1+n, s.Params[min(n, len(s.Params)):])
+	}
+	return kinds, ok
 }
 
-// adaptIndirectCalls lets a call in C reach a function of any type with the same shape. The calls of C++, which checks
-// such types, stay as fast as they are.
+// conflicts returns the kinds that a call of a function must not have: any other value where the function has one.
+func conflicts(function wasmbin.Signature) (mask uint64) {
+	kinds, _ := kindsOf(function)
+	for shift := 0; shift < 64; shift += kindBits {
+		if kind := kinds >> shift & anyValue; kind != 0 {
+			mask |= (anyValue &^ kind) << shift
+		}
+	}
+	return mask
+}
+
+// adaptIndirectCalls lets a call reach a function with other sizes of integers, and with more or fewer parameters or results.
 func adaptIndirectCalls(m *wasmbin.Module) {
 	export, ok := m.Export(variantsExport)
 	m.DeleteExports(variantsExport)
@@ -48,40 +86,41 @@ func adaptIndirectCalls(m *wasmbin.Module) {
 		Module:      m,
 		array:       uint32((&wasmbin.Reader{Data: m.Globals[export.Index].Init, At: 1}).I64()),
 		pointer:     m.AddVariable(wasmbin.I32),
-		variants:    map[wasmbin.Signature][]wasmbin.Signature{},
 		dispatchers: map[wasmbin.Signature]uint32{},
 	}
 	a.listVariants()
-	names := m.FunctionNames()
-	m.Edit(len(m.Functions), func(f int, e *wasmbin.Editor) {
-		if isCXX := strings.Contains(names[m.IndexOf(f)], "("); !isCXX {
-			a.redirectCalls(e)
-		}
-	})
+	m.Edit(len(m.Functions), func(_ int, e *wasmbin.Editor) { a.redirectCalls(e) })
 	a.addDispatchers()
 }
 
+// listVariants leaves out the variadic functions, whose last parameter is the address of their further arguments.
 func (a *pointerAdapter) listVariants() {
 	table := a.Elements[0]
+	names := a.FunctionNames()
+	variadic := strings.Fields(string(a.CustomData(variadicSection)))
 	numbers := make([]byte, len(table.Functions))
 	for n, f := range table.Functions {
 		s := a.SignatureOf(f)
-		if known := a.variants[shapeOf(s)]; a.variantOf(s) == 0 && len(known) < 255 {
-			a.variants[shapeOf(s)] = append(known, s)
+		if _, ok := kindsOf(s); !ok || slices.Contains(variadic, names[f]) || strings.Contains(names[f], "...)") {
+			continue
+		}
+		if a.variantOf(s) == 0 && len(a.variants) < 255 {
+			a.variants = append(a.variants, s)
+			a.width = max(a.width, len(s.Params))
 		}
 		numbers[n] = byte(a.variantOf(s))
 	}
 	a.Data = append(a.Data, wasmbin.Segment{Address: a.array + table.Offset, Bytes: numbers})
 }
 
-// variantOf returns 0 for a type that no function in the table has.
+// variantOf returns 0 for a type that is no variant.
 func (a *pointerAdapter) variantOf(s wasmbin.Signature) uint32 {
-	return uint32(slices.Index(a.variants[shapeOf(s)], s) + 1)
+	return uint32(slices.Index(a.variants, s) + 1)
 }
 
-// appendIsVariant appends a test of the pointer on the stack.
-func (a *pointerAdapter) appendIsVariant(b wasmbin.Asm, s wasmbin.Signature) wasmbin.Asm {
-	return b.Op(op.I32Load8U, 0).U32(a.array).I32(a.variantOf(s)).Op(op.I32Equal)
+// appendVariant replaces the pointer on the stack with its function's variant.
+func (a *pointerAdapter) appendVariant(b wasmbin.Asm) wasmbin.Asm {
+	return b.Op(op.I32Load8U, 0).U32(a.array)
 }
 
 func (a *pointerAdapter) redirectCalls(e *wasmbin.Editor) {
@@ -92,7 +131,7 @@ func (a *pointerAdapter) redirectCalls(e *wasmbin.Editor) {
 			continue
 		}
 		s := a.Types[i.Index]
-		if !slices.ContainsFunc(a.variants[shapeOf(s)], func(v wasmbin.Signature) bool { return v != s }) {
+		if _, ok := kindsOf(s); !ok {
 			continue
 		}
 		if _, ok := a.dispatchers[s]; !ok {
@@ -102,24 +141,85 @@ func (a *pointerAdapter) redirectCalls(e *wasmbin.Editor) {
 			pointer = new(e.AddLocals(1, wasmbin.I32))
 		}
 		b := e.Asm().Tee(*pointer).SetGlobal(a.pointer).Get(*pointer).I32(a.dispatchers[s])
-		e.Insert(i.At, a.appendIsVariant(b.Get(*pointer), s).Op(op.Select))
+		e.Insert(i.At, a.appendVariant(b.Get(*pointer)).I32(a.variantOf(s)).Op(op.I32Equal, op.Select))
 	}
 }
 
 // addDispatchers appends them to the table, which the linker has filled to its end.
 func (a *pointerAdapter) addDispatchers() {
+	converter := a.addConverter()
 	byPosition := func(s, t wasmbin.Signature) int { return int(a.dispatchers[s]) - int(a.dispatchers[t]) }
 	for _, s := range slices.SortedFunc(maps.Keys(a.dispatchers), byPosition) {
-		var b wasmbin.Asm
-		for _, variant := range a.variants[shapeOf(s)] {
-			code, _ := adapter(s, variant, a.callThroughPointer(variant))
-			b = a.appendIsVariant(b.GetGlobal(a.pointer), variant).Op(op.If, op.Void).Op(code...).Op(op.Return, op.End)
-		}
-		a.Elements[0].Functions = append(a.Elements[0].Functions, a.AddFunction(s, b.Op(op.Unreachable).Body()))
+		a.Elements[0].Functions = append(a.Elements[0].Functions, a.AddFunction(s, a.dispatcher(s, converter).Body()))
 	}
 	a.Tables[0].Size = *wasmbin.FixedSize(a.Tables[0].Min + uint32(len(a.dispatchers)))
 }
 
-func (a *pointerAdapter) callThroughPointer(s wasmbin.Signature) wasmbin.Asm {
-	return wasmbin.Asm{}.GetGlobal(a.pointer).Index(op.CallIndirect, a.TypeIndex(s)).U32(0)
+func (a *pointerAdapter) dispatcher(call wasmbin.Signature, converter uint32) (b wasmbin.Asm) {
+	b = a.appendVariant(b.GetGlobal(a.pointer)).Op(op.I32IsZero, op.If, op.Void)
+	for n := range len(call.Params) {
+		b = b.Get(uint32(n))
+	}
+	b = a.appendCall(b.GetGlobal(a.pointer), call).Op(op.Return, op.End)
+	kinds, _ := kindsOf(call)
+	b = b.GetGlobal(a.pointer).I64(int64(kinds))
+	for n := range a.width {
+		if n < len(call.Params) {
+			b = b.Get(uint32(n)).Op(toBits[call.Params[n]]...)
+		} else {
+			b = b.I64(0)
+		}
+	}
+	b = b.Call(converter)
+	if call.Results == "" {
+		return b.Op(op.Drop)
+	}
+	return b.Op(fromBits[call.Results[0]]...)
+}
+
+// These instructions convert a value of each type to a 64-bit integer, and back.
+var (
+	toBits   = map[byte][]byte{wasmbin.I32: {op.I64ExtendS}, wasmbin.F32: {op.I32Reinterp, op.I64ExtendS}, wasmbin.F64: {op.I64Reinterp}}
+	fromBits = map[byte][]byte{wasmbin.I32: {op.I32Wrap}, wasmbin.F32: {op.I32Wrap, op.F32Reinterp}, wasmbin.F64: {op.F64Reinterp}}
+)
+
+// addConverter adds a function of the pointer, the kinds of the call and its arguments.
+func (a *pointerAdapter) addConverter() uint32 {
+	const pointer, kinds, firstArgument = 0, 1, 2
+	i64 := wasmbin.Types(wasmbin.I64)
+	own := wasmbin.Signature{Params: wasmbin.Types(wasmbin.I32) + strings.Repeat(i64, 1+a.width), Results: i64}
+	lacks := func(b wasmbin.Asm, mask uint64) wasmbin.Asm {
+		return b.Get(kinds).I64(int64(mask)).Op(op.I64And, op.I64IsZero)
+	}
+	var b wasmbin.Asm
+	for _, s := range a.variants {
+		b = a.appendVariant(b.Get(pointer)).I32(a.variantOf(s)).Op(op.I32Equal, op.If, op.Void)
+		b = lacks(b, conflicts(s))
+		// A function that returns a structure has no result, but a further parameter for its address. A call that expects a
+		// result and lacks a parameter may mean such a function.
+		if s.Results == "" && s.Params != "" {
+			b = lacks(lacks(b, anyValue), absentKind<<(len(s.Params)*kindBits)).Op(op.I32Or, op.I32And)
+		}
+		b = b.Op(op.If, op.Void)
+		for n, t := range []byte(s.Params) {
+			b = b.Get(uint32(firstArgument + n)).Op(fromBits[t]...)
+		}
+		b = a.appendCall(b.Get(pointer), s)
+		if s.Results == "" {
+			b = b.I64(0)
+		} else {
+			b = b.Op(toBits[s.Results[0]]...)
+		}
+		b = b.Op(op.Return, op.End, op.End)
+	}
+	// No variant has as many parameters as the converter, so this call traps with the engine's words for a wrong type.
+	for n := range len(own.Params) {
+		b = b.Get(uint32(n))
+	}
+	return a.AddFunction(own, a.appendCall(b.Get(pointer), own).Body())
+}
+
+// appendCall appends a call of the pointer on the stack.
+func (a *pointerAdapter) appendCall(b wasmbin.Asm, s wasmbin.Signature) wasmbin.Asm {
+	return b.Index(op.CallIndirect, a.TypeIndex(s)).U32(0)
 }

@@ -48,12 +48,16 @@ func (t Toolchain) linkProgram(ctx context.Context, r *request, args []string, s
 			return nil, err
 		}
 	}
+	demangled, err := t.demangleCallees(ctx, findStubs(l.Module))
+	if err != nil {
+		return nil, err
+	}
 	return wasmbin.Catch(func() []byte {
 		if hasThreads {
 			separateThreadLocals(l, threadLocals(removed, l.layout))
 		}
 		memory64.Lower(l.Module)
-		for _, name := range adaptDirectCalls(l.Module) {
+		for _, name := range adaptDirectCalls(l.Module, demangled) {
 			fmt.Fprintf(t.Err, "warning: function signature mismatch: a call of %s will trap; declare it correctly\n", name)
 		}
 		adaptIndirectCalls(l.Module)

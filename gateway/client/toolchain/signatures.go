@@ -1,6 +1,8 @@
 package toolchain
 
 import (
+	"cmp"
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -42,14 +44,32 @@ func findStubs(m *wasmbin.Module) (stubs []stub) {
 	return stubs
 }
 
+// demangleCallees returns the names that the linker has given to the stubs' functions of C++, by their symbols.
+func (t Toolchain) demangleCallees(ctx context.Context, stubs []stub) (map[string]string, error) {
+	names := map[string]string{}
+	for _, s := range stubs {
+		if !strings.HasPrefix(s.callee, "_Z") || names[s.callee] != "" {
+			continue
+		}
+		var name strings.Builder
+		t.Out = &name
+		if err := t.run(ctx, "llvm-cxxfilt", s.callee); err != nil {
+			return nil, err
+		}
+		names[s.callee] = strings.TrimSpace(name.String())
+	}
+	return names, nil
+}
+
 // adaptDirectCalls makes the stubs call their functions, which the linker must have kept although nothing refers to them. It
 // returns the names of the functions of which a call traps.
-func adaptDirectCalls(m *wasmbin.Module) (trapping []string) {
+func adaptDirectCalls(m *wasmbin.Module, demangled map[string]string) (trapping []string) {
 	byName := map[string][]uint32{}
 	for index, name := range m.FunctionNames() {
 		byName[name] = append(byName[name], index)
 	}
 	for _, s := range findStubs(m) {
+		s.callee = cmp.Or(demangled[s.callee], s.callee)
 		code, ok := s.code(m, byName[s.callee])
 		if !ok {
 			trapping = append(trapping, s.callee)

@@ -15,6 +15,8 @@ import (
 var (
 	// The group is the list of a variadic function's fixed parameters. The match ends before the first argument.
 	variadicCall = regexp.MustCompile(`^  [^(]*\b(?:call|invoke) .*?\(([^()]*)\.\.\.\) [@%](?:"[^"]*"|[^\s(]+)\(`)
+	// The group is the pointer in a match of variadicCall.
+	pointerCallee = regexp.MustCompile(`\.\.\.\) (%\S+)\($`)
 	// This is the step of va_arg, whose result has this name only with -fno-discard-value-names.
 	shortStep = regexp.MustCompile(`^(  %argp\.next\d* = getelementptr .*, i64) 4\b`)
 	// The group is the name of a variadic function.
@@ -44,6 +46,21 @@ func (e *listingEditor) variadicLines() string {
 	}
 	const node = "!999999999" // clang numbers its own nodes from 0.
 	return fmt.Sprintf("!wasm.custom_sections = !{%s}\n%[1]s = !{!%q, !%q}\n", node, variadicSection, strings.Join(e.variadic, " ")+" ")
+}
+
+// forbidAdapting precedes a variadic call through a pointer with code that clears the function's variant; see pointerAdapter. A
+// function with fixed parameters would otherwise get the address of the arguments in place of their values.
+func (e *listingEditor) forbidAdapting(line string) {
+	m := pointerCallee.FindStringSubmatch(variadicCall.FindString(line))
+	if m == nil {
+		return
+	}
+	if !e.declared[variantsExport] {
+		e.declared[variantsExport] = true
+		fmt.Fprintf(&e.added, "@%s = external global [%d x i8]\n", variantsExport, maxPointers)
+	}
+	index := e.compute("and i64 %s, %d", e.compute("ptrtoint ptr %s to i64", m[1]), maxPointers-1)
+	fmt.Fprintf(&e.out, "  store volatile i8 0, ptr %s\n", e.compute("getelementptr i8, ptr @%s, i64 %s", variantsExport, index))
 }
 
 // widenStep returns a line with the step of va_arg corrected.

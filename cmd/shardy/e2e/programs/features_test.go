@@ -78,6 +78,13 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			v[0] = omp_get_num_threads();
 			#pragma omp parallel num_threads(2)
 			v[omp_get_thread_num()] = 1; }`, "could have only one"},
+		{"float.c", `int f(double x) { return x; } int (*volatile p)(int) = (void *)f; int main() { return p(0); }`, "type mismatch"},
+		{"fixed.c", `int f(int a, int b, int c) { return 0; } int (*volatile p)(int, ...) = (void *)f;
+			int main() { return p(1, 2, 3); }`, "type mismatch"},
+		{"variadic.c", "#include <stdio.h>\n" + `int (*volatile p)() = (void *)printf; int main() { p("%d", 1); }`, "type mismatch"},
+		{"structure.c", `struct s { int a, b; } f(void) { return (struct s){1, 2}; } long (*volatile p)(void) = (void *)f;
+			int main() { return p(); }`, "type mismatch"},
+		{"rdtsc.c", `int main() { int a; asm("rdtsc" : "=a"(a)); }`, "constraint"},
 		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
 		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
 		{"shift.c", "int main(int n, char **v) { return n > 1 << 40; }", "shift count >= width of type"},
@@ -108,6 +115,11 @@ func TestBuildSystems(t *testing.T) {
 			"-lrt -ldl -lgomp && strip p && grep '^set.o: set.c factor.h' set.d\n",
 		"CMakeLists.txt": `cmake_minimum_required(VERSION 3.21)
 			project(p C CXX)
+			include(CheckCSourceRuns)
+			check_c_source_runs("int main() { return 0; }" RUNS)
+			if(NOT RUNS OR NOT CMAKE_SYSTEM_PROCESSOR STREQUAL wasm64)
+				message(FATAL_ERROR "${CMAKE_SYSTEM_PROCESSOR}")
+			endif()
 			find_package(ZLIB REQUIRED)
 			find_package(Threads REQUIRED)
 			find_package(OpenMP REQUIRED)

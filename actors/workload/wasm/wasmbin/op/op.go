@@ -102,6 +102,8 @@ const (
 	I64ExtendU   = 0xad
 	I32Reinterp  = 0xbc
 	I64Reinterp  = 0xbd
+	F32Reinterp  = 0xbe
+	F64Reinterp  = 0xbf
 	RefNull      = 0xd0
 	RefIsNull    = 0xd1
 	RefFunc      = 0xd2

@@ -39,6 +39,8 @@ type Recipe struct {
 	Needs []string
 	// Links has the values of -l. The build must write lib/libNAME.a for each.
 	Links []string
+	// AbsentLinks is the prefix of the values of -l for the library's other parts, which no recipe provides.
+	AbsentLinks string
 	// Headers has the files and directories in include by which a source file asks for the library.
 	Headers []string
 	// PkgConfig gives the linker's options for each name that pkg-config knows.
@@ -93,6 +95,24 @@ func Named(name string) (Recipe, error) {
 // WithLink returns the recipe that provides a value of -l.
 func WithLink(name string) (Recipe, bool) {
 	return find(func(r Recipe) bool { return slices.Contains(r.Links, name) })
+}
+
+// CheckLink explains why a value of -l is not provided, if it names a part of a library that is.
+func CheckLink(name string) error {
+	r, ok := find(func(r Recipe) bool { return r.AbsentLinks != "" && strings.HasPrefix(name, r.AbsentLinks) })
+	if !ok {
+		return nil
+	}
+	var provided []string
+	for _, other := range All() {
+		provided = append(provided, other.Links...)
+	}
+	if slices.Contains(provided, name) {
+		return nil
+	}
+	provided = slices.DeleteFunc(provided, func(link string) bool { return !strings.HasPrefix(link, r.AbsentLinks) })
+	return fmt.Errorf("-l%s is not among the provided parts of %s (%s): build it with `shardy build`, and name its directory with -L",
+		name, r.Title, strings.Join(provided, ", "))
 }
 
 // WithHeader returns the recipe that provides a header, or a directory of headers.

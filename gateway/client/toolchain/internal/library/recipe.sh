@@ -27,6 +27,20 @@ archive() {
 	ar qcsD "$prefix/lib/lib$name.a" "${files[@]/%/.o}"
 }
 
+# define NAME[=VALUE]... prints the definitions of macros, whose default value is 1.
+define() {
+	local macro
+	for macro in "$@"; do
+		[[ $macro == *=* ]] || macro+="=1"
+		echo "#define ${macro/=/ }"
+	done
+}
+
+# automake_files MAKEFILE VARIABLE prints the files of C and C++ in the variables that match a regular expression.
+automake_files() {
+	sed -E -e :a -e '/\\$/{N;s/\\\n/ /;ba}' "$1" | sed -En "s/^$2\s*\+?=//p" | tr -s ' \t' '\n' | sed -En "s,^.*\.cc?\$,${1%/*}/&,p"
+}
+
 # notice FILE... adds licences to the library's NOTICES.txt.
 notice() { cat "$@" >>"$prefix/NOTICES.txt"; }
 

@@ -62,6 +62,9 @@ add_headers() {
 	# Before C++23, this header would define the macros of C, which break most of the C++ library.
 	sed -i -e 's/ && _LIBCPP_STD_VER >= 23//' -e 's/^# *include <atomic>/extern "C++" {\n&\n}/' root/include/c++/v1/stdatomic.h
 	sed -i '/error <atomic> is incompatible/d' root/include/c++/v1/atomic
+	# The intrinsics accept any pointer that converts, but SIMDe's gathers demand one exact type.
+	sed -i -E 's/(define SIMDE_CHECKED_REINTERPRET_CAST\(to, from, value\)) _Generic.*/\1 ((to) (value))/' root/include/simde/simde-common.h
+	add_aliases
 	intrinsics mmintrin mmx
 	intrinsics xmmintrin sse2 # GCC's header includes that of SSE2 too.
 	intrinsics emmintrin sse2
@@ -73,6 +76,28 @@ add_headers() {
 	intrinsics x86intrin avx2 fma
 }
 
+# alias_header HEADER OTHER... writes a header that only includes others.
+alias_header() {
+	mkdir -p "root/include/$(dirname "$1")"
+	printf '#include <%s>\n' "${@:2}" >"root/include/$1"
+}
+
+add_aliases() {
+	local name
+	alias_header sys/syslog.h syslog.h
+	alias_header sys/termios.h termios.h
+	alias_header wait.h sys/wait.h
+	alias_header linux/limits.h limits.h
+	alias_header linux/param.h sys/param.h
+	alias_header x86/popcntintrin.h nmmintrin.h
+	for name in array functional memory tuple type_traits unordered_map unordered_set utility; do
+		alias_header "c++/v1/tr1/$name" __linux/tr1.h
+	done
+	for name in cfloat cinttypes climits cmath cstdint cstdio cstdlib ctime; do
+		alias_header "c++/v1/tr1/$name" "$name" __linux/tr1.h
+	done
+}
+
 # intrinsics HEADER SET... writes a header that includes SIMDe's instruction sets. SIMDe must not see the macros that
 # announce them to the program, or it would use the instructions of x86.
 intrinsics() {
@@ -81,7 +106,9 @@ intrinsics() {
 	for macro in "${macros[@]}"; do printf '#pragma push_macro("%s")\n#undef %s\n' "$macro" "$macro"; done
 	echo '#define SIMDE_ENABLE_NATIVE_ALIASES'
 	echo '#define SIMDE_FLOAT16_API SIMDE_FLOAT16_API_PORTABLE'
+	printf '#ifdef __cplusplus\nextern "C++" {\n#endif\n' # Eigen includes the header within extern "C".
 	printf '#include <simde/x86/%s.h>\n' "${@:2}"
+	printf '#ifdef __cplusplus\n}\n#endif\n'
 	echo '#include <scalar_intrinsics.h>'
 	printf '#pragma pop_macro("%s")\n' "${macros[@]}"
 } >"root/include/x86/$1.h"

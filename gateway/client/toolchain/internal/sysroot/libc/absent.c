@@ -5,6 +5,7 @@
 #include <fenv.h>
 #include <ifaddrs.h>
 #include <netdb.h>
+#include <spawn.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -36,6 +37,27 @@ WEAK int execlp(const char *file, const char *argument, ...) { return absent(fil
 WEAK int execv(const char *file, char *const *arguments) { return absent(file, no_processes); }
 WEAK int execvp(const char *file, char *const *arguments) { return absent(file, no_processes); }
 WEAK int execve(const char *file, char *const *arguments, char *const *env) { return absent(file, no_processes); }
+
+WEAK int posix_spawn(pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions, const posix_spawnattr_t *attributes,
+                     char *const *arguments, char *const *env) {
+  __shardy_note(file, no_processes);
+  return ENOSYS;
+}
+WEAK int posix_spawnp(pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions, const posix_spawnattr_t *attributes,
+                      char *const *arguments, char *const *env) {
+  return posix_spawn(pid, file, actions, attributes, arguments, env);
+}
+WEAK int posix_spawn_file_actions_init(posix_spawn_file_actions_t *actions) { return 0; }
+WEAK int posix_spawn_file_actions_destroy(posix_spawn_file_actions_t *actions) { return 0; }
+WEAK int posix_spawn_file_actions_addclose(posix_spawn_file_actions_t *actions, int fd) { return 0; }
+WEAK int posix_spawn_file_actions_adddup2(posix_spawn_file_actions_t *actions, int from, int to) { return 0; }
+WEAK int posix_spawn_file_actions_addopen(posix_spawn_file_actions_t *actions, int fd, const char *path, int flags, mode_t mode) {
+  return 0;
+}
+WEAK int posix_spawnattr_init(posix_spawnattr_t *attributes) { return 0; }
+WEAK int posix_spawnattr_destroy(posix_spawnattr_t *attributes) { return 0; }
+WEAK int posix_spawnattr_setflags(posix_spawnattr_t *attributes, short flags) { return 0; }
+
 WEAK int pipe(int ends[2]) { return absent(__func__, "a job has no pipes"); }
 WEAK int mkfifo(const char *path, mode_t mode) { return absent(__func__, "a job has no pipes"); }
 WEAK int pclose(FILE *file) { return fail_with(ECHILD); }

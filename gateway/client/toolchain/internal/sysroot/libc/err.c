@@ -1,6 +1,7 @@
-// This file implements err.h.
+// This file implements err.h and error.h.
 #include "internal.h"
 #include <err.h>
+#include <error.h>
 #include <stdio.h>
 
 static void report(const char *format, va_list arguments, const char *cause) {
@@ -26,4 +27,21 @@ WEAK void err(int status, const char *format, ...) {
 WEAK void errx(int status, const char *format, ...) {
   REPORT("");
   exit(status);
+}
+
+WEAK unsigned error_message_count;
+
+WEAK void error(int status, int number, const char *format, ...) {
+  fflush(stdout);
+  REPORT(number ? strerror(number) : "");
+  error_message_count++;
+  if (status) exit(status);
+}
+
+WEAK void error_at_line(int status, int number, const char *file, unsigned line, const char *format, ...) {
+  fflush(stdout);
+  if (file) fprintf(stderr, "%s:%u: ", file, line);
+  REPORT(number ? strerror(number) : "");
+  error_message_count++;
+  if (status) exit(status);
 }
