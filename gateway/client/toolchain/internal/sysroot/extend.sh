@@ -64,6 +64,10 @@ add_headers() {
 	sed -i '/error <atomic> is incompatible/d' root/include/c++/v1/atomic
 	# The intrinsics accept any pointer that converts, but SIMDe's gathers demand one exact type.
 	sed -i -E 's/(define SIMDE_CHECKED_REINTERPRET_CAST\(to, from, value\)) _Generic.*/\1 ((to) (value))/' root/include/simde/simde-common.h
+	# SIMDe makes all three types vectors of int, so overloads would collide, and operators would treat floats as integers.
+	sed -i -E -e 's/typedef v128_t (simde__m128[id]?);/typedef \1_element \1 __attribute__((__vector_size__(16), __may_alias__));/' \
+		-e 's/simde__m128_element/float/' -e 's/simde__m128d_element/double/' -e 's/simde__m128i_element/long long/' \
+		root/include/simde/x86/sse{,2}.h
 	add_aliases
 	intrinsics mmintrin mmx
 	intrinsics xmmintrin sse2 # GCC's header includes that of SSE2 too.
