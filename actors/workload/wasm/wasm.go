@@ -29,7 +29,8 @@ import (
 //   - Version 12 makes a resumable program pause, so that a worker can save it.
 //   - Version 13 accepts programs with up to 3.5 GiB of memory, and archives output files without a second copy.
 //   - Version 14 has states that do not depend on the size of the memory, until the program comes close to its limit.
-const RewriterVersion = 14
+//   - Version 15 recognises the programs of package memory64, and gives them threads and deep recursion.
+const RewriterVersion = 15
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

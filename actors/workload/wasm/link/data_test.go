@@ -99,7 +99,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "14 e5c4e55a2e04609b4e2cb08b4bba606e39fd78f3cd81efb25d2dfb2cf85928f1"
+	const want = "15 e5c4e55a2e04609b4e2cb08b4bba606e39fd78f3cd81efb25d2dfb2cf85928f1"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}

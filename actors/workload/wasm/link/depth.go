@@ -9,7 +9,8 @@ import (
 )
 
 // An engine's own stack must never overflow, because the depth at which it does differs between machines. A program
-// therefore has a budget for nested calls, and fails deterministically beyond it.
+// therefore has a budget for nested calls, and fails deterministically beyond it. One that can save its calls does so at
+// half of the budget, and continues with all of it.
 
 const (
 	// engineStackBytes is the budget. The smallest stack is that of a worker thread in Chromium, with 500 KiB, of which
@@ -103,7 +104,11 @@ func (l *linker) variableBytes(f int) uint32 {
 	for _, locals := range c.Declared {
 		add(locals.Count, locals.Type)
 	}
-	return max(baseline, optimised) + uint32(l.operandBytes[f])
+	size := max(baseline, optimised) + uint32(l.operandBytes[f])
+	if l.savesCalls() {
+		size += slotBytesPerFrame
+	}
+	return size
 }
 
 // limitDepth makes a function add its cost to a global on entry, and subtract it on return. Its body is wrapped in a
@@ -118,7 +123,11 @@ func (l *linker) limitDepth() {
 		budget = l.countFrames()
 	}
 	l.costs = budget.costs
-	l.implementDepthQuery(budget)
+	l.implement(isDepthQuery, l.depthQueryCode(budget))
+	var saver uint32
+	if l.savesCalls() {
+		saver = l.addCallSaver(budget.limit)
+	}
 	entries := l.goEntries()
 	l.Edit(l.own, func(f int, e *wasmbin.Editor) {
 		cost := budget.costs[f]
@@ -128,10 +137,13 @@ func (l *linker) limitDepth() {
 		b := e.Asm()
 		if pc, ok := entries[l.IndexOf(f)]; ok {
 			b = l.appendGoPrologue(b, pc, unwinder)
-		} else {
+		} else if !l.savesCalls() {
 			b = l.trapBeyond(b, budget.limit)
 		}
 		b = adjustGlobal(b, l.depth, op.I32Add, cost)
+		if l.savesCalls() { // The depth at a frame's site must include its cost.
+			b = b.GetGlobal(l.depth).I32(budget.limit/2).Op(op.I32GreaterU, op.If, op.Void).Call(saver).Op(op.End)
+		}
 		e.Insert(e.Begin, b.Op(op.Block).Signed(l.BlockType(wasmbin.Signature{Results: e.Results})))
 		branchInsteadOfReturning(e)
 		e.Insert(e.At, adjustGlobal(e.Asm(), l.depth, op.I32Sub, cost).Op(op.End))
@@ -155,14 +167,9 @@ func branchInsteadOfReturning(e *wasmbin.Editor) {
 // for nested calls. An interpreter uses it to raise an error of its own before the job would trap.
 func isDepthQuery(i wasmbin.Import) bool { return i.Module == "shardy" && i.Name == "call_depth_left" }
 
-// implementDepthQuery gives that import its body. Its result is not positive when the budget is used up.
-func (l *linker) implementDepthQuery(budget depthBudget) {
-	body := asm{}.I32(budget.limit).GetGlobal(l.depth).Op(op.I32Sub).I32(budget.perCall).Op(op.I32DivS).Body()
-	for n, i := range l.Imports {
-		if isDepthQuery(i) {
-			l.Functions[int(l.targets[n])-len(l.Imports)].Body = body
-		}
-	}
+// depthQueryCode returns the code of that import. Its result is not positive when the budget is used up.
+func (l *linker) depthQueryCode(budget depthBudget) asm {
+	return asm{}.I32(budget.limit).GetGlobal(l.depth).Op(op.I32Sub).I32(budget.perCall).Op(op.I32DivS)
 }
 
 func (l *linker) trapBeyond(b asm, depth uint32) asm {

@@ -24,7 +24,7 @@ func (l *linker) addHost() {
 		l.payload = l.AddVariable(wasmbin.I32)
 		l.stack.limit = l.AddVariable(wasmbin.I32)
 	}
-	if l.settings.Resumable {
+	if l.hasWorkspace() {
 		l.addWorkspace()
 	}
 	l.host.Edit(len(l.host.Functions), func(_ int, e *wasmbin.Editor) {
@@ -80,7 +80,7 @@ func (l *linker) appendHostCall(b asm, f uint32) asm {
 	case "exited":
 		return b.I32(exiting).SetGlobal(l.unwinding)
 	case "top":
-		if l.settings.Resumable {
+		if l.hasWorkspace() {
 			return b.GetGlobal(l.workspace).Op(op.Nop, op.Nop, op.Nop) // This takes as much fuel as the load.
 		}
 		return l.appendLoad(b, topWord)
@@ -140,9 +140,30 @@ func (l *linker) resolveImport(i wasmbin.Import) uint32 {
 		}
 		return l.AddFunction(s, asm{op.Unreachable}.Body()) // limitDepth supplies the body.
 	}
+	if isSwitch(i) {
+		if s != switchSignature {
+			wasmbin.Fail(ErrImport, "import %s must have four parameters of the type i32, and no result", i.Name)
+		}
+		return l.AddFunction(s, asm{op.Unreachable}.Body()) // addStacks supplies the body.
+	}
 	const enosys = 52
 	stub := l.appendAddress(nil, l.notes[i.Name]).Call(l.hostExport("note"))
 	return l.AddFunction(s, appendPlaceholders(stub, s.Results, enosys).Body())
+}
+
+// implement gives their code to the functions that resolveImport has added for some imports.
+func (l *linker) implement(matches func(wasmbin.Import) bool, code asm) {
+	body := code.Body()
+	for n, i := range l.Imports {
+		if matches(i) {
+			l.Functions[int(l.targets[n])-len(l.Imports)].Body = body
+		}
+	}
+}
+
+// appendFailure appends code that fails the job with one of the linker's notes as its cause.
+func (l *linker) appendFailure(b asm, note string) asm {
+	return l.appendAddress(b, l.notes[note]).Call(l.hostExport("fail"))
 }
 
 // appendPlaceholders appends a constant of each type: value for an i32, and zero or null for the others.
@@ -189,7 +210,7 @@ func (l *linker) bindToHost() {
 		l.SetExport(name, wasmbin.FunctionKind, l.finalIndex(l.hostExport(name)))
 	}
 	l.SetExport(StateGlobal, wasmbin.GlobalKind, l.state)
-	if l.settings.Resumable {
+	if l.hasWorkspace() {
 		l.SetExport(workspaceGlobal, wasmbin.GlobalKind, l.workspace)
 	}
 	if !l.frozen {

@@ -25,12 +25,15 @@ func explainUnsupported(name string) string {
 	return fmt.Sprintf("%.40s failed: %s", name, reason)
 }
 
-// refuseImports fails on the first import that is neither from WASI preview 1 nor the depth query,
+// isOwnImport reports whether the linker implements an import, and not the host.
+func isOwnImport(i wasmbin.Import) bool { return isDepthQuery(i) || isSwitch(i) }
+
+// refuseImports fails on the first import that is neither from WASI preview 1 nor the linker's own,
 // and names the function that calls it.
 func (l *linker) refuseImports() {
 	for i, im := range l.Imports {
 		switch {
-		case isDepthQuery(im):
+		case isOwnImport(im):
 		case im.Module == "wasi" && im.Name == "thread-spawn":
 			wasmbin.Fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), wasmbin.FeatureThreads)
 		case im.Module == "gojs" || im.Module == "go":

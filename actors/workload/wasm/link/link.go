@@ -85,10 +85,11 @@ type linker struct {
 	payload   uint32   // the global with the value of the exception in flight
 	state     uint32   // index of StateGlobal
 	startFuel uint32   // the global that holds the remaining fuel at the start, where the program cannot read it
-	workspace uint32   // index of workspaceGlobal, if the program is resumable
+	workspace uint32   // index of workspaceGlobal, if the program has a workspace
 
+	stacks    resume.Stacks   // set by addStacks, if savesCalls
 	costs     []uint32        // those of limitDepth's budget
-	resumable *resume.Program // nil without that setting
+	resumable *resume.Program // nil without a workspace
 }
 
 func newLinker(program []byte) *linker {

@@ -47,7 +47,7 @@ func (l *linker) buildImage() {
 	l.texts = l.image.add(texts.Bytes) - texts.Address
 	l.notes = map[string]uint32{}
 	for _, i := range l.Imports {
-		if _, implemented := l.host.Export(i.Name); implemented || isDepthQuery(i) || l.notes[i.Name] != 0 {
+		if _, implemented := l.host.Export(i.Name); implemented || isOwnImport(i) || l.notes[i.Name] != 0 {
 			continue
 		}
 		if len(l.notes) == maxUnsupported {
@@ -56,7 +56,11 @@ func (l *linker) buildImage() {
 		l.notes[i.Name] = l.image.add([]byte(explainUnsupported(i.Name) + "\x00"))
 	}
 	if !l.frozen {
-		for _, note := range []string{stackNote, uncaughtNote} {
+		notes := []string{l.stackNote(), uncaughtNote}
+		if l.hasThreads() {
+			notes = append(notes, unsavedNote)
+		}
+		for _, note := range notes {
 			l.notes[note] = l.image.add([]byte(note + "\x00"))
 		}
 		l.image.add(make([]byte, topWord-firstPagesWord))
@@ -79,6 +83,9 @@ func (l *linker) sizeMemory() {
 	if with := begin + headroomPages + l.stack.ownBytes>>16; l.stack.ownBytes > movedStackBytes && with <= usualMaxPages {
 		l.size = max(l.size, with)
 	}
+	if l.hasThreads() {
+		l.size = max(l.size, min(l.size+threadPages, usualMaxPages))
+	}
 	if l.settings.Memory > 0 {
 		l.size = uint32(l.settings.Memory >> 16)
 	}
@@ -94,7 +101,7 @@ func (l *linker) sizeMemory() {
 		l.stack.bytes = min(l.stack.bytes, (l.stack.needBytes+redZoneBytes)&^(stackAlign-1))
 		begin += l.stack.bytes >> 16
 	}
-	if l.settings.Resumable {
+	if l.hasWorkspace() {
 		begin += resume.WorkspacePages(l.size)
 	}
 	if begin+1 >= l.size {

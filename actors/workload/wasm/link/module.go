@@ -82,7 +82,7 @@ func (m module) hasProcedure(name string) bool {
 func (m module) encodeProgram() []byte {
 	slices.SortFunc(m.Exports, func(a, b wasmbin.Export) int { return strings.Compare(a.Name, b.Name) })
 	m.Custom = slices.DeleteFunc(m.Custom, func(c wasmbin.Custom) bool {
-		return c.Name != wasmbin.NameSection && c.Name != settingsSection && c.Name != memory64.Section
+		return !slices.Contains([]string{wasmbin.NameSection, settingsSection, memory64.Section, PreemptibleSection}, c.Name)
 	})
 	return m.Encode()
 }

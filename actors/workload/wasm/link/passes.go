@@ -17,6 +17,7 @@ var passes = []pass{
 	{name: "find the stack", run: (*linker).findStack},
 	{name: "lay out the memory", run: (*linker).layOutMemory},
 	{name: "add the host", run: (*linker).addHost},
+	{name: "add the stacks", run: (*linker).addStacks},
 	{name: "unwind", run: (*linker).unwind},
 	{name: "check the stack", run: (*linker).checkStack},
 	{name: "pin Go's calls", run: (*linker).pinGoCalls},

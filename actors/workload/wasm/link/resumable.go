@@ -14,7 +14,10 @@ import (
 // so that wasm.Separate counts its value as state.
 const workspaceGlobal = "__shardy_workspace"
 
-const invalidState = "the input is not a valid state of this program"
+const (
+	invalidState = "the input is not a valid state of this program"
+	invalidFrame = "the program has overwritten a saved call on its stack, or the input is not a valid state"
+)
 
 // pythonCalls matches the functions through which CPython commonly calls Python code. With all functions resumable, a
 // runtime would compile twice as slowly, and that with pandas would be too large.
@@ -38,6 +41,9 @@ var pythonCalls = regexp.MustCompile(strings.Join([]string{
 	`^PyImport_ImportModuleLevelObject$|^import_(name|find_and_load)$`,
 }, "|"))
 
+// hasWorkspace reports whether package resume will rewrite the program.
+func (l *linker) hasWorkspace() bool { return l.settings.Resumable || l.savesCalls() }
+
 // addWorkspace places the workspace between the input and a moved stack. All addresses that the program sees thus stay
 // the same, and it only runs out of memory a little earlier.
 func (l *linker) addWorkspace() {
@@ -50,18 +56,23 @@ func (l *linker) addWorkspace() {
 
 // describeResumable sets l.resumable, while the program still has its names.
 func (l *linker) describeResumable() {
-	if !l.settings.Resumable {
+	if !l.hasWorkspace() {
 		return
 	}
 	p := &resume.Program{
 		Linked:    l.Module,
 		Selected:  map[uint32]bool{},
+		Segments:  l.settings.Resumable,
+		Stacks:    l.describeStacks(),
 		Depth:     l.depth,
 		StartFuel: l.startFuel,
 		Workspace: l.workspace,
 		Refuse:    l.setCause(invalidState),
 		HostState: asm{}.GetGlobal(l.state),
 		HostImage: l.appendLoad(nil, addressWord),
+	}
+	if p.Stacks != nil {
+		p.Refuse = l.setCause(invalidFrame)
 	}
 	for f, cost := range l.costs {
 		p.Frames = append(p.Frames, resume.Frame{Cost: cost, Bytes: int(l.variableBytes(f))})
@@ -71,7 +82,7 @@ func (l *linker) describeResumable() {
 			p.DataEnd = max(p.DataEnd, uint32(s.End()))
 		}
 	}
-	if l.isPythonRuntime() {
+	if l.isPythonRuntime() && p.Stacks == nil {
 		for f, name := range l.FunctionNames() {
 			if pythonCalls.MatchString(name) {
 				p.Selected[l.finalIndex(f)] = true
@@ -91,11 +102,11 @@ func (l *linker) setCause(text string) (b asm) {
 }
 
 func makeResumable(f Form, p resume.Program) Form {
-	if f.Info.Class != wasm.Integer && !f.Canonical {
+	if p.Segments && f.Info.Class != wasm.Integer && !f.Canonical {
 		resume.Refuse(wasm.ErrComplex, "it is admitted with --reviewed, so its NaNs would depend on the machine")
 	}
 	f.Metered = resume.Rewrite(f.Metered, p, Metering.Limits)
 	f.Plain = f.Metered
-	f.Resumable = true
+	f.Resumable = p.Segments
 	return f
 }

@@ -24,7 +24,7 @@ const (
 	// redZoneBytes is kept free below a moved stack. A function without calls uses up to 128 bytes without a check.
 	redZoneBytes = 1024
 
-	stackNote = "stack overflow: the local variables exceed the program's stack; allocate large arrays with malloc, " +
+	localsNote = "stack overflow: the local variables exceed the program's stack; allocate large arrays with malloc, " +
 		"raise --memory, or link with -Wl,--stack-first,-z,stack-size=BYTES"
 )
 
@@ -42,7 +42,7 @@ type stack struct {
 	needBytes uint32     // an upper bound on the use of a moved stack
 	ownBytes  uint32     // an upper bound on the size with which a moved stack was linked
 	bytes     uint32     // the size of a moved stack
-	limit     uint32     // the global with the lowest address of a moved stack
+	limit     uint32     // the global with the lowest address of a moved stack, or of one with saved calls
 	uses      []stackUse // by function
 	// switches is set if the program may have other stacks beside a moved one. They lie below its limit, so only
 	// allocations that begin within the moved stack are checked.
@@ -143,12 +143,19 @@ func isAllocation(c *wasmbin.Code, at int) bool {
 	return next.Op == op.GlobalSet && next.Index == stackPointer
 }
 
+func (l *linker) stackNote() string {
+	if l.isLowered {
+		return fullStackNote
+	}
+	return localsNote
+}
+
 // checkStack adds a check wherever the stack can grow.
 func (l *linker) checkStack() {
 	if l.stack.kind == noStack {
 		return
 	}
-	overflow := l.AddFunction(wasmbin.Signature{}, l.appendAddress(nil, l.notes[stackNote]).Call(l.hostExport("fail")).Body())
+	overflow := l.AddFunction(wasmbin.Signature{}, l.appendFailure(nil, l.stackNote()).Body())
 	failIf := asm{op.If, op.Void}.Call(overflow).Op(op.Unreachable, op.End)
 	allocate, allocateIfLikely := l.addStackAllocators(failIf)
 	l.Edit(l.own, func(f int, e *wasmbin.Editor) {
@@ -198,7 +205,10 @@ func (l *linker) hasHighStack() bool {
 // that has passed 0 is negative.
 func (l *linker) appendBelowLimit(b asm) asm {
 	switch {
-	case l.stack.kind == firstStack:
+	case l.savesCalls() && l.hasThreads(): // Their stacks can be high. The addition moves invalid addresses below all others.
+		const invalid = 1<<32 - MaxMemory
+		return b.I32(invalid).Op(op.I32Add).GetGlobal(l.stack.limit).I32(invalid).Op(op.I32Add, op.I32LessU)
+	case l.stack.kind == firstStack && !l.savesCalls():
 		return b.I32(0).Op(op.I32LessS)
 	case l.hasHighStack():
 		return b.GetGlobal(l.stack.limit).Op(op.I32LessU)

@@ -18,6 +18,7 @@ const (
 // A function adds the paths that save and restore frames to a graph.
 type function struct {
 	*graph
+	index    uint32
 	restores bool    // It can be resumed, and not only stopped.
 	numbered uint32  // the sites so far
 	saves    []*node // each after the node that it leads to; the first one completes the frame
@@ -31,7 +32,7 @@ func (r *rewriter) rewriteFunction(index uint32, restores bool) []byte {
 	for _, t := range []byte(c.Results) {
 		require(wasmbin.IsNumeric(t))
 	}
-	f := &function{graph: newGraph(r, c), restores: restores}
+	f := &function{graph: newGraph(r, c), index: index, restores: restores}
 	size := f.findValues(index)
 	require(size <= maxFrameBytes && len(f.locals) <= r.limits.Locals)
 	if restores {
@@ -40,7 +41,11 @@ func (r *rewriter) rewriteFunction(index uint32, restores bool) []byte {
 
 	end := asm{}.I32(uint32(len(r.resumable))).Get(f.scratch).I32(size).Call(r.endFrame)
 	f.saves = []*node{{code: appendZeros(end, c.Results)}}
-	f.check = asm{}.I32(uint32(len(f.sites))).I32(size).I32(r.frame(index).Cost).Call(r.checkFrame)
+	f.check = asm{}.I32(uint32(len(f.sites))).I32(size).I32(r.frame(index).Cost)
+	if r.Stacks != nil {
+		f.check = f.check.I32(r.price(index))
+	}
+	f.check = f.check.Call(r.checkFrame)
 	f.connect(f.root, f.root.cost)
 
 	var nodes []*node
@@ -83,7 +88,15 @@ func (f *function) connect(r *region, charged int64) {
 	if !f.restores {
 		resume = nil
 	}
-	if len(resume) == 0 && !f.hasBarrier {
+	if !f.restores && !f.stopsAtChecks() && !f.isYield(f.index) {
+		r.header.code = r.header.code.I64(0).Op(op.I64LessS).Op(trapIf...)
+		return
+	}
+	if f.isYield(f.index) {
+		r.header.code = r.header.code.Op(op.Drop).I64(-1) // This is below every stop.
+	}
+	condition := f.stopCondition()
+	if len(resume) == 0 && condition == nil {
 		r.header.code = r.header.code.GetGlobal(f.stop).Op(op.I64LessS)
 		r.header.exit = op.BrIf
 		r.header.targets = []*node{r.start.save}
@@ -94,12 +107,8 @@ func (f *function) connect(r *region, charged int64) {
 	r.header.targets = []*node{r.start.next}
 
 	stop := r.start.save
-	if f.hasBarrier {
-		b := asm{}.GetGlobal(f.barrier)
-		if f.isSelective() {
-			b = b.GetGlobal(f.Depth).Op(op.I32Add)
-		}
-		stop = jump(b.Op(op.I32IsZero).GetGlobal(f.fuel).I64(0).Op(op.I64LessS, op.I32Or), op.BrIf, stop)
+	if condition != nil {
+		stop = jump(condition, op.BrIf, stop)
 	}
 	var path []*node
 	if len(resume) > 0 {
@@ -109,10 +118,29 @@ func (f *function) connect(r *region, charged int64) {
 		}
 		path = append(path, resume...)
 	}
-	if f.hasBarrier {
+	if condition != nil {
 		path = append(path, stop)
 	}
 	r.header.slowPath = path
+}
+
+// stopCondition returns the code that decides whether a failed check stops the function, or nil if it always does.
+func (f *function) stopCondition() (b asm) {
+	if f.hasBarrier {
+		b = b.GetGlobal(f.barrier)
+		if f.isSelective() {
+			b = b.GetGlobal(f.Depth).Op(op.I32Add)
+		}
+		b = b.Op(op.I32IsZero).GetGlobal(f.fuel).I64(0).Op(op.I64LessS, op.I32Or)
+	}
+	if f.ignoresTimer(f.index) {
+		b = b.GetGlobal(f.fuel).GetGlobal(f.pauseStop).Op(op.I64LessS)
+		if f.hasBarrier {
+			b = b.Op(op.I32And)
+		}
+		b = b.SetGlobal(f.ignoredTimer).GetGlobal(f.ignoredTimer)
+	}
+	return b
 }
 
 // A choice is a path for resuming the sites after those of the previous choice, up to last.

@@ -9,6 +9,8 @@
 // The added code uses no fuel, so a program cannot notice a stop. A state is the same on every engine, and for every
 // fuel limit. A forged state can make a program compute anything, but it does so equally on every engine.
 //
+// The same frames give a program threads and deep recursion, with or without segments; see stacks.go.
+//
 // Time and memory are linear in the size of the program. A function that is too complex for that, holds a reference at
 // a site, or would outgrow its share of the engine's stack, postpones a stop until it has returned.
 package resume
@@ -32,6 +34,9 @@ type Program struct {
 	// Selected, unless it is empty, has the only recursive functions that become resumable.
 	Selected map[uint32]bool
 	DataEnd  uint32 // the address after the program's data segments
+
+	Segments bool    // The module gets the interface of package framing. Otherwise it must have Stacks.
+	Stacks   *Stacks // or nil; there is then no selection
 
 	Depth     uint32 // the global with the cost of the open calls
 	StartFuel uint32 // the global with the fuel counter's value at the program's start, or 0 before that
@@ -76,6 +81,9 @@ type rewriter struct {
 	// sum with Depth is the cost of the other calls.
 	barrier    uint32
 	hasBarrier bool
+	// With Stacks, stop is the higher of pauseStop and the timer's value. A function that ignores the timer sets
+	// ignoredTimer when it stops.
+	pauseStop, ignoredTimer uint32
 
 	refuse, checkFrame, endFrame uint32 // functions
 
@@ -88,12 +96,17 @@ func Rewrite(metered []byte, p Program, limits wasm.Limits) []byte {
 	r := &rewriter{Module: wasmbin.Decode(metered, wasmbin.Dialect{}), Program: p, limits: limits}
 	r.run = r.exported("shardy_run")
 	r.fuel = r.exported(wasm.FuelGlobal)
-	r.findState()
+	if r.Segments {
+		r.findState()
+	}
 	functions := r.selectFunctions()
 	r.stop = r.AddVariable(wasmbin.I64)
 	r.realStop = r.AddVariable(wasmbin.I64)
 	r.site = r.AddVariable(wasmbin.I32)
 	r.cursor = r.AddVariable(wasmbin.I32)
+	if r.Stacks != nil {
+		r.addStackVariables()
+	}
 	r.addFrameFunctions()
 	if r.isSelective() || !r.rewriteFunctions(functions) {
 		r.barrier = r.AddVariable(wasmbin.I32)
@@ -116,8 +129,15 @@ func (r *rewriter) exported(name string) uint32 {
 
 func (r *rewriter) checkSize(bytes int) {
 	if bytes > r.limits.RewrittenBytes {
-		Refuse(wasm.ErrTooLarge, fmt.Sprintf("its module would exceed %d MiB", r.limits.RewrittenBytes>>20))
+		r.fail(wasm.ErrTooLarge, fmt.Sprintf("its module would exceed %d MiB", r.limits.RewrittenBytes>>20))
 	}
+}
+
+func (r *rewriter) fail(kind error, reason string) {
+	if r.Segments {
+		Refuse(kind, reason)
+	}
+	wasmbin.Fail(kind, "the program's calls cannot be saved, because %s", reason)
 }
 
 // Refuse fails with the reason for which a program cannot be made resumable.
@@ -146,7 +166,7 @@ func (r *rewriter) findState() {
 	}
 }
 
-// selectFunctions returns the functions that can loop or recurse, and their callers, sorted by type.
+// selectFunctions returns the functions in which the program must be able to stop, and their callers, sorted by type.
 func (r *rewriter) selectFunctions() (functions []uint32) {
 	r.calls = r.CallGraph()
 	r.recursive = make([]bool, len(r.calls.Graph))
@@ -156,15 +176,20 @@ func (r *rewriter) selectFunctions() (functions []uint32) {
 		}
 	}
 	isOmitted := func(f uint32) bool { return r.isSelective() && !r.Selected[f] && r.recursive[f] && r.frame(f).Cost > 0 }
+	roots := []uint32{r.run}
 	long := []uint32{r.run}
+	if r.Stacks != nil {
+		roots = append(roots, r.Stacks.Call)
+		long = append(long, r.Stacks.Yield)
+	}
 	for f := range uint32(len(r.Frames)) {
-		if r.recursive[f] && !isOmitted(f) || !r.isSelective() && hasLoop(r.Code(int(f))) {
+		if r.stopsAtChecks() && (r.recursive[f] && !isOmitted(f) || !r.isSelective() && hasLoop(r.Code(int(f)))) {
 			long = append(long, f)
 		}
 	}
 	r.leadsToStop = r.calls.Reversed().Reachable(long)
 	r.mayStop = make([]bool, len(r.calls.Graph))
-	for node, isUsed := range r.calls.Reachable([]uint32{r.run}) {
+	for node, isUsed := range r.calls.Reachable(roots) {
 		if node >= len(r.Functions) {
 			r.mayStop[node] = slices.ContainsFunc(r.calls.Graph[node], func(f uint32) bool { return r.mayStop[f] })
 		} else if isUsed && r.leadsToStop[node] && !isOmitted(uint32(node)) {

@@ -2,6 +2,7 @@ package resume
 
 import (
 	_ "embed"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -12,10 +13,17 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
 
-//go:embed wrapper/wrapper.wasm
-var wrapper []byte
+// These are the wrappers for a module with segments, with stacks, and with both.
+var (
+	//go:embed wrapper/segments.wasm
+	segmentsWrapper []byte
+	//go:embed wrapper/stacks.wasm
+	stacksWrapper []byte
+	//go:embed wrapper/both.wasm
+	bothWrapper []byte
+)
 
-// These are the offsets in struct frame of wrapper.c, and MAX_FRAME of wrapper.h.
+// These are the offsets in struct frame of frames.h, and MAX_FRAME of wrapper.h.
 const (
 	frameFunction    = 0
 	frameSite        = 4
@@ -48,11 +56,17 @@ func (r *rewriter) addFrameFunctions() {
 // addCheckFrame adds the function that validates the current frame. That frame is alone on the engine's stack, so any
 // depth that includes its cost keeps the stack within its limit.
 func (r *rewriter) addCheckFrame() uint32 {
-	const sites, size, cost = 0, 1, 2
-	b := r.refuseIf(asm{}.GetGlobal(r.site).Get(sites).Op(op.I32GreaterU))
+	const sites, size, cost, price = 0, 1, 2, 3
+	var b asm
+	params := 3
+	if r.Stacks != nil {
+		b = r.appendArrival(b, cost, price)
+		params++
+	}
+	b = r.refuseIf(b.GetGlobal(r.site).Get(sites).Op(op.I32GreaterU))
 	b = r.refuseIf(b.GetGlobal(r.Workspace).Load(wasmbin.I32, frameSize).Get(size).Op(op.I32NotEqual))
 	b = b.GetGlobal(r.site).I32(entrySite).Op(op.I32NotEqual)
-	return r.addProcedure(3, r.refuseIf(b.Get(cost).GetGlobal(r.Depth).Op(op.I32GreaterU, op.I32And)))
+	return r.addProcedure(params, r.refuseIf(b.Get(cost).GetGlobal(r.Depth).Op(op.I32GreaterU, op.I32And)))
 }
 
 // addEndFrame adds the function that completes a saved frame, or traps if the reason for the stop is a lack of fuel.
@@ -94,7 +108,7 @@ func (r *rewriter) addEnter() uint32 {
 		}
 		b = b.Op(op.Return, op.End)
 		if len(b) > r.limits.BodyBytes {
-			Refuse(wasm.ErrComplex, "its functions have too many different types")
+			r.fail(wasm.ErrComplex, "its functions have too many different types")
 		}
 	}
 	return r.addProcedure(2, b.Call(r.refuse), locals...)
@@ -127,7 +141,6 @@ func (r *rewriter) transferGlobals() (save, load asm, size uint32) {
 
 // addWrapper adds the functions of the wrapper, whose imports become inline code.
 func (r *rewriter) addWrapper() {
-	save, load, size := r.transferGlobals()
 	imports := map[string]asm{
 		"alloc":          asm{}.Call(r.exported("shardy_alloc")),
 		"run":            asm{}.Call(r.run),
@@ -143,15 +156,21 @@ func (r *rewriter) addWrapper() {
 		"set_stopped":    asm{}.SetGlobal(r.site),
 		"cursor":         asm{}.GetGlobal(r.cursor),
 		"set_cursor":     asm{}.SetGlobal(r.cursor),
-		"globals_size":   asm{}.I32(size),
-		"save_globals":   asm{}.Call(r.addProcedure(0, save)),
-		"load_globals":   asm{}.Call(r.addProcedure(0, load)),
 		"enter":          asm{}.Call(r.addEnter()),
 		"base":           r.HostState,
 		"image":          r.HostImage,
 		"reject":         asm{}.Call(r.refuse),
 	}
-	w := wasmbin.Decode(wrapper, wasmbin.Dialect{})
+	if r.Segments {
+		save, load, size := r.transferGlobals()
+		imports["globals_size"] = asm{}.I32(size)
+		imports["save_globals"] = asm{}.Call(r.addProcedure(0, save))
+		imports["load_globals"] = asm{}.Call(r.addProcedure(0, load))
+	}
+	if r.Stacks != nil {
+		maps.Copy(imports, r.stackImports())
+	}
+	w := wasmbin.Decode(r.wrapper(), wasmbin.Dialect{})
 	shift := uint32(len(r.Functions) - len(w.Imports))
 	w.Edit(len(w.Functions), func(_ int, e *wasmbin.Editor) {
 		for !e.Done() {
@@ -172,5 +191,17 @@ func (r *rewriter) addWrapper() {
 	for _, e := range w.Exports {
 		r.SetExport(e.Name, e.Kind, e.Index+shift)
 	}
-	r.SetExport(framing.PauseGlobal, wasmbin.GlobalKind, r.fuel)
+	if r.Segments {
+		r.SetExport(framing.PauseGlobal, wasmbin.GlobalKind, r.fuel)
+	}
+}
+
+func (r *rewriter) wrapper() []byte {
+	switch {
+	case r.Stacks == nil:
+		return segmentsWrapper
+	case !r.Segments:
+		return stacksWrapper
+	}
+	return bothWrapper
 }

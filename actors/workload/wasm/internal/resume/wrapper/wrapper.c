@@ -11,33 +11,15 @@
 //
 // The program also stops now and then for a pause, in which a worker can save the memory. A program can see the traces
 // of a stop in the workspace. The pauses therefore fall at the same points on every machine, whether it saves or not.
-typedef unsigned char u8;
-typedef unsigned int u32;
-typedef unsigned long long u64;
-typedef long long i64;
+#include "frames.h"
 
-#define INLINE static inline __attribute__((always_inline))
-#define AT(type, address) (*(type *)(address))
-
-#include "wrapper.h"
-
-u32 RESUME(alloc)(u32 size);           // the program's shardy_alloc
-u64 RESUME(run)(u32 input, u32 size);  // its shardy_run
-u32 RESUME(run_number)(void);          // the number of that function in a frame
 u32 RESUME(data_end)(void);            // a new instance's memory is zero from here to the end of the workspace
-i64 RESUME(fuel)(void);
-void RESUME(set_fuel)(i64);
 i64 RESUME(alloc_fuel)(void);
 void RESUME(set_alloc_fuel)(i64);
 void RESUME(set_stop)(i64);
-u32 RESUME(stopped)(void);
-void RESUME(set_stopped)(u32);
-u32 RESUME(cursor)(void);
-void RESUME(set_cursor)(u32);
 u32 RESUME(globals_size)(void);
 void RESUME(save_globals)(void);       // to CURRENT
 void RESUME(load_globals)(void);       // from CURRENT
-void RESUME(enter)(u32 function, u32 site); // resumes the frame in CURRENT, and stores its results in RESULTS
 
 // The fuel between two pauses is a part of the fuel so far, within these bounds. A worker that is told to stop waits for
 // the next pause. The calls that were open at a pause continue in slower code, so short calls should seldom meet one.
@@ -66,10 +48,6 @@ struct __attribute__((packed)) footer {
   u32 relocatable : 1; // see framing.IsRelocatable
 };
 
-struct __attribute__((packed)) frame {
-  u32 function, site, size; // the size includes this header
-};
-
 // A layout is the same for all segments of a chunk.
 struct layout {
   u32 input, shared, chunk; // the address at which the program expects its input, and the sizes of both parts
@@ -79,8 +57,6 @@ struct layout {
 
 INLINE u32 page_floor(u32 address) { return address & -PAGE; }
 INLINE u32 page_ceiling(u32 address) { return page_floor(address + PAGE - 1); }
-INLINE u64 max(u64 a, u64 b) { return a > b ? a : b; }
-INLINE u32 min(u32 a, u32 b) { return a < b ? a : b; }
 INLINE u64 clamp(u64 a, u64 least, u64 most) { return a > most ? most : max(a, least); }
 INLINE u32 is_workspace(u32 page) { return page * PAGE >= workspace() && (page + 1) * PAGE <= workspace() + WORKSPACE_SIZE; }
 
@@ -88,23 +64,6 @@ INLINE u32 is_workspace(u32 page) { return page * PAGE >= workspace() && (page +
 // run the program's code, whose variables can lie under the input.
 enum { ALIGNMENT = 16 };
 INLINE u32 usual_address(u32 size) { return (workspace() - size) & -ALIGNMENT; }
-
-// copy returns the end of the copy.
-INLINE u32 copy(u32 to, u32 from, u32 size) {
-  __builtin_memmove((void *)to, (void *)from, size);
-  return to + size;
-}
-
-static void clear(u32 from, u32 end) {
-  if (from < end) __builtin_memset((void *)from, 0, end - from);
-}
-
-// move leaves zeros where the bytes were.
-static void move(u32 to, u32 from, u32 size) {
-  copy(to, from, size);
-  clear(from, min(from + size, to));
-  clear(max(from, to + size), from + size);
-}
 
 static void reverse_words(u32 from, u32 end) {
   for (; from + 8 < end; from += 8, end -= 8) {
@@ -255,24 +214,6 @@ INLINE u32 unpack(struct layout l, u32 input, u32 body) {
   return FRAMES_END - f.frames;
 }
 
-// resume runs frames until the program stops or ends, and returns the address of the remaining ones.
-static u32 resume(u32 pending) {
-  while (pending < FRAMES_END && !stopped()) {
-    struct frame f = AT(struct frame, pending);
-    if (!f.site || f.size < sizeof f || f.size > min(MAX_FRAME, FRAMES_END - pending)) reject();
-    move(CURRENT, pending, f.size);
-    pending += f.size;
-    if ((pending == FRAMES_END) != (f.function == run_number())) reject();
-    enter(f.function, f.site);
-  }
-  return pending;
-}
-
-static void charge(u64 cost) {
-  set_fuel(fuel() - cost);
-  if (fuel() < 0) __builtin_trap();
-}
-
 // overhead is the price of this file's work, which is a fixed number of passes over the memory. The gap is only
 // searched for zeros. No memory costs more than 2 GiB can, so that the price stays below framing.MaxOverhead.
 INLINE u64 overhead(struct layout l) {
@@ -334,10 +275,7 @@ INLINE void schedule_stop(struct context c) {
 
 // pause puts the new frames before the pending ones, and moves all other state into the memory.
 INLINE u64 pause(struct context c) {
-  if (cursor() > c.pending) reject();
-  u32 size = cursor() - FRAMES;
-  c.pending -= size;
-  move(c.pending, FRAMES, size);
+  c.pending = make_pending(c.pending);
   c.fuel = fuel();
   save_globals();
   AT(struct context, RESULTS) = c;
@@ -358,6 +296,7 @@ INLINE struct context run_whole(u32 input, u32 size) {
   struct context c = {.whole = 1, .pending = FRAMES_END, .start = fuel()};
   schedule_stop(c);
   AT(u64, RESULTS) = run(input, size);
+  c.pending = resume(c.pending);
   return c;
 }
 
@@ -380,8 +319,9 @@ INLINE struct context run_segment(struct trailer t, u32 input, u32 end) {
     record_baseline(l);
     AT(u64, RESULTS) = run(l.input, end - input);
   } else {
-    c.pending = resume(unpack(l, input, t.body));
+    c.pending = unpack(l, input, t.body);
   }
+  c.pending = resume(c.pending);
   return c;
 }
 
@@ -393,8 +333,6 @@ INLINE struct context run_input(u32 input, u32 size) {
   clear(end, input + size);
   return run_segment(t, input, end);
 }
-
-#define EXPORT(name) __attribute__((export_name(#name), noinline)) name
 
 u32 EXPORT(shardy_alloc)(u32 size) {
   set_cursor(FRAMES);
