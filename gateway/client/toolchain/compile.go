@@ -19,9 +19,8 @@ const target = "--target=wasm64-wasi"
 const maxProgramBytes = 1 << 30
 
 var commonFlags = []string{
-	target, "-msimd128", "-mbulk-memory", "-mnontrapping-fptoint", "-msign-ext",
+	target, "-msimd128", "-mnontrapping-fptoint", "-msign-ext",
 	"-fwasm-exceptions", "-mllvm", "-wasm-enable-sjlj",
-	"-femulated-tls", // See threadLocals.
 	"-D__unix__", "-D__unix", "-D__shardy__",
 	"-Qunused-arguments", "-Wno-unknown-warning-option", "-Wno-ignored-optimization-argument",
 	"-Werror=shift-count-overflow", // GCC gives 1 << 40 the value 0, and clang gives it none.
@@ -44,7 +43,7 @@ var cxxFlags = []string{
 // compilerArgs returns the options with which clang compiles one source file.
 func (r *request) compilerArgs(root string, source input) []string {
 	include := filepath.Join(root, "include")
-	args := slices.Concat(commonFlags, sseMacros[:2], []string{"--sysroot=" + root})
+	args := slices.Concat(commonFlags, threadFlags, sseMacros[:2], []string{"--sysroot=" + root})
 	if source.language.isCXX() {
 		args = append(args, cxxFlags...)
 		args = append(args, "-stdlib++-isystem", filepath.Join(include, "c++", "v1"))

@@ -12,7 +12,7 @@
 //  3. The listing is edited where clang has no option: for variadic arguments, conversions of floats, errno and common
 //     variables (listing.go). clang then compiles it.
 //  4. The linker runs with the libraries of package sysroot (link.go).
-//  5. Each thread gets its own thread-local variables, package memory64 lowers the memory to 32 bits, calls of the wrong
+//  5. The program is prepared for threads, package memory64 lowers the memory to 32 bits, calls of the wrong
 //     type are adapted, and runs of zeros are removed from the data (program.go).
 //
 // The package calls the linker itself, so the result depends neither on the host's libraries nor on whether wasm-opt is
@@ -25,15 +25,6 @@
 //
 // [RunNative] runs the native build of a program on a task, and [Compare] finds the first difference from the job's
 // result. Launch and RunNative run the user's own programs with the user's rights, and without a sandbox.
-//
-// # OpenMP
-//
-// The threads of a team run in turn, and can pass only one barrier. In a program with barriers, the library therefore
-// keeps teams at one thread where it can, unless omp_get_max_threads has already returned more than 1:
-//
-//   - Until a region calls omp_get_thread_num outside a loop, its first thread takes all iterations. If it reaches a
-//     second barrier like that, the team has only this thread, as OpenMP allows.
-//   - An early call of omp_get_num_threads returns 1, and all teams then have one thread.
 //
 // This package is not offered to other programs, and may change in any release.
 package toolchain

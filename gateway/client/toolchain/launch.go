@@ -61,7 +61,7 @@ func (t Toolchain) Launch(ctx context.Context, args []string) (int, error) {
 	if _, err := wasi_snapshot_preview1.Instantiate(ctx, engine); err != nil {
 		return 0, err
 	}
-	_, err = engine.InstantiateWithConfig(ctx, module, config)
+	err = runWithThreads(ctx, engine, module, config)
 	if exit, ok := errors.AsType[*sys.ExitError](err); ok {
 		return int(exit.ExitCode()), nil
 	}

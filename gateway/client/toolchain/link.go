@@ -16,14 +16,13 @@ const reactorFlag = "-mexec-model=reactor"
 var codeFlags = []string{
 	"-mwasm64",
 	"-mllvm", "-wasm-enable-eh", "-mllvm", "-exception-model=wasm", "-mllvm", "-wasm-enable-sjlj",
-	"-mllvm", "-emulated-tls",
 }
 
 // The stack has the size that it has on Linux, and lies below the globals so that an overflow traps. The names of the
 // functions stay for stack traces.
 var programFlags = []string{
 	"--stack-first", "-z", "stack-size=8388608", "--strip-debug", "--keep-section=name", "--export=shardy_enter_directory",
-	"--export=" + variantsExport,
+	"--export=" + variantsExport, "--export-if-defined=" + localsExport,
 }
 
 // wrappedCalls are the calls of WASI that descriptors.c and hooks.c of the sysroot intercept.
@@ -32,9 +31,11 @@ var wrappedCalls = []string{
 	"fd_filestat_get", "fd_filestat_set_size", "fd_close", "fd_renumber", "clock_time_get", "poll_oneoff",
 }
 
+func libraryDirectory(root string) string { return filepath.Join(root, "lib", "wasm64-wasi") }
+
 // linkerArgs returns the arguments that link a program, except for the names of the outputs.
 func (r *request) linkerArgs(root string, inputs []string) []string {
-	lib := filepath.Join(root, "lib", "wasm64-wasi")
+	lib := libraryDirectory(root)
 	args := slices.Concat(codeFlags, programFlags)
 	args = append(args, "--wrap=fopen", "--wrap=freopen") // See append.c.
 	for _, call := range wrappedCalls {
@@ -75,7 +76,7 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 	if err != nil {
 		return err
 	}
-	module, err := t.linkProgram(ctx, r, r.linkerArgs(root, withSharedLibraries(inputs, exists)), scratch)
+	module, err := t.linkProgram(ctx, r, root, withSharedLibraries(inputs, exists), scratch)
 	if err != nil {
 		return err
 	}

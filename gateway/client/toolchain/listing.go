@@ -23,6 +23,7 @@ var (
 func adaptListing(listing string) string {
 	e := listingEditor{declared: map[string]bool{}}
 	setErrno := usesErrno(listing)
+	listing = withFuncletBundles(listing)
 	for line := range strings.Lines(listing) {
 		switch {
 		case strings.HasPrefix(line, "define ") && strings.Contains(line, "...) "):

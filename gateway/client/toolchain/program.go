@@ -1,7 +1,6 @@
 package toolchain
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,30 +19,21 @@ import (
 // A linked program is the linker's output, which has a 64-bit memory.
 type linked struct {
 	*wasmbin.Module
-	binary  []byte
-	removed string // the linker's list of the sections that it has removed
-	layout  string // its map
+	layout string // the linker's map
 }
 
 // linkProgram links a second time if the first output shows that the later steps need more.
-func (t Toolchain) linkProgram(ctx context.Context, r *request, args []string, scratch string) ([]byte, error) {
+func (t Toolchain) linkProgram(ctx context.Context, r *request, root string, inputs []string, scratch string) ([]byte, error) {
+	args := r.linkerArgs(root, inputs)
 	l, err := t.runLinker(ctx, args, scratch)
 	if err != nil {
 		return nil, err
 	}
 	fmt.Fprint(t.Err, r.licenceNote(l.layout))
-	removed := l.removed
-	hasThreads := len(threadLocals(removed, l.layout)) > 0 && bytes.Contains(l.binary, []byte(localsMarker))
-	var more []string
-	if hasThreads { // With this option, the linker crashes on some undefined weak variables.
-		more = append(more, "--emit-relocs")
-	}
 	if len(findStubs(l.Module)) > 0 { // No option keeps only one static function.
-		more = append(more, "--no-gc-sections", "--unresolved-symbols=ignore-all")
-		more = append(more, "--undefined=fopen", "--undefined=freopen") // Their wrappers are then kept too.
-	}
-	if len(more) > 0 {
-		l, err = t.runLinker(ctx, append(args, more...), scratch)
+		args = append(args, "--no-gc-sections", "--unresolved-symbols=ignore-all")
+		args = append(args, "--undefined=fopen", "--undefined=freopen") // Their wrappers are then kept too.
+		l, err = t.runLinker(ctx, args, scratch)
 		if err != nil {
 			return nil, err
 		}
@@ -53,9 +43,7 @@ func (t Toolchain) linkProgram(ctx context.Context, r *request, args []string, s
 		return nil, err
 	}
 	return wasmbin.Catch(func() []byte {
-		if hasThreads {
-			separateThreadLocals(l, threadLocals(removed, l.layout))
-		}
+		prepareThreads(l, filepath.Join(libraryDirectory(root), "libc.a"))
 		memory64.Lower(l.Module)
 		for _, name := range adaptDirectCalls(l.Module, demangled) {
 			fmt.Fprintf(t.Err, "warning: function signature mismatch: a call of %s will trap; declare it correctly\n", name)
@@ -70,23 +58,33 @@ func (t Toolchain) linkProgram(ctx context.Context, r *request, args []string, s
 func (t Toolchain) runLinker(ctx context.Context, args []string, scratch string) (linked, error) {
 	output := filepath.Join(scratch, "program")
 	mapFile := filepath.Join(scratch, "map")
-	var removed strings.Builder
-	t.Out = &removed
-	if err := t.callLinker(ctx, append(args, "--print-gc-sections", "-Map="+mapFile, "-o", output)); err != nil {
+	if err := t.callLinker(ctx, append(args, "-Map="+mapFile, "-o", output)); err != nil {
 		return linked{}, err
 	}
 	layout, err := written.File(mapFile, maxProgramBytes)
 	if err != nil {
 		return linked{}, err
 	}
-	l := linked{removed: removed.String(), layout: string(layout)}
-	l.binary, err = written.File(output, maxProgramBytes)
+	binary, err := written.File(output, maxProgramBytes)
 	if err != nil {
 		return linked{}, err
 	}
-	l.Module, err = wasmbin.Catch(func() *wasmbin.Module { return wasmbin.Decode(l.binary, memory64.Dialect) })
-	return l, err
+	m, err := wasmbin.Catch(func() *wasmbin.Module { return wasmbin.Decode(binary, memory64.Dialect) })
+	return linked{Module: m, layout: string(layout)}, err
 }
+
+// takeAddress returns the address of an exported variable, and removes the export.
+func takeAddress(m *wasmbin.Module, name string) (uint32, bool) {
+	export, ok := m.Export(name)
+	if !ok {
+		return 0, false
+	}
+	m.DeleteExports(name)
+	return addressIn(m.Globals[export.Index]), true
+}
+
+// addressIn returns the initial value of a 64-bit global.
+func addressIn(g wasmbin.Global) uint32 { return uint32((&wasmbin.Reader{Data: g.Init, At: 1}).I64()) }
 
 // mismatchWarning matches a warning of the linker that linkProgram replaces with its own, if the call cannot be adapted.
 var mismatchWarning = regexp.MustCompile(`(?m)^\S+ warning: function signature mismatch: .*\n(>>> .*\n)*\n?`)

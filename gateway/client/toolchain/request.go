@@ -96,7 +96,7 @@ var (
 		-f(no-)?(aggressive-loop-optimizations|lifetime-dse.*|predictive-commoning|ext-numeric-literals|inline-limit.*)`)
 
 	// The first options concern ELF or the order of archives, which this linker ignores. The others would remove the
-	// functions' names, or keep the sections from which threadLocals learns.
+	// functions' names, keep unused code, or replace the map that linkProgram reads.
 	isNativeLinkerOption = words(`-E --?(no-)?export-dynamic --?(start|end)-group -[()] --?(no-)?as-needed -B.* -static
 		--?no-undefined --(no-)?allow-shlib-undefined --(en|dis)able-new-dtags --(hash-style|build-id|sort-common).*
 		--warn-common --(no-)?relax --(push|pop)-state --?(rpath|rpath-link|soname|version-script|exclude-libs)=.* -R.+

@@ -48,25 +48,31 @@ func TestMissingCompilerNamesItsInstallation(t *testing.T) {
 	}
 }
 
-const (
-	sampleRemoved = "removing unused section my lib.a(a.o):(.data.__emutls_v.x)\n"
-	sampleLayout  = `  800400        0       1c         my lib.a(a.o):(.bss.x)
-  800400        0       1c                 x
-  800420     24ff        4         b.o:(.data.x)
+const sampleLayout = `    Addr      Off     Size Out     In      Symbol
+       -       24       10 GLOBAL
+       0        0        0         __stack_pointer
+       -       4f       e8 CODE
+       -       50       d9         my lib.a(a.o):(f(int, char))
+       -       50       d9                 f(int, char)
+       - 100000129        b         <internal>:(CODE)
+       -      137    186ce DATA
+     400      138    186c1 .tdata
+     400      140        4         a.o:(.tdata.a)
 `
-)
 
-func TestThreadLocalsAreToldFromGlobalsOfTheSameName(t *testing.T) {
-	if got := threadLocals(sampleRemoved, sampleLayout); !slices.Equal(got, []variable{{Address: 0x800400, Size: 28}}) {
-		t.Errorf("got %x", got)
+func TestFunctionOriginsFollowTheMap(t *testing.T) {
+	if got := functionOrigins(sampleLayout); !slices.Equal(got, []string{"my lib.a(a.o):(f(int, char))", "<internal>:(CODE)"}) {
+		t.Errorf("got %q", got)
 	}
 }
 
-func FuzzThreadLocals(f *testing.F) {
-	f.Add(sampleRemoved, sampleLayout)
-	f.Fuzz(func(t *testing.T, removed, layout string) {
-		if slices.ContainsFunc(threadLocals(removed, layout), func(v variable) bool { return v.Size == 0 }) {
-			t.Error("an empty variable would end the table")
+func FuzzFunctionOrigins(f *testing.F) {
+	f.Add(sampleLayout)
+	f.Fuzz(func(t *testing.T, layout string) {
+		for _, origin := range functionOrigins(layout) {
+			if !strings.Contains(layout, origin) || !strings.Contains(layout, "CODE") {
+				t.Errorf("%q is not a function of the map", origin)
+			}
 		}
 	})
 }
@@ -124,6 +130,7 @@ func FuzzArguments(f *testing.F) {
 func FuzzListing(f *testing.F) {
 	f.Add(`@s = constant [4 x i8] c"%ld\00"` + "\n  call void (ptr, ...) @f(ptr @s, i64 1)\n  %1 = fptoui float %0 to i8\n")
 	f.Add("%struct.a = type { i32, [2 x %struct.a] }\n@v = common hidden global %struct.a zeroinitializer, align 4\n")
+	f.Add("a:\n  %1 = catchpad within %0 [ptr null]\n  %2 = call ptr @_ZTW1v()\n  catchret from %1 to label %a\n}\n")
 	f.Fuzz(func(t *testing.T, listing string) {
 		if got := adaptListing(listing); commonLine.MatchString(got) {
 			t.Errorf("a common symbol remains in %q", got)

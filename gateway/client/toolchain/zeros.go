@@ -11,7 +11,7 @@ import (
 const zeroBlockBytes = 16 << 10
 
 // omitZeros removes the long runs of zeros from a linked program's data, because a new memory is zero anyway. The linker
-// writes out the whole of an array with a partial initialiser, and with --emit-relocs even one that has none.
+// writes out the whole of an array with a partial initialiser, and of every thread-local one.
 func omitZeros(m *wasmbin.Module) {
 	var parts []wasmbin.Segment
 	for _, s := range m.Data {

@@ -5,7 +5,8 @@
 // instruction traps as it would with 64 bits, instead of reaching a valid address. An operand whose range is known is
 // simply truncated; see span.go.
 //
-// The stack pointer and the values of exceptions become 32-bit numbers too, because package link inspects them.
+// The stack pointer and the values of exceptions become 32-bit numbers too, because package link inspects them. Atomic
+// instructions become plain ones.
 //
 // Time and memory are almost linear in the size of the program. The input is trusted to be valid, since the user's own
 // linker has written it. Admission validates the result like any other program.
@@ -42,6 +43,7 @@ func Lower(m *wasmbin.Module) { lower(m, true) }
 // lower saturates every operand unless usesSpans is set. A test compares the two results.
 func lower(m *wasmbin.Module, usesSpans bool) {
 	limitMemory(m)
+	m.Edit(len(m.Functions), func(_ int, e *wasmbin.Editor) { lowerAtomics(e) })
 	hasStack := len(m.Globals) > 0 && m.Globals[stackPointer].Mutable && m.Globals[stackPointer].Type == wasmbin.I64
 	m.Edit(len(m.Functions), func(_ int, e *wasmbin.Editor) {
 		f := function{Editor: e, module: m, hasStack: hasStack, usesSpans: usesSpans}

@@ -16,7 +16,7 @@ type Locals struct {
 type Instruction struct {
 	Op    byte
 	Type  byte   // the type of a select, a null reference or a table
-	Sub   uint32 // the second opcode, after op.Misc or op.Vector
+	Sub   uint32 // the second opcode, after op.Misc, op.Vector or op.Atomic
 	Index uint32 // a local, global, function, type, tag or label
 	Value int64  // an integer constant, the offset of a memory access, or a block type; see Module.BlockSignature
 	At    int    // the offset of the first byte in the body
@@ -172,7 +172,7 @@ func (c *Code) readOther(i *Instruction) {
 	case op.Try, op.Catch, op.Throw, op.Rethrow, op.ThrowRef, op.Delegate, op.CatchAll, op.TryTable:
 		c.readExceptional(i)
 	case op.Atomic:
-		c.fail(ErrThreads, "the code has an atomic instruction: %s", FeatureThreads)
+		c.readAtomic(i)
 	default:
 		s := &plainShapes[i.Op]
 		if !s.known {
@@ -322,6 +322,18 @@ func (c *Code) readVector(i *Instruction) {
 	}
 	if s.lanes != 0 {
 		c.lane(s.lanes)
+	}
+}
+
+func (c *Code) readAtomic(i *Instruction) {
+	if !c.module.Dialect.Memory64 {
+		c.fail(ErrThreads, "the code has an atomic instruction: %s", FeatureThreads)
+	}
+	i.Sub = c.U32()
+	if i.Sub == op.AtomicFence {
+		c.zero()
+	} else {
+		i.Value = c.access(SizeOf(I64))
 	}
 }
 

@@ -12,7 +12,8 @@ type Dialect struct {
 	// Exceptions permits both encodings of exceptions.
 	Exceptions bool
 	// Memory64 requires that the memory and the tables have 64-bit addresses. [Module.Check], [Module.Encode] and
-	// [Code.Effect] take them for 32-bit ones, so such a module is only for package memory64 to lower.
+	// [Code.Effect] take them for 32-bit ones, so such a module is only for package memory64 to lower. It may also have
+	// atomic instructions.
 	Memory64 bool
 	// OtherImport is called for an import that is not a function, so that it can refuse it in its own words. If it
 	// returns, a memory is taken for the module's own, and anything else is refused.

@@ -19,7 +19,7 @@ func TestSourceFilesGiveNativeResults(t *testing.T) {
 		name := file.Name()
 		t.Run(name, func(t *testing.T) {
 			dir := writeFiles(t, map[string]string{name: readFile(t, "testdata/same", name)})
-			output(t, dir, "", "gcc", "-fopenmp", name, "-lz", "-lm", "-lstdc++")
+			output(t, dir, "", "gcc", "-fopenmp", name, "-lz", "-lm", "-lstdc++", "-latomic")
 			checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", name), output(t, dir, "", "./a.out"))
 		})
 	}
@@ -27,57 +27,13 @@ func TestSourceFilesGiveNativeResults(t *testing.T) {
 
 func TestFailuresNameTheirCause(t *testing.T) {
 	needTools(t)
-	const waiting = "threads wait for each other"
-	// The thread answers the main thread, and then waits for it in the given way.
-	dialogue := func(wait string) string {
-		return `#include <pthread.h>
-			#include <semaphore.h>
-			sem_t a, b;
-			void *f(void *p) { sem_post(&a); ` + wait + `; return 0; }
-			int main() { pthread_t t; pthread_create(&t, 0, f, 0); sem_wait(&a); sem_post(&b); pthread_join(t, 0); }`
-	}
 	for _, c := range []struct{ file, source, want string }{
-		{"wait.c", dialogue("sem_wait(&b)"), waiting},
-		{"poll.c", dialogue("while (sem_trywait(&b))"), waiting},
-		{"timeout.c", dialogue("sem_timedwait(&b, &(struct timespec){time(0) + 9})"), waiting},
-		{"watchdog.cpp", `#include <future>
-			volatile bool stop;
-			int main() {
-				std::thread([] { std::this_thread::sleep_for(std::chrono::seconds(60)); stop = true; }).detach();
-				std::async(std::launch::async, [] { return stop; }).get();
-			}`, waiting},
 		{
 			"memory.cpp", `#include <sstream>
 			int main() { std::ostringstream s; for (int i = 0; i < 100; i++) s << std::string(1000000, 'x'); }`,
 			"raise --memory",
 		},
 		{"undeclared.c", `int main(int n, char **v) { return qsort(1.5, n); }`, "a call of qsort will trap"},
-		{"barrier.c", `#include <omp.h>
-			int v[2];
-			int main() {
-			#pragma omp parallel num_threads(2)
-			{ v[omp_get_thread_num()] = 1;
-			#pragma omp barrier
-			v[1 - omp_get_thread_num()]++;
-			#pragma omp barrier
-			} }`, waiting},
-		{"single.c", `#include <omp.h>
-			int v[2];
-			int main() {
-			#pragma omp parallel num_threads(2)
-			{
-			for (int i = 0; i < 2; i++)
-			#pragma omp single
-			v[i]++;
-			v[omp_get_thread_num()] = 1; } }`, waiting},
-		{"size.c", `#include <omp.h>
-			int v[2];
-			int main() {
-			#pragma omp parallel num_threads(2)
-			#pragma omp single
-			v[0] = omp_get_num_threads();
-			#pragma omp parallel num_threads(2)
-			v[omp_get_thread_num()] = 1; }`, "could have only one"},
 		{"float.c", `int f(double x) { return x; } int (*volatile p)(int) = (void *)f; int main() { return p(0); }`, "type mismatch"},
 		{"fixed.c", `int f(int a, int b, int c) { return 0; } int (*volatile p)(int, ...) = (void *)f;
 			int main() { return p(1, 2, 3); }`, "type mismatch"},
@@ -85,6 +41,16 @@ func TestFailuresNameTheirCause(t *testing.T) {
 		{"structure.c", `struct s { int a, b; } f(void) { return (struct s){1, 2}; } long (*volatile p)(void) = (void *)f;
 			int main() { return p(); }`, "type mismatch"},
 		{"rdtsc.c", `int main() { int a; asm("rdtsc" : "=a"(a)); }`, "constraint"},
+		{"deadlock.c", `#include <pthread.h>
+			pthread_mutex_t m = PTHREAD_MUTEX_INITIALIZER;
+			void *f(void *p) { pthread_mutex_lock(&m); return 0; }
+			int main() { pthread_t t; f(0); pthread_create(&t, 0, f, 0); pthread_join(t, 0); }`, "pthread_mutex_lock: deadlock"},
+		{"thread.cpp", `#include <thread>
+			int main() { std::thread([] { throw std::range_error("near"); }).join(); }`, "std::range_error: near"},
+		{"endless.c", `volatile int v; int f(int n) { return v ? 0 : f(n + 1) ^ n * v; } int main() { return f(0); }`, "stack overflow"},
+		{"array.cpp", `#include <thread>
+			volatile int n = 9 << 20;
+			int main() { std::thread([] { volatile char v[n]; v[0] = 1; }).join(); }`, "SHARDY_THREAD_STACK"},
 		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
 		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
 		{"shift.c", "int main(int n, char **v) { return n > 1 << 40; }", "shift count >= width of type"},
@@ -253,4 +219,11 @@ func TestStaticArraysStayOutOfTheFile(t *testing.T) {
 		}
 		checkEqual(t, output(t, dir, "10", site.Binary, "wasm", "run", "p.wasm"), "42")
 	}
+}
+
+func TestBuildRunsProgramsWithThreads(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{"p.c": readFile(t, "testdata/same/constructs.c")})
+	output(t, dir, "", "gcc", "-fopenmp", "p.c", "-latomic")
+	checkEqual(t, output(t, dir, "", site.Binary, "build", "sh", "-c", "gcc -O2 -fopenmp -o p p.c && ./p"), output(t, dir, "", "./a.out"))
 }

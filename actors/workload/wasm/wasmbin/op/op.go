@@ -49,6 +49,11 @@ const (
 	I64Store     = 0x37
 	F32Store     = 0x38
 	F64Store     = 0x39
+	I32Store8    = 0x3a
+	I32Store16   = 0x3b
+	I64Store8    = 0x3c
+	I64Store16   = 0x3d
+	I64Store32   = 0x3e
 	MemorySize   = 0x3f
 	MemoryGrow   = 0x40
 	I32Const     = 0x41
@@ -65,6 +70,7 @@ const (
 	I32AtMostS   = 0x4c
 	I32AtLeastS  = 0x4e
 	I64IsZero    = 0x50
+	I64Equal     = 0x51
 	I64NotEqual  = 0x52
 	I64LessS     = 0x53
 	I64LessU     = 0x54
@@ -93,6 +99,7 @@ const (
 	I64RemU      = 0x82
 	I64And       = 0x83
 	I64Or        = 0x84
+	I64Xor       = 0x85
 	I64Shl       = 0x86
 	I64ShrU      = 0x88
 	F32Copysign  = 0x98
@@ -142,6 +149,12 @@ const (
 	VecF32Demote  = 0x5e
 	VecF64Promote = 0x5f
 	VecLast       = 0xff
+)
+
+// These opcodes follow the prefix Atomic.
+const (
+	AtomicFence = 0x03
+	AtomicLoad  = 0x10 // the first access
 )
 
 // Void is the type of a block that has neither parameters nor results.

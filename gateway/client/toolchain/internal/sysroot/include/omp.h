@@ -2,7 +2,7 @@
 #include <sys/cdefs.h>
 __BEGIN_DECLS
 typedef struct { int __depth; } omp_lock_t;
-typedef struct { int __depth; } omp_nest_lock_t;
+typedef struct { int __depth; unsigned __owner; } omp_nest_lock_t;
 typedef enum { omp_sched_static = 1, omp_sched_dynamic, omp_sched_guided, omp_sched_auto } omp_sched_t;
 void omp_set_num_threads(int);
 int omp_get_num_threads(void);
@@ -12,6 +12,8 @@ int omp_get_thread_limit(void);
 int omp_get_num_procs(void);
 int omp_in_parallel(void);
 int omp_get_level(void);
+int omp_get_active_level(void);
+int omp_get_max_active_levels(void);
 void omp_set_dynamic(int);
 int omp_get_dynamic(void);
 void omp_set_nested(int);

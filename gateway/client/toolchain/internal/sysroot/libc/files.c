@@ -64,7 +64,4 @@ WEAK int flock(int fd, int operation) { return check_open(fd); }
 WEAK int lockf(int fd, int operation, off_t size) { return check_open(fd); }
 WEAK int fchown(int fd, uid_t user, gid_t group) { return check_open(fd); }
 WEAK int chown(const char *path, uid_t user, gid_t group) { return access(path, F_OK); }
-WEAK void flockfile(FILE *file) {}
-WEAK void funlockfile(FILE *file) {}
-WEAK int ftrylockfile(FILE *file) { return 0; }
 WEAK char *get_current_dir_name(void) { return getcwd(NULL, 0); }

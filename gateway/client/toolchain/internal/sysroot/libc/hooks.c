@@ -1,5 +1,4 @@
-// Nothing can interrupt a program, so timers and other threads get their turn when it sleeps or yields, and timers also
-// when it reads a clock.
+// This file lets other threads run while one sleeps, and delivers the signals of timers when it sleeps or reads a clock.
 // The linker directs the C library's calls to the functions whose names begin with __wrap_.
 #include "internal.h"
 #include <wasi/api.h>
@@ -33,8 +32,26 @@ static uint64_t duration(const __wasi_subscription_t *s) {
   return end > now ? end - now : 0;
 }
 
+static __wasi_subscription_t timeout(uint64_t nanoseconds) {
+  return (__wasi_subscription_t){.u = {.tag = __WASI_EVENTTYPE_CLOCK, .u.clock = {.id = __WASI_CLOCKID_MONOTONIC, .timeout = nanoseconds}}};
+}
+
+void __shardy_idle(uint64_t nanoseconds) {
+  __wasi_subscription_t subscription = timeout(nanoseconds);
+  if (__real___wasi_poll_oneoff(&subscription, &(__wasi_event_t){0}, 1, &(size_t){0})) abort();
+}
+
+// Descriptors are always ready, so only a call with a single subscription waits.
 __wasi_errno_t __wrap___wasi_poll_oneoff(const __wasi_subscription_t *in, __wasi_event_t *out, size_t n, size_t *done) {
-  if (__shardy_on_yield) __shardy_on_yield(n == 1 ? duration(in) : 0);
+  __wasi_subscription_t expired = timeout(0);
+  if (__shardy_on_yield) {
+    uint64_t wait = n == 1 ? duration(in) : 0;
+    __shardy_on_yield(wait);
+    if (wait) {
+      expired.userdata = in->userdata;
+      in = &expired;
+    }
+  }
   __wasi_errno_t error = __real___wasi_poll_oneoff(in, out, n, done);
   if (__shardy_on_clock) __shardy_on_clock();
   return error;

@@ -28,20 +28,11 @@ void *__shardy_allocate(size_t size);
 // __shardy_now returns the time of the monotonic clock in nanoseconds, without calling __shardy_on_clock.
 uint64_t __shardy_now(void);
 
+// __shardy_idle lets some nanoseconds pass, in which no thread runs.
+void __shardy_idle(uint64_t nanoseconds);
+
 // These hooks are set while there is a timer, and once there is a second thread. A program without them does not link
-// their code. The first returns the nanoseconds until a handler will interrupt a sleep, or 0 if none will.
+// their code. The first returns the nanoseconds until a handler will interrupt a sleep, or 0 if none will. The second lets
+// other threads run for some nanoseconds, or for one turn each.
 extern uint64_t (*__shardy_on_clock)(void);
 extern void (*__shardy_on_yield)(uint64_t nanoseconds);
-
-// __shardy_new_locals returns the initial values of the thread-local variables, for the caller to free.
-// __shardy_use_locals makes such values the current ones, and returns the previous ones. The main thread's are null.
-char *__shardy_new_locals(void);
-char *__shardy_use_locals(char *locals);
-
-// __shardy_wait runs other threads until the condition holds. It returns 0, or ETIMEDOUT if there is a deadline.
-int __shardy_wait(const char *function, bool (*holds)(void *), void *argument, const struct timespec *deadline);
-
-// openmp.c implements these for barrier.c.
-extern bool __shardy_has_barriers;
-void __shardy_barrier(void);
-void __shardy_copy_private(void *data, void (*copy)(void *to, void *from));

@@ -1,9 +1,18 @@
-// This file has the synchronisation of the threads of threads.c. Each object lies in the storage of its public type.
-#include "internal.h"
-#include <pthread.h>
+// This file has the synchronisation of threads. Each object lies in the storage of its public type.
+#include "scheduler.h"
 #include <semaphore.h>
 
 typedef const struct timespec *deadline;
+
+// acquire waits until a resource is available, and returns 0 or ETIMEDOUT.
+static inline int acquire(const char *function, bool (*is_available)(void *), void *resource, struct queue *queue, deadline end,
+                          int flags) {
+  for (; !is_available(resource); flags |= STARVED) {
+    if (flags & CANCELLABLE) pthread_testcancel();
+    if (__shardy_wait(function, queue, __shardy_deadline(CLOCK_REALTIME, end), flags) == ETIMEDOUT) return ETIMEDOUT;
+  }
+  return 0;
+}
 
 static bool is_zero(void *count) { return !*(int *)count; }
 static bool is_positive(void *count) { return *(int *)count > 0; }
@@ -15,52 +24,78 @@ static int busy(int error) {
   return error;
 }
 
+// The objects of one int have no space for a queue, so they share this one.
+static struct queue shared_queue;
+
+void __shardy_lock(int *lock) {
+  acquire("lock", is_zero, lock, &shared_queue, NULL, 0);
+  *lock = 1;
+}
+
+void __shardy_unlock(int *lock) {
+  *lock = 0;
+  release(&shared_queue, true);
+}
+
+WEAK int pthread_spin_lock(pthread_spinlock_t *l) {
+  __shardy_lock(l);
+  return 0;
+}
+
+WEAK int pthread_spin_unlock(pthread_spinlock_t *l) {
+  __shardy_unlock(l);
+  return 0;
+}
+
+WEAK int pthread_spin_trylock(pthread_spinlock_t *l) { return *l ? busy(EBUSY) : pthread_spin_lock(l); }
+
+WEAK int pthread_once(pthread_once_t *state, void (*function)(void)) {
+  enum { RUNNING = -1, DONE = 1 };
+  if (*state) return acquire(__func__, is_positive, state, &shared_queue, NULL, 0);
+  *state = RUNNING;
+  function();
+  *state = DONE;
+  release(&shared_queue, true);
+  return 0;
+}
+
 // The pthread_mutex_init of wasi-libc stores the type.
 struct mutex {
   int type, depth;
   pthread_t owner;
+  struct queue waiters;
 };
 
-static bool owned_as(const struct mutex *m, int type) {
-  enum { TYPE_BITS = 3 };
-  return m->depth && m->owner == pthread_self() && (m->type & TYPE_BITS) == type;
-}
+static int type_of(const struct mutex *m) { return m->type & 3; }
+static bool is_owned(const struct mutex *m) { return m->depth && m->owner == __shardy_current; }
 
-static bool is_available(void *mutex) {
-  return !((struct mutex *)mutex)->depth || owned_as(mutex, PTHREAD_MUTEX_RECURSIVE);
+static bool can_lock(void *mutex) {
+  struct mutex *m = mutex;
+  return !m->depth || (is_owned(m) && type_of(m) == PTHREAD_MUTEX_RECURSIVE);
 }
 
 WEAK int pthread_mutex_timedlock(pthread_mutex_t *mutex, deadline end) {
   struct mutex *m = (struct mutex *)mutex;
-  if (owned_as(m, PTHREAD_MUTEX_ERRORCHECK)) return EDEADLK;
-  if (!is_available(m) && __shardy_wait("pthread_mutex_lock", is_zero, &m->depth, end)) return ETIMEDOUT;
+  if (is_owned(m) && type_of(m) == PTHREAD_MUTEX_ERRORCHECK) return EDEADLK;
+  if (acquire("pthread_mutex_lock", can_lock, m, &m->waiters, end, 0)) return ETIMEDOUT;
   m->depth++;
-  m->owner = pthread_self();
+  m->owner = __shardy_current;
   return 0;
 }
 
 WEAK int pthread_mutex_lock(pthread_mutex_t *m) { return pthread_mutex_timedlock(m, NULL); }
-WEAK int pthread_mutex_trylock(pthread_mutex_t *m) { return is_available(m) ? pthread_mutex_lock(m) : busy(EBUSY); }
+WEAK int pthread_mutex_trylock(pthread_mutex_t *m) { return can_lock(m) ? pthread_mutex_lock(m) : busy(EBUSY); }
 
 WEAK int pthread_mutex_unlock(pthread_mutex_t *mutex) {
   struct mutex *m = (struct mutex *)mutex;
-  if (!m->depth) return m->type ? EPERM : 0;
-  m->depth--;
+  if (type_of(m) && !is_owned(m)) return EPERM;
+  if (m->depth) m->depth--;
+  if (!m->depth) release(&m->waiters, false);
   return 0;
 }
 
-// A condition variable counts its signals. Each of them wakes all waiters, which POSIX allows.
-struct waiter {
-  const unsigned *signals;
-  unsigned seen;
-};
-
-static bool is_signalled(void *waiter) {
-  return *((struct waiter *)waiter)->signals != ((struct waiter *)waiter)->seen;
-}
-
 struct condition {
-  unsigned signals;
+  struct queue waiters;
   bool monotonic; // Its deadlines are those of CLOCK_MONOTONIC.
 };
 
@@ -69,70 +104,77 @@ WEAK int pthread_cond_init(pthread_cond_t *c, const pthread_condattr_t *attribut
   return 0;
 }
 
-WEAK int pthread_cond_destroy(pthread_cond_t *c) { return 0; }
-WEAK int pthread_cond_signal(pthread_cond_t *c) { return pthread_cond_broadcast(c); }
-WEAK int pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m) { return pthread_cond_timedwait(c, m, NULL); }
-
-WEAK int pthread_cond_broadcast(pthread_cond_t *c) {
-  ++*(unsigned *)c;
+static int signal_condition(pthread_cond_t *c, bool all) {
+  __shardy_wake(&((struct condition *)c)->waiters, all);
   return 0;
 }
 
-WEAK int pthread_cond_timedwait(pthread_cond_t *c, pthread_mutex_t *m, deadline end) {
-  struct waiter waiter = {.signals = (unsigned *)c, .seen = *(unsigned *)c};
-  struct timespec real;
-  if (end && ((struct condition *)c)->monotonic) {
-    clock_gettime(CLOCK_REALTIME, &real);
-    int64_t time = (real.tv_sec + end->tv_sec) * NANOSECONDS + real.tv_nsec + end->tv_nsec - __shardy_now();
-    real = (struct timespec){time / NANOSECONDS, time % NANOSECONDS};
-    end = &real;
-  }
-  pthread_mutex_unlock(m);
-  int error = __shardy_wait("pthread_cond_wait", is_signalled, &waiter, end);
-  pthread_mutex_lock(m);
-  return error;
+WEAK int pthread_cond_destroy(pthread_cond_t *c) { return 0; }
+WEAK int pthread_cond_signal(pthread_cond_t *c) { return signal_condition(c, false); }
+WEAK int pthread_cond_broadcast(pthread_cond_t *c) { return signal_condition(c, true); }
+WEAK int pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m) { return pthread_cond_timedwait(c, m, NULL); }
+
+// No other thread may run between the release of the mutex and the wait. One that was signalled is not cancelled here, so no
+// signal is lost.
+WEAK int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, deadline end) {
+  struct condition *c = (struct condition *)condition;
+  struct mutex *m = (struct mutex *)mutex;
+  pthread_testcancel();
+  uint64_t until = __shardy_deadline(c->monotonic ? CLOCK_MONOTONIC : CLOCK_REALTIME, end);
+  if (m->depth) m->depth--;
+  if (!m->depth) __shardy_wake(&m->waiters, false);
+  int result = __shardy_wait("pthread_cond_wait", &c->waiters, until, CANCELLABLE);
+  pthread_mutex_lock(mutex);
+  if (result == ECANCELED) pthread_testcancel();
+  return result;
 }
 
-// acquire waits for a condition on a counter, and then adds to it.
-static int acquire(const char *function, bool (*holds)(void *), void *counter, int change, deadline end) {
-  if (__shardy_wait(function, holds, counter, end)) return ETIMEDOUT;
+// A counter is a semaphore, or a read-write lock. That counts its readers, and is -1 while it has a writer.
+struct counter {
+  int value;
+  struct queue waiters;
+};
+
+static struct queue *waiters_of(void *counter) { return &((struct counter *)counter)->waiters; }
+
+// take waits for a condition on a counter, and then adds to it.
+static int take(const char *function, bool (*holds)(void *), void *counter, int change, deadline end, int flags) {
+  if (acquire(function, holds, counter, waiters_of(counter), end, flags)) return ETIMEDOUT;
   *(int *)counter += change;
   return 0;
 }
 
-// A read-write lock counts its readers, and is -1 while it has a writer.
 typedef pthread_rwlock_t rwlock;
-WEAK int pthread_rwlock_rdlock(rwlock *l) { return acquire(__func__, is_not_negative, l, 1, NULL); }
-WEAK int pthread_rwlock_wrlock(rwlock *l) { return acquire(__func__, is_zero, l, -1, NULL); }
-WEAK int pthread_rwlock_timedrdlock(rwlock *l, deadline end) { return acquire(__func__, is_not_negative, l, 1, end); }
-WEAK int pthread_rwlock_timedwrlock(rwlock *l, deadline end) { return acquire(__func__, is_zero, l, -1, end); }
+WEAK int pthread_rwlock_rdlock(rwlock *l) { return take(__func__, is_not_negative, l, 1, NULL, 0); }
+WEAK int pthread_rwlock_wrlock(rwlock *l) { return take(__func__, is_zero, l, -1, NULL, 0); }
+WEAK int pthread_rwlock_timedrdlock(rwlock *l, deadline end) { return take(__func__, is_not_negative, l, 1, end, 0); }
+WEAK int pthread_rwlock_timedwrlock(rwlock *l, deadline end) { return take(__func__, is_zero, l, -1, end, 0); }
 WEAK int pthread_rwlock_tryrdlock(rwlock *l) { return is_not_negative(l) ? pthread_rwlock_rdlock(l) : busy(EBUSY); }
 WEAK int pthread_rwlock_trywrlock(rwlock *l) { return is_zero(l) ? pthread_rwlock_wrlock(l) : busy(EBUSY); }
 
 WEAK int pthread_rwlock_unlock(rwlock *l) {
   *(int *)l = is_positive(l) ? *(int *)l - 1 : 0;
+  if (is_zero(l)) release(waiters_of(l), true);
   return 0;
 }
 
-WEAK int pthread_spin_lock(pthread_spinlock_t *l) { return acquire(__func__, is_zero, l, 1, NULL); }
-WEAK int pthread_spin_trylock(pthread_spinlock_t *l) { return *l ? busy(EBUSY) : pthread_spin_lock(l); }
-WEAK int pthread_spin_unlock(pthread_spinlock_t *l) { return *l = 0; }
-
-WEAK int sem_destroy(sem_t *s) { return 0; }
-WEAK int sem_wait(sem_t *s) { return acquire(__func__, is_positive, s, -1, NULL); }
-WEAK int sem_trywait(sem_t *s) { return is_positive(s) ? sem_wait(s) : fail_with(busy(EAGAIN)); }
-
 WEAK int sem_timedwait(sem_t *s, deadline end) {
-  return acquire(__func__, is_positive, s, -1, end) ? fail_with(ETIMEDOUT) : 0;
+  pthread_testcancel();
+  return take("sem_wait", is_positive, s, -1, end, CANCELLABLE) ? fail_with(ETIMEDOUT) : 0;
 }
 
+WEAK int sem_destroy(sem_t *s) { return 0; }
+WEAK int sem_wait(sem_t *s) { return sem_timedwait(s, NULL); }
+WEAK int sem_trywait(sem_t *s) { return is_positive(s) ? take(__func__, is_positive, s, -1, NULL, 0) : fail_with(busy(EAGAIN)); }
+
 WEAK int sem_init(sem_t *s, int shared, unsigned value) {
-  *(int *)s = value;
+  *(struct counter *)s = (struct counter){.value = value};
   return 0;
 }
 
 WEAK int sem_post(sem_t *s) {
   ++*(int *)s;
+  release(waiters_of(s), false);
   return 0;
 }
 
@@ -141,7 +183,10 @@ WEAK int sem_getvalue(sem_t *s, int *value) {
   return 0;
 }
 
-struct barrier { unsigned size, arrived, rounds; };
+struct barrier {
+  unsigned size, arrived;
+  struct queue waiters;
+};
 
 WEAK int pthread_barrier_destroy(pthread_barrier_t *b) { return 0; }
 
@@ -153,17 +198,8 @@ WEAK int pthread_barrier_init(pthread_barrier_t *b, const pthread_barrierattr_t 
 WEAK int pthread_barrier_wait(pthread_barrier_t *barrier) {
   struct barrier *b = (struct barrier *)barrier;
   b->arrived++;
-  if (b->arrived < b->size) return __shardy_wait(__func__, is_signalled, &(struct waiter){&b->rounds, b->rounds}, NULL);
+  if (b->arrived < b->size) return __shardy_wait(__func__, &b->waiters, FOREVER, 0);
   b->arrived = 0;
-  b->rounds++;
+  __shardy_wake(&b->waiters, true);
   return PTHREAD_BARRIER_SERIAL_THREAD;
-}
-
-WEAK int pthread_once(pthread_once_t *state, void (*function)(void)) {
-  enum { RUNNING = -1, DONE = 1 };
-  if (*state) return __shardy_wait(__func__, is_positive, state, NULL);
-  *state = RUNNING;
-  function();
-  *state = DONE;
-  return 0;
 }

@@ -14,7 +14,8 @@ static struct generator {
 
 static uint32_t congruential(uint32_t x) { return x * 1103515245 + 12345; }
 
-static long draw(struct generator *g) {
+// If it were inlined, a thread could keep a part of the generator in its variables at the end of its turn.
+__attribute__((noinline)) static long draw(struct generator *g) {
   if (!g->length) return g->x[0] = congruential(g->x[0]) & INT32_MAX;
   uint32_t sum = g->x[g->front] += g->x[g->rear];
   if (++g->front == g->length) g->front = 0;

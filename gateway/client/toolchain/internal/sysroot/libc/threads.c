@@ -1,251 +1,189 @@
-// This file runs threads one after another, on one stack. A new thread starts when a running one waits, sleeps or
-// yields, and is called by it. The caller cannot continue until that thread has ended, so a thread that in turn waits
-// for its caller ends the program. Every run that completes is one that real threads could have had.
-#include "internal.h"
-#include <limits.h>
-#include <pthread.h>
-#include <setjmp.h>
+// This file creates, ends and cancels threads.
+#include "scheduler.h"
 
-// A thread that yields this often while its caller could continue is taken to be polling for that caller.
-enum { MAX_YIELDS = 1000000, KEYS = 128, DESTRUCTOR_ROUNDS = 4 };
+// The first threads have the stack that they have on Linux. A job's memory would not suffice for many of those.
+enum { LARGE_STACKS = 8, LARGE_STACK = 8 << 20, SMALL_STACK = 256 << 10, MAX_STACK = 1 << 30, MAX_ALIGNMENT = 4096 };
 
-static const uint64_t FOREVER = UINT64_MAX;
+// `shardy cc` describes the main thread's thread-local variables here, if the program can create a thread.
+volatile struct { uint32_t address, size; } __shardy_locals;
 
-struct destructor {
-  struct destructor *next;
-  void (*function)(void *);
-  void *object;
-};
+static void *initial_locals;
+static unsigned others;  // the number of threads that have not ended, apart from one
+static pthread_t ended; // a list of the threads whose stacks have yet to be freed
 
-struct __pthread {
-  pthread_t next;   // the next thread that has not started
-  pthread_t caller; // the thread below this one on the stack
-  void *(*function)(void *);
-  void *value; // the argument, and later the result
-  bool ended, detached;
-  bool cancelled;
-  int cancel_state;
-  bool (*awaited)(void *); // If it is not null, the thread is blocked until it holds.
-  void *awaited_argument;
-  unsigned yields;
-  uint64_t pause; // the nanoseconds for which the thread sleeps, or waits at most
-  jmp_buf exit;
-  struct __ptcb *cleanups;
-  struct destructor *destructors;
-  struct { void *value; unsigned generation; } specific[KEYS];
-};
+__attribute__((constructor(101))) static void keep_initial_locals(void) {
+  size_t size = __shardy_locals.size;
+  if (size) initial_locals = memcpy(__shardy_allocate(size), (void *)(uintptr_t)__shardy_locals.address, size);
+}
 
-static struct __pthread main_thread;
-static pthread_t current = &main_thread, queue, *queue_end = &queue;
-static struct { bool used; unsigned generation; void (*destructor)(void *); } keys[KEYS];
-
-static void destroy_locals(void) {
-  while (current->destructors) {
-    struct destructor *d = current->destructors;
-    current->destructors = d->next;
-    d->function(d->object);
-    free(d);
+// A thread cannot free its own stack, because its last calls are saved there.
+static void free_ended(void) {
+  while (ended) {
+    pthread_t t = ended;
+    ended = t->next_ended;
+    free(t->stack);
+    if (t->detached) free(t);
   }
 }
 
-static void destroy_specific(void) {
-  for (int i = 0; i < DESTRUCTOR_ROUNDS * KEYS; i++) {
-    int key = i % KEYS;
-    void *value = keys[key].destructor ? pthread_getspecific(key) : NULL;
-    if (!value) continue;
-    pthread_setspecific(key, NULL);
-    keys[key].destructor(value);
+static _Noreturn void end_thread(void) {
+  pthread_t self = __shardy_current;
+  __shardy_destroy_locals();
+  if (!others--) exit(0);
+  self->ended = true;
+  if (self->stack) {
+    self->next_ended = ended;
+    ended = self;
   }
+  __shardy_wake(&self->joiners, true);
+  __shardy_wait("pthread_exit", NULL, FOREVER, 0);
+  abort();
 }
 
-static void run_next(void) {
-  pthread_t t = queue;
-  queue = t->next;
-  if (!queue) queue_end = &queue;
-  int error = errno;
-  char *own_locals = __shardy_use_locals(__shardy_new_locals());
-  t->caller = current;
-  current = t;
-  if (!setjmp(t->exit)) t->value = t->function(t->value);
-  destroy_locals();
-  destroy_specific();
-  current = t->caller;
-  free(__shardy_use_locals(own_locals));
-  errno = error;
-  t->ended = true;
-  if (t->detached) free(t);
+static void run_cleanups(void *result) {
+  pthread_t self = __shardy_current;
+  self->cancel_state = PTHREAD_CANCEL_DISABLE;
+  while (self->cleanups) _pthread_cleanup_pop(self->cleanups, true);
+  self->value = result;
 }
 
-// caller_could_continue reports whether a thread below the current one is ready, or pauses for at most the given time.
-static bool caller_could_continue(uint64_t within) {
-  for (pthread_t t = current->caller; t; t = t->caller)
-    if (t->pause <= within || (t->awaited && t->awaited(t->awaited_argument))) return true;
-  return false;
+static bool must_end_at_once(pthread_t t) {
+  return t->cancelled && t->cancel_state == PTHREAD_CANCEL_ENABLE && t->cancel_type == PTHREAD_CANCEL_ASYNCHRONOUS;
 }
 
-static _Noreturn void fail_waiting(const char *function) {
-  __shardy_fail(function, "threads wait for each other, but a job runs its threads one after another; "
-                          "use the program's option for a single thread");
+void __shardy_run_thread(void) {
+  pthread_t self = __shardy_current;
+  if (must_end_at_once(self))
+    run_cleanups(PTHREAD_CANCELED);
+  else if (!setjmp(self->exit))
+    self->value = self->function(self->value);
+  self->cancel_state = PTHREAD_CANCEL_DISABLE;
+  end_thread();
 }
 
-// A thread that only pauses starts the others only if it is the main thread or keeps pausing. Otherwise, any
-// number of threads that each sleep once would pile up on the stack.
-//
-// A thread that sleeps for long may be a watchdog, which must not wake before the others have had their time.
-static void yield(uint64_t nanoseconds) {
-  enum { BRIEF = 100, MUCH_LONGER = 10 };
-  pthread_testcancel();
-  current->yields++;
-  current->pause = nanoseconds;
-  bool watches = nanoseconds >= NANOSECONDS && !(current->caller && current->caller->awaited_argument == current);
-  while (queue && (!current->caller || current->yields > BRIEF || watches)) run_next();
-  if (watches && caller_could_continue(nanoseconds / MUCH_LONGER)) fail_waiting("sleep");
-  if (current->yields > MAX_YIELDS && caller_could_continue(FOREVER - 1)) fail_waiting("sleep or yield");
+WEAK void pthread_exit(void *result) {
+  run_cleanups(result);
+  if (__shardy_current->stack) longjmp(__shardy_current->exit, 1);
+  end_thread();
 }
 
-static uint64_t time_until(const struct timespec *deadline) {
-  struct timespec now;
-  clock_gettime(CLOCK_REALTIME, &now);
-  double left = 1e9 * (deadline->tv_sec - now.tv_sec) + (deadline->tv_nsec - now.tv_nsec);
-  return left < 0 ? 0 : left < 1e18 ? left : 1e18;
+size_t __shardy_stack_setting(const char *name) {
+  static const char units[] = "bkmg";
+  const char *text = getenv(name);
+  if (!text) return 0;
+  char *rest;
+  size_t number = strtoul(text, &rest, 10);
+  rest += strspn(rest, " ");
+  const char *unit = strchr(units, *rest ? *rest++ | ('a' - 'A') : 'k');
+  int shift = unit ? 10 * (unit - units) : 0;
+  if (!unit || *rest || !number || number > (size_t)MAX_STACK >> shift)
+    __shardy_fail(name, "the value must be a size of at most 1G, such as 512K or 32M");
+  return number << shift;
 }
 
-int __shardy_wait(const char *function, bool (*holds)(void *), void *argument, const struct timespec *deadline) {
-  current->awaited = holds;
-  current->awaited_argument = argument;
-  current->pause = deadline ? time_until(deadline) : FOREVER;
-  while (queue && !holds(argument)) run_next();
-  current->awaited = NULL;
-  current->awaited_argument = NULL;
-  if (holds(argument)) return 0;
-  // A timeout would be wrong if a real thread could have prevented it.
-  if (!deadline || caller_could_continue(FOREVER - 1)) fail_waiting(function);
-  clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, deadline, NULL);
-  return ETIMEDOUT;
+// A program's own figure suits the smaller frames of a native build, so no stack is very small.
+static size_t stack_size(const pthread_attr_t *attributes) {
+  size_t size = LARGE_STACK, least = __shardy_stack_setting("SHARDY_THREAD_STACK");
+  if (attributes) pthread_attr_getstacksize(attributes, &size);
+  if (size == LARGE_STACK && (least || others >= LARGE_STACKS)) size = 0;
+  if (!least) least = SMALL_STACK;
+  return size > least ? size : least;
 }
 
-WEAK int pthread_create(pthread_t *thread, const pthread_attr_t *attributes,
-                        void *(*function)(void *), void *argument) {
+WEAK int pthread_attr_init(pthread_attr_t *attributes) {
+  *attributes = (pthread_attr_t){0};
+  return pthread_attr_setstacksize(attributes, LARGE_STACK);
+}
+
+WEAK int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*function)(void *), void *argument) {
+  if (others >= LARGE_STACKS && others % LARGE_STACKS == 0) sched_yield(); // Short threads end, and free their stacks.
+  free_ended();
   int state = PTHREAD_CREATE_JOINABLE;
   if (attributes) pthread_attr_getdetachstate(attributes, &state);
-  pthread_t t = malloc(sizeof *t);
-  if (!t) return EAGAIN;
-  *t = (struct __pthread){.function = function, .value = argument, .detached = state == PTHREAD_CREATE_DETACHED};
-  *thread = *queue_end = t;
-  queue_end = &t->next;
-  __shardy_on_yield = yield;
-  return 0;
-}
-
-static bool has_ended(void *thread) { return ((pthread_t)thread)->ended; }
-
-// prefer moves a thread that has not started to the front of the queue.
-static void prefer(pthread_t t) {
-  pthread_t *link = &queue;
-  while (*link && *link != t) link = &(*link)->next;
-  if (!*link || link == &queue) return;
-  *link = t->next;
-  if (!*link) queue_end = link;
-  t->next = queue;
-  queue = t;
-}
-
-// The joined thread runs first. An older one, such as a consumer, may wait for what its caller does after the join.
-WEAK int pthread_join(pthread_t t, void **result) {
-  if (t == current) return EDEADLK;
-  prefer(t);
-  __shardy_wait(__func__, has_ended, t, NULL);
-  if (result) *result = t->value;
-  free(t);
+  size_t size = stack_size(attributes);
+  pthread_t t = calloc(1, sizeof *t);
+  // An aligned allocation would not fit into the space of an earlier one.
+  char *stack = t && size <= MAX_STACK ? malloc(size + MAX_ALIGNMENT + __shardy_locals.size) : NULL;
+  if (!stack) {
+    free(t);
+    return EAGAIN;
+  }
+  t->function = function;
+  t->value = argument;
+  t->detached = state == PTHREAD_CREATE_DETACHED;
+  t->stack = (uint32_t *)stack;
+  *t->stack = 0;
+  t->stack_pointer = __builtin_align_up(stack + size, MAX_ALIGNMENT);
+  memcpy(t->stack_pointer, initial_locals, __shardy_locals.size);
+  t->locals_distance = (uintptr_t)t->stack_pointer - __shardy_locals.address;
+  *thread = t;
+  others++;
+  __shardy_start(t);
   return 0;
 }
 
 WEAK int pthread_detach(pthread_t t) {
+  free_ended();
   t->detached = true;
-  if (t->ended) free(t);
+  if (t->ended && t->stack) free(t);
   return 0;
 }
 
-WEAK void pthread_exit(void *result) {
-  while (current->cleanups) _pthread_cleanup_pop(current->cleanups, true);
-  current->value = result;
-  if (current->caller) longjmp(current->exit, 1);
-  current->pause = FOREVER;
-  while (queue) run_next();
-  exit(0);
+WEAK int pthread_timedjoin_np(pthread_t t, void **result, const struct timespec *end) {
+  if (t == __shardy_current) return EDEADLK;
+  if (t->detached) return EINVAL;
+  while (!t->ended) {
+    pthread_testcancel();
+    if (__shardy_wait("pthread_join", &t->joiners, __shardy_deadline(CLOCK_REALTIME, end), CANCELLABLE) == ETIMEDOUT) return ETIMEDOUT;
+  }
+  if (result) *result = t->value;
+  return pthread_detach(t);
 }
 
-// Only a thread that has not started can be cancelled. It runs until it sleeps, yields or tests for that.
+WEAK int pthread_join(pthread_t t, void **result) { return pthread_timedjoin_np(t, result, NULL); }
+WEAK int pthread_tryjoin_np(pthread_t t, void **result) { return t->ended ? pthread_join(t, result) : EBUSY; }
+
 WEAK int pthread_cancel(pthread_t t) {
-  if (!t->ended && (t->caller || t == &main_thread)) fail_waiting(__func__);
+  if (t->ended) return 0;
   t->cancelled = true;
+  if (must_end_at_once(t) && t == __shardy_current) pthread_testcancel();
+  bool restarts = must_end_at_once(t) && t->stack;
+  if (restarts) *t->stack = 0; // Without its calls, it continues in __shardy_run_thread.
+  if (restarts || (t->wait_flags & CANCELLABLE && t->cancel_state == PTHREAD_CANCEL_ENABLE)) __shardy_end_wait(t, ECANCELED);
   return 0;
 }
 
 WEAK void pthread_testcancel(void) {
-  if (!current->cancelled || current->cancel_state != PTHREAD_CANCEL_ENABLE) return;
-  current->cancelled = false;
-  pthread_exit(PTHREAD_CANCELED);
+  if (__shardy_current->cancelled && __shardy_current->cancel_state == PTHREAD_CANCEL_ENABLE) pthread_exit(PTHREAD_CANCELED);
 }
 
-WEAK int pthread_setcancelstate(int state, int *old) {
-  if (old) *old = current->cancel_state;
-  current->cancel_state = state;
+static int change_cancellation(int *setting, int value, int *old) {
+  if (old) *old = *setting;
+  *setting = value;
+  if (must_end_at_once(__shardy_current)) pthread_testcancel();
   return 0;
 }
 
-WEAK pthread_t pthread_self(void) { return current; }
-WEAK int pthread_setname_np(pthread_t t, const char *name) { return 0; }
-WEAK int pthread_setaffinity_np(pthread_t t, size_t size, const cpu_set_t *set) { return 0; }
-WEAK int pthread_attr_setscope(pthread_attr_t *attributes, int scope) { return 0; }
-WEAK int pthread_setconcurrency(int level) { return 0; }
-WEAK int pthread_setcanceltype(int type, int *old) { return 0; }
-WEAK int pthread_atfork(void (*before)(void), void (*parent)(void), void (*child)(void)) { return 0; }
-
-// The pthread_attr_init of wasi-libc takes this lock.
-void __acquire_ptc(void) {}
-void __release_ptc(void) {}
+WEAK int pthread_setcancelstate(int state, int *old) { return change_cancellation(&__shardy_current->cancel_state, state, old); }
+WEAK int pthread_setcanceltype(int type, int *old) { return change_cancellation(&__shardy_current->cancel_type, type, old); }
 
 void _pthread_cleanup_push(struct __ptcb *cleanup, void (*function)(void *), void *argument) {
-  *cleanup = (struct __ptcb){.__f = function, .__x = argument, .__next = current->cleanups};
-  current->cleanups = cleanup;
+  *cleanup = (struct __ptcb){.__f = function, .__x = argument, .__next = __shardy_current->cleanups};
+  __shardy_current->cleanups = cleanup;
 }
 
 void _pthread_cleanup_pop(struct __ptcb *cleanup, int run) {
-  current->cleanups = cleanup->__next;
+  __shardy_current->cleanups = cleanup->__next;
   if (run) cleanup->__f(cleanup->__x);
 }
 
-int __cxa_thread_atexit(void (*function)(void *), void *object, void *library) {
-  if (current == &main_thread) atexit(destroy_locals);
-  struct destructor *d = __shardy_allocate(sizeof *d);
-  *d = (struct destructor){.next = current->destructors, .function = function, .object = object};
-  current->destructors = d;
-  return 0;
-}
-
-WEAK int pthread_key_create(pthread_key_t *key, void (*destructor)(void *)) {
-  for (*key = 0; *key < KEYS; ++*key) {
-    if (keys[*key].used) continue;
-    keys[*key].used = true;
-    keys[*key].destructor = destructor;
-    return 0;
-  }
-  return EAGAIN;
-}
-
-WEAK int pthread_key_delete(pthread_key_t key) {
-  keys[key].used = false;
-  keys[key].generation++;
-  return 0;
-}
-
-WEAK void *pthread_getspecific(pthread_key_t key) {
-  return current->specific[key].generation == keys[key].generation ? current->specific[key].value : NULL;
-}
-
-WEAK int pthread_setspecific(pthread_key_t key, const void *value) {
-  current->specific[key].value = (void *)value;
-  current->specific[key].generation = keys[key].generation;
-  return 0;
-}
+// These settings have no effect on one CPU and in one process.
+WEAK int pthread_setname_np(pthread_t t, const char *name) { return 0; }
+WEAK int pthread_setaffinity_np(pthread_t t, size_t size, const cpu_set_t *set) { return 0; }
+WEAK int pthread_getaffinity_np(pthread_t t, size_t size, cpu_set_t *set) { return sched_getaffinity(0, size, set); }
+WEAK int pthread_setschedparam(pthread_t t, int policy, const struct sched_param *parameters) { return 0; }
+WEAK int pthread_attr_setschedpolicy(pthread_attr_t *attributes, int policy) { return 0; }
+WEAK int pthread_attr_setinheritsched(pthread_attr_t *attributes, int inherits) { return 0; }
+WEAK int pthread_attr_setscope(pthread_attr_t *attributes, int scope) { return 0; }
+WEAK int pthread_setconcurrency(int level) { return 0; }
+WEAK int pthread_atfork(void (*before)(void), void (*parent)(void), void (*child)(void)) { return 0; }
