@@ -8,7 +8,7 @@ import (
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/experimental/table"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 )
 
 // launchedThreads gives a launched program its threads. Each is a goroutine, and only one runs at a time. Nothing counts fuel
@@ -22,7 +22,7 @@ type launchedThreads struct {
 // runWithThreads runs a program to its end. The goroutines of its other threads stay blocked until this process ends too.
 func runWithThreads(ctx context.Context, engine wazero.Runtime, module []byte, config wazero.ModuleConfig) error {
 	l := &launchedThreads{waiting: map[uint32]chan struct{}{}, result: make(chan error, 1)}
-	_, err := engine.NewHostModuleBuilder("shardy").NewFunctionBuilder().WithFunc(l.switchStack).Export(link.SwitchImport).Instantiate(ctx)
+	_, err := engine.NewHostModuleBuilder("shardy").NewFunctionBuilder().WithFunc(l.switchStack).Export(memory64.SwitchImport).Instantiate(ctx)
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func runWithThreads(ctx context.Context, engine wazero.Runtime, module []byte, c
 	return <-l.result
 }
 
-// switchStack implements link.SwitchImport. A stack's first word is 0 while it has no calls. That of the main thread, which has
+// switchStack implements memory64.SwitchImport. A stack's first word is 0 while it has no calls. That of the main thread, which has
 // the number 0, always has some.
 func (l *launchedThreads) switchStack(ctx context.Context, m api.Module, stack, entry, _, _ uint32) {
 	if stack == l.current {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
@@ -19,14 +19,12 @@ var threadFlags = []string{"-matomics", "-mbulk-memory", "-Xclang", "-disable-re
 // localsExport is the variable in threads.c that receives the address and the size of the thread-local variables.
 const localsExport = "__shardy_locals"
 
-func isSwitch(i wasmbin.Import) bool { return i.Module == "shardy" && i.Name == link.SwitchImport }
-
 // prepareThreads corrects the addresses of the thread-local variables. If the program can create a thread, it also describes
 // them and the functions that may be interrupted. library is the path of the C library.
 func prepareThreads(l linked, library string) {
 	description, _ := takeAddress(l.Module, localsExport)
 	start := rebaseLocals(l.Module)
-	if !slices.ContainsFunc(l.Imports, isSwitch) {
+	if !slices.ContainsFunc(l.Imports, memory64.IsSwitch) {
 		return
 	}
 	if n := slices.IndexFunc(l.Data, func(s wasmbin.Segment) bool { return s.Address == start }); n >= 0 && description != 0 {
@@ -45,7 +43,7 @@ func prepareThreads(l linked, library string) {
 			preemptible[f/8] |= 1 << (f % 8)
 		}
 	}
-	l.Custom = append(l.Custom, wasmbin.Custom{Name: link.PreemptibleSection, Data: preemptible})
+	l.Custom = append(l.Custom, wasmbin.Custom{Name: memory64.PreemptibleSection, Data: preemptible})
 }
 
 // rebaseLocals returns the address of the thread-local variables, or 0 if there are none. The code adds the global __tls_base
@@ -56,7 +54,7 @@ func rebaseLocals(m *wasmbin.Module) (start uint32) {
 		if name == "__tls_base" {
 			start = addressIn(m.Globals[index])
 			m.Globals[index].Init = wasmbin.Asm{}.I64(0)
-			m.Globals[index].Mutable = slices.ContainsFunc(m.Imports, isSwitch)
+			m.Globals[index].Mutable = slices.ContainsFunc(m.Imports, memory64.IsSwitch)
 		}
 	}
 	return start

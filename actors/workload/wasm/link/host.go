@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
@@ -140,7 +141,7 @@ func (l *linker) resolveImport(i wasmbin.Import) uint32 {
 		}
 		return l.AddFunction(s, asm{op.Unreachable}.Body()) // limitDepth supplies the body.
 	}
-	if isSwitch(i) {
+	if memory64.IsSwitch(i) {
 		if s != switchSignature {
 			wasmbin.Fail(ErrImport, "import %s must have four parameters of the type i32, and no result", i.Name)
 		}

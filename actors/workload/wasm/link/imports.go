@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
@@ -26,7 +27,7 @@ func explainUnsupported(name string) string {
 }
 
 // isOwnImport reports whether the linker implements an import, and not the host.
-func isOwnImport(i wasmbin.Import) bool { return isDepthQuery(i) || isSwitch(i) }
+func isOwnImport(i wasmbin.Import) bool { return isDepthQuery(i) || memory64.IsSwitch(i) }
 
 // refuseImports fails on the first import that is neither from WASI preview 1 nor the linker's own,
 // and names the function that calls it.

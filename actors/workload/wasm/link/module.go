@@ -82,7 +82,7 @@ func (m module) hasProcedure(name string) bool {
 func (m module) encodeProgram() []byte {
 	slices.SortFunc(m.Exports, func(a, b wasmbin.Export) int { return strings.Compare(a.Name, b.Name) })
 	m.Custom = slices.DeleteFunc(m.Custom, func(c wasmbin.Custom) bool {
-		return !slices.Contains([]string{wasmbin.NameSection, settingsSection, memory64.Section, PreemptibleSection}, c.Name)
+		return !slices.Contains([]string{wasmbin.NameSection, settingsSection, memory64.Section, memory64.PreemptibleSection}, c.Name)
 	})
 	return m.Encode()
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/internal/resume"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
 )
@@ -13,12 +14,6 @@ import (
 // stack is full, and a thread does so before another one continues. docs/reference/modules.md describes the interface.
 
 const (
-	// SwitchImport is the name of the function in the module "shardy" with which a program changes its thread.
-	SwitchImport = "switch_stack"
-	// PreemptibleSection is the name of the custom section that has a bit for each of a program's own functions, from the
-	// lowest bit of the first byte. The timer of SwitchImport interrupts only the functions whose bits are set.
-	PreemptibleSection = "shardy:preemptible"
-
 	// firstStackBottom is the address at which the calls of the first thread are saved. A stray access through a null
 	// pointer seldom reaches it.
 	firstStackBottom = 4096
@@ -34,8 +29,6 @@ const (
 
 var switchSignature = wasmbin.Signature{Params: i32 + i32 + i32 + i32}
 
-func isSwitch(i wasmbin.Import) bool { return i.Module == "shardy" && i.Name == SwitchImport }
-
 // savesCalls reports whether the program can move its calls. The function of sharedExport would run before the start, and
 // the job of an initialiser has no wrapper.
 func (l *linker) savesCalls() bool {
@@ -43,13 +36,13 @@ func (l *linker) savesCalls() bool {
 	return l.isLowered && l.stack.kind == firstStack && !runsEarly && !l.initialising
 }
 
-func (l *linker) hasThreads() bool { return slices.ContainsFunc(l.Imports, isSwitch) }
+func (l *linker) hasThreads() bool { return slices.ContainsFunc(l.Imports, memory64.IsSwitch) }
 
-// addStacks sets l.stacks, and implements SwitchImport.
+// addStacks sets l.stacks, and implements memory64.SwitchImport.
 func (l *linker) addStacks() {
 	s := &l.stacks
 	if !l.savesCalls() {
-		l.implement(isSwitch, l.appendFailure(nil, unsavedNote))
+		l.implement(memory64.IsSwitch, l.appendFailure(nil, unsavedNote))
 		return
 	}
 	s.Pointer = stackPointer
@@ -67,10 +60,10 @@ func (l *linker) addStacks() {
 	call := asm{op.Unreachable}
 	if l.hasThreads() && len(l.Tables) > 0 && l.Tables[0].Type == wasmbin.FuncRef {
 		call = asm{}.Get(0).Index(op.CallIndirect, l.TypeIndex(wasmbin.Signature{})).U32(0)
-		s.Preemptible = append([]byte{}, l.CustomData(PreemptibleSection)...)
+		s.Preemptible = append([]byte{}, l.CustomData(memory64.PreemptibleSection)...)
 	}
 	s.Call = l.AddFunction(wasmbin.Signature{Params: i32}, call.Body())
-	l.implement(isSwitch, l.switchCode())
+	l.implement(memory64.IsSwitch, l.switchCode())
 }
 
 func (l *linker) switchCode() asm {
