@@ -52,7 +52,7 @@ nfpms:
     section: net
     dependencies: ["@LIBC@", libgcc-s1]
     recommends: [ca-certificates]
-    suggests: [clang-19, lld-19, llvm-19]
+    suggests: [clang-19, flang-19, lld-19, llvm-19]
     contents:
       - {src: "@WORK@/share", dst: /usr/share/shardy, type: tree}
       - {src: "@WORK@/linux_{{ .Arch }}/NOTICES.txt", dst: /usr/share/doc/shardy/copyright}

@@ -18,7 +18,7 @@ const (
 	buildRust = "rustc --target wasm32-wasip1 -O -o %s %s"
 )
 
-// languages maps the extension of a source file to its language and build command. [ReadModule] compiles C and C++.
+// languages maps the extension of a source file to its language and build command. [ReadModule] compiles C, C++ and Fortran.
 var languages = map[string]struct{ name, build string }{
 	".go":  {"Go", buildGo},
 	".rs":  {"Rust", buildRust},

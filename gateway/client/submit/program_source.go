@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
-// ReadModule reads a file that the user has named as a module or a program. It compiles C and C++ source, and removes
-// the launcher from a program of "shardy build".
+// ReadModule reads a file that the user has named as a module or a program. It compiles C, C++ and Fortran source, and
+// removes the launcher from a program of "shardy build".
 func ReadModule(ctx context.Context, ws *Workspace, file string) ([]byte, error) {
 	content, err := ws.ReadInput(file, MaxModule)
 	if err != nil || !isSource(file, content) {
@@ -29,7 +29,7 @@ func ReadModule(ctx context.Context, ws *Workspace, file string) ([]byte, error)
 		return nil, ctx.Err()
 	case rejected:
 		return nil, Refusedf("%s does not compile: if it needs other files or options, "+
-			"build it with `shardy cc`, `shardy c++` or `shardy build`", file)
+			"build it with `shardy cc`, `shardy c++`, `shardy fortran` or `shardy build`", file)
 	case err != nil:
 		return nil, Refusedf("%s: %w", file, err)
 	}
@@ -43,7 +43,7 @@ func isSource(file string, content []byte) bool {
 // needsCompiler refuses a source file, whose module depends on this machine's compiler and headers.
 func needsCompiler(file string) error {
 	return usage(provenance.Uncheckedf(
-		"a provenance file needs a compiled program: build a .wasm file from %s with `shardy cc` or `shardy c++`", file,
+		"a provenance file needs a compiled program: build a .wasm file from %s with `shardy cc`, `shardy c++` or `shardy fortran`", file,
 	))
 }
 

@@ -20,6 +20,7 @@ import (
 const cmakeSettings = `set(CMAKE_HOST_SYSTEM_PROCESSOR wasm64)
 set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/cc")
 set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/c++")
+set(CMAKE_Fortran_COMPILER "${CMAKE_CURRENT_LIST_DIR}/gfortran")
 set(CMAKE_AR "${CMAKE_CURRENT_LIST_DIR}/ar" CACHE FILEPATH "")
 set(CMAKE_RANLIB "${CMAKE_CURRENT_LIST_DIR}/ranlib" CACHE FILEPATH "")
 set(CMAKE_STRIP "${CMAKE_CURRENT_LIST_DIR}/strip" CACHE FILEPATH "")
@@ -41,6 +42,19 @@ const configSite = `if test -z "$build_alias$host_alias"; then
   ac_cv_build=wasm64-unknown-linux-gnu
 fi
 `
+
+// A Makefile may name a compiler of the host in ways that PATH does not affect, such as gfortran-12 or /usr/bin/cc. GCC and LLVM
+// look for their assembler and linker in the directory that hostToolsVariable names, where they find hostToolScript instead.
+const (
+	hostToolsVariable = "COMPILER_PATH"
+	hostToolsDir      = "host"
+	hostToolScript    = `#!/bin/sh
+echo "shardy: the build has called a compiler of this machine, whose output cannot be a job. Make it call gcc, g++ or gfortran" \
+	"without a version or a directory, as in 'shardy build make FC=gfortran'. If the build needs native tools of its own," \
+	"allow them with 'shardy build COMPILER_PATH= make'." >&2
+exit 1
+`
+)
 
 // Build runs a command, such as make, in an environment whose compilers and tools are those of the toolchain.
 func (t Toolchain) Build(ctx context.Context, command []string) error {
@@ -77,6 +91,8 @@ func buildVariables(tools, root, path string) []string {
 	return []string{
 		"PATH=" + tools + ":" + path,
 		"CC=" + prefix + "gcc", "CXX=" + prefix + "g++", // Some scripts optimise only if they know the name.
+		"FC=" + prefix + "gfortran", "F77=" + prefix + "gfortran", "F90=" + prefix + "gfortran", "F95=" + prefix + "gfortran",
+		hostToolsVariable + "=" + filepath.Join(tools, hostToolsDir),
 		"AR=" + prefix + "ar", "RANLIB=" + prefix + "ranlib", "NM=" + prefix + "nm", "STRIP=" + prefix + "strip",
 		"PKG_CONFIG_LIBDIR=" + filepath.Join(root, "lib", "pkgconfig") + ":" + tools, "PKG_CONFIG_PATH=",
 		"CMAKE_TOOLCHAIN_FILE=" + filepath.Join(tools, "toolchain.cmake"),
@@ -104,6 +120,12 @@ func toolFiles(root string) (map[string]string, error) {
 	}
 	for _, name := range []string{"c++", "g++", "clang++"} {
 		files[name] = script(self, "c++ "+executableFlag)
+	}
+	for _, name := range []string{"gfortran", "f77", "f90", "f95", "g77", "flang", flang} {
+		files[name] = script(self, "fortran "+executableFlag)
+	}
+	for _, name := range []string{"as", "collect2", "ld", "ld.bfd", "ld.gold", "ld.lld"} {
+		files[filepath.Join(hostToolsDir, name)] = hostToolScript
 	}
 	for _, name := range []string{"ar", "ranlib", "nm"} {
 		path, err := findTool("llvm-" + name)
@@ -135,6 +157,9 @@ func installTools(files map[string]string) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(staging)
+	if err := os.Mkdir(filepath.Join(staging, hostToolsDir), 0o700); err != nil {
+		return "", err
+	}
 	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(staging, name), []byte(content), 0o755); err != nil {
 			return "", err

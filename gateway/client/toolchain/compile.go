@@ -55,14 +55,14 @@ func (r *request) compilerArgs(root string, source input) []string {
 	if source.language == C && r.goal < assembly {
 		args = append(args, "-flto")
 	}
-	args = append(args, r.flags...)
+	args = append(args, withoutFortranOptions(r.flags)...)
 	if r.common && source.language == C && r.goal < assembly {
 		args = append(args, "-fcommon")
 	}
 	return append(args, "-isystem", filepath.Join(include, "x86"))
 }
 
-// Compile runs a command line of gcc or g++.
+// Compile runs a command line of gcc, g++ or gfortran.
 func (t Toolchain) Compile(ctx context.Context, command Language, args []string) error {
 	args, err := expandResponseFiles(args)
 	if err != nil {
@@ -77,7 +77,7 @@ func (t Toolchain) Compile(ctx context.Context, command Language, args []string)
 	}
 	printSysroot := slices.Contains(r.flags, "-print-sysroot")
 	if !r.hasFiles && !printSysroot { // This is a query such as --version.
-		return t.run(ctx, "clang", append(r.flags, target)...)
+		return t.query(ctx, command, r.flags)
 	}
 	root, err := t.sysroot(ctx)
 	switch {
@@ -90,6 +90,13 @@ func (t Toolchain) Compile(ctx context.Context, command Language, args []string)
 		return t.compileEach(ctx, &r, root, command)
 	}
 	return t.compileAndLink(ctx, &r, root)
+}
+
+func (t Toolchain) query(ctx context.Context, command Language, flags []string) error {
+	if command.isFortran() {
+		return t.run(ctx, flang, withoutFortranOptions(flags)...)
+	}
+	return t.run(ctx, "clang", append(flags, target)...)
 }
 
 func (t Toolchain) compileEach(ctx context.Context, r *request, root string, command Language) error {
@@ -112,8 +119,19 @@ func objectName(source string) string {
 	return strings.TrimSuffix(filepath.Base(source), filepath.Ext(source)) + ".o"
 }
 
+// outputName returns the name of a file's output if the command line has none.
+func (r *request) outputName(source input) string {
+	if r.goal == assembly {
+		return strings.TrimSuffix(objectName(source.word), ".o") + ".s"
+	}
+	return objectName(source.word)
+}
+
 // compileOne compiles a file in two steps, between which it edits the listing; see adaptListing.
 func (t Toolchain) compileOne(ctx context.Context, r *request, root string, source input, output string) error {
+	if source.language.isFortran() {
+		return t.compileFortran(ctx, r, source, output)
+	}
 	args := append(r.compilerArgs(root, source), "-c")
 	file := []string{"-x", string(source.language), source.word}
 	if r.goal == text || !source.language.hasListing() {
@@ -122,11 +140,7 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 		}
 		return t.preprocess(ctx, r, source, append(args, file...))
 	}
-	name := objectName(source.word)
-	if r.goal == assembly {
-		name = strings.TrimSuffix(name, ".o") + ".s"
-	}
-	output = cmp.Or(output, name)
+	output = cmp.Or(output, r.outputName(source))
 	args = append(args, "-o", output)
 	listing, err := t.writeListing(ctx, r, source, slices.Concat(args, listingFlags, file), output)
 	if errors.Is(err, errAssembly) || source.isEditable() && listsAssembly(listing) {
@@ -206,7 +220,7 @@ func (t Toolchain) CompileFile(ctx context.Context, file string) ([]byte, error)
 		file = "./" + file
 	}
 	output := filepath.Join(dir, "program.wasm")
-	if err := t.Compile(ctx, LanguageOf(file), []string{"-O2", "-fopenmp", "-o", output, file}); err != nil {
+	if err := t.Compile(ctx, LanguageOf(file), []string{"-O2", "-fopenmp", "-J", dir, "-o", output, file}); err != nil {
 		return nil, err
 	}
 	return written.File(output, maxProgramBytes)

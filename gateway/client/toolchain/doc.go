@@ -1,5 +1,5 @@
-// Package toolchain compiles C and C++ programs that were written for GCC on Linux to programs for jobs.
-// docs/how-to/c-programs.md describes what users see.
+// Package toolchain compiles C, C++ and Fortran programs that were written for GCC on Linux to programs for jobs.
+// docs/how-to/c-programs.md and fortran-programs.md describe what users see.
 //
 // All workers would agree on a result that differs from the native one, so verification cannot find such a difference.
 // The package therefore reproduces the behaviour of x86-64 Linux where it can, and otherwise prefers an error to a
@@ -14,6 +14,9 @@
 //  4. The linker runs with the libraries of package sysroot (link.go).
 //  5. The program is prepared for threads, package memory64 lowers the memory to 32 bits, calls of the wrong
 //     type are adapted, and runs of zeros are removed from the data (program.go).
+//
+// For Fortran, flang writes the listing (fortran.go), which first gets the calling conventions of WebAssembly and the behaviour of
+// gfortran (fortran_listing.go). Its runtime is a recipe of package library.
 //
 // The package calls the linker itself, so the result depends neither on the host's libraries nor on whether wasm-opt is
 // installed. The result is an ordinary WASI program, which admission treats like any other.

@@ -27,8 +27,13 @@ const printLibraryFlag = "-print-library="
 
 // listingEditors has the code that changes what clang compiles.
 //
-//go:embed listing.go variadic.go commons.go
+//go:embed listing.go variadic.go commons.go layout.go
 var listingEditors embed.FS
+
+// fortranEditors has the code that changes what flang compiles.
+//
+//go:embed fortran.go fortran_calls.go fortran_listing.go fortran_options.go aliases.go trampolines.go
+var fortranEditors embed.FS
 
 // A builtLibrary is a library that a command uses.
 type builtLibrary struct {
@@ -46,20 +51,33 @@ func librariesDir() (string, error) {
 }
 
 // describeCompiler returns text that changes with the objects that the compiler writes for a recipe.
-func (t Toolchain) describeCompiler(ctx context.Context) (string, error) {
+func (t Toolchain) describeCompiler(ctx context.Context, tool string, editors embed.FS) (string, error) {
 	var printed strings.Builder
 	t.In = nil
 	t.Out = &printed
-	err := t.run(ctx, "clang", "--version")
+	err := t.run(ctx, tool, "--version")
 	text, _, _ := strings.Cut(printed.String(), "\n") // The other lines name the host and the installation.
 	text += fmt.Sprint(commonFlags, cFlags, cxxFlags)
-	editors, listErr := listingEditors.ReadDir(".")
-	for _, file := range editors {
-		code, readErr := listingEditors.ReadFile(file.Name())
+	files, listErr := editors.ReadDir(".")
+	for _, file := range files {
+		code, readErr := editors.ReadFile(file.Name())
 		text += string(code)
 		err = errors.Join(err, readErr)
 	}
 	return text, errors.Join(err, listErr)
+}
+
+// compilerOfRecipes returns the function for [library.Store.Compiler]. A recipe that needs Fortran's runtime contains Fortran, and
+// depends on clang through that runtime.
+func (t Toolchain) compilerOfRecipes(ctx context.Context) func(library.Recipe) (string, error) {
+	forC := sync.OnceValues(func() (string, error) { return t.describeCompiler(ctx, "clang", listingEditors) })
+	forFortran := sync.OnceValues(func() (string, error) { return t.describeCompiler(ctx, flang, fortranEditors) })
+	return func(r library.Recipe) (string, error) {
+		if slices.Contains(r.Needs, "fortran") {
+			return forFortran()
+		}
+		return forC()
+	}
 }
 
 // use adds a library and those that it needs to a list, and builds them if necessary.
@@ -73,8 +91,7 @@ func (t Toolchain) use(ctx context.Context, r *request, used []builtLibrary, wan
 		return nil, err
 	}
 	defer report.close()
-	compiler := sync.OnceValues(func() (string, error) { return t.describeCompiler(ctx) })
-	store := library.Store{Dir: dir, Progress: report.progress, Compiler: func(library.Recipe) (string, error) { return compiler() }}
+	store := library.Store{Dir: dir, Progress: report.progress, Compiler: t.compilerOfRecipes(ctx)}
 	for _, recipe := range wanted.WithNeeds() {
 		if isUsed(used, recipe) {
 			continue

@@ -72,7 +72,7 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 		members := slices.DeleteFunc(inputs, func(in string) bool { return strings.HasPrefix(in, "-") || isShared(in) })
 		return t.run(ctx, "llvm-ar", append([]string{"qcsLD", output}, members...)...)
 	}
-	inputs, err := t.withLibraries(ctx, r, inputs)
+	inputs, err := t.withLibraries(ctx, r, withFortranRuntime(inputs))
 	if err != nil {
 		return err
 	}

@@ -2,9 +2,12 @@ package toolchain
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // listingFlags make clang write its unoptimised code as text, in LLVM's assembly language.
@@ -21,11 +24,13 @@ var (
 
 // adaptListing makes code behave as it does on x86-64, in ways for which clang has no option.
 func adaptListing(listing string) string {
-	e := listingEditor{declared: map[string]bool{}}
+	e := newListingEditor(listing, "shardy")
 	setErrno := usesErrno(listing)
 	listing = withFuncletBundles(listing)
 	for line := range strings.Lines(listing) {
 		switch {
+		case strings.HasPrefix(line, "@"):
+			line = e.adaptCommon(line)
 		case strings.HasPrefix(line, "define ") && strings.Contains(line, "...) "):
 			line = e.noteVariadic(line)
 		case strings.Contains(line, "...) "):
@@ -42,20 +47,43 @@ func adaptListing(listing string) string {
 		}
 		e.out.WriteString(line)
 	}
-	return withWeakCommons(e.out.String()) + e.added.String() + e.variadicLines()
+	return e.finish()
 }
 
 type listingEditor struct {
-	out      strings.Builder // the lines before the current one
-	added    strings.Builder // further definitions and declarations
-	variadic []string        // the names of functions; see noteVariadic
+	out      strings.Builder   // the lines before the current one
+	added    strings.Builder   // further definitions and declarations
+	sections map[string]string // the content of custom sections, which the linker joins with those of other objects
+	types    func() layouts
 	declared map[string]bool
+	prefix   string // of new names
 	names    int
+}
+
+func newListingEditor(listing, prefix string) *listingEditor {
+	types := sync.OnceValue(func() layouts { return newLayouts(listing) })
+	return &listingEditor{sections: map[string]string{}, types: types, declared: map[string]bool{}, prefix: prefix}
+}
+
+// finish returns the edited listing.
+func (e *listingEditor) finish() string {
+	for n, name := range slices.Sorted(maps.Keys(e.sections)) {
+		e.added.WriteString(customSection(n, name, e.sections[name]))
+	}
+	return e.out.String() + e.added.String()
+}
+
+var escapeListing = strings.NewReplacer(`\`, `\5C`, `"`, `\22`, "\n", `\0A`).Replace
+
+// customSection returns the lines that add a section to an object. Each section of a listing needs another n.
+func customSection(n int, name, content string) string {
+	const lastNode = 999_999_999 // The compilers number their own nodes from 0.
+	return fmt.Sprintf("!wasm.custom_sections = !{!%d}\n!%[1]d = !{!%q, !\"%s\"}\n", lastNode-n, name, escapeListing(content))
 }
 
 func (e *listingEditor) newName() string {
 	e.names++
-	return "shardy." + strconv.Itoa(e.names)
+	return e.prefix + "." + strconv.Itoa(e.names)
 }
 
 // compute inserts an instruction before the current line, and returns the name of its result.

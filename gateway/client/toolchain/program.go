@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
@@ -30,10 +31,13 @@ func (t Toolchain) linkProgram(ctx context.Context, r *request, root string, inp
 		return nil, err
 	}
 	fmt.Fprint(t.Err, r.licenceNote(l.layout))
-	if len(findStubs(l.Module)) > 0 { // No option keeps only one static function.
-		args = append(args, "--no-gc-sections", "--unresolved-symbols=ignore-all")
-		args = append(args, "--undefined=fopen", "--undefined=freopen") // Their wrappers are then kept too.
-		l, err = t.runLinker(ctx, args, scratch)
+	keeping, exported := keepCallees(l.Module)
+	first, last, err := t.compileCommons(ctx, string(l.CustomData(commonsSection)), scratch)
+	if err != nil {
+		return nil, err
+	}
+	if again := slices.Concat(first, args, keeping, last); len(again) > len(args) {
+		l, err = t.runLinker(ctx, again, scratch)
 		if err != nil {
 			return nil, err
 		}
@@ -44,15 +48,33 @@ func (t Toolchain) linkProgram(ctx context.Context, r *request, root string, inp
 	}
 	return wasmbin.Catch(func() []byte {
 		prepareThreads(l, filepath.Join(libraryDirectory(root), "libc.a"))
+		l.DeleteExports(exported...)
+		l.Custom = slices.DeleteFunc(l.Custom, func(c wasmbin.Custom) bool { return c.Name == commonsSection || c.Name == fortranSection })
 		memory64.Lower(l.Module)
 		for _, name := range adaptDirectCalls(l.Module, demangled) {
 			fmt.Fprintf(t.Err, "warning: function signature mismatch: a call of %s will trap; declare it correctly\n", name)
 		}
 		adaptIndirectCalls(l.Module)
 		omitZeros(l.Module)
+		shortenRuntimeNames(l.Module)
 		l.Check() // A test of configure must not accept a program that cannot run.
 		return l.Encode()
 	})
+}
+
+// compileCommons returns the objects, if any, that give the common variables their largest sizes; see resizeCommons.
+func (t Toolchain) compileCommons(ctx context.Context, section, scratch string) (first, last []string, err error) {
+	compile := func(listing, name string) ([]string, error) {
+		if listing == "" {
+			return nil, nil
+		}
+		object := filepath.Join(scratch, name)
+		return []string{object}, t.compileListing(ctx, listing, "-c", "-o", object)
+	}
+	firstListing, lastListing := resizeCommons(section)
+	first, firstErr := compile(firstListing, "first.o")
+	last, lastErr := compile(lastListing, "last.o")
+	return first, last, errors.Join(firstErr, lastErr)
 }
 
 func (t Toolchain) runLinker(ctx context.Context, args []string, scratch string) (linked, error) {

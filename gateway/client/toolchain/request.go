@@ -14,10 +14,16 @@ import (
 // A Language is a value of the compiler's option -x.
 type Language string
 
-// These are the languages of the two compiler commands.
+// These are the languages of the compiler commands.
 const (
-	C   Language = "c"
-	CXX Language = "c++"
+	C       Language = "c"
+	CXX     Language = "c++"
+	Fortran Language = "f95"
+)
+
+const (
+	fixedFortran Language = "f77"
+	withMacros            = "-cpp-input" // the suffix of either Fortran with a preprocessor
 )
 
 // LanguageOf returns the language of a source file, or "" for any other file.
@@ -27,11 +33,23 @@ func LanguageOf(file string) Language {
 		return C
 	case ".cc", ".cpp", ".cxx", ".c++", ".cp", ".C", ".CPP":
 		return CXX
+	case ".f", ".for", ".ftn":
+		return fixedFortran
+	case ".F", ".FOR", ".FTN", ".fpp", ".FPP":
+		return fixedFortran + withMacros
+	case ".f90", ".f95", ".f03", ".f08":
+		return Fortran
+	case ".F90", ".F95", ".F03", ".F08":
+		return Fortran + withMacros
 	}
 	return ""
 }
 
 func (l Language) isCXX() bool { return strings.HasPrefix(string(l), string(CXX)) }
+
+func (l Language) isFortran() bool {
+	return slices.Contains([]Language{Fortran, fixedFortran}, Language(strings.TrimSuffix(string(l), withMacros)))
+}
 
 // hasListing reports whether clang compiles the language to code, and not to a precompiled header.
 func (l Language) hasListing() bool {
@@ -82,7 +100,7 @@ func words(patterns string) func(string) bool {
 }
 
 var (
-	takesValue = words(`-[oxILlDUuz] -M[FTQJ] -i(nclude|macros|system|quote|dirafter|sysroot) -X(linker|clang|preprocessor)
+	takesValue = words(`-[oxIJLlDUuz] -M[FTQJ] -i(nclude|macros|system|quote|dirafter|sysroot) -X(linker|clang|preprocessor)
 		-mllvm --param -arch -target --sysroot`)
 
 	// These options tune the code for a CPU, concern ELF or debuggers, or exist only in GCC. -Werror is among them,
@@ -91,7 +109,7 @@ var (
 		--param.* -arch -target --target=.* --sysroot.* -isysroot -stdlib=.* -specs=.* --?save-temps.*
 		-f(no-)?(pic|PIC|pie|PIE|plt|stack-protector.*|stack-clash-protection|cf-protection.*|semantic-interposition)
 		-f(no-)?(use-ld=.*|use-linker-plugin|fat-lto-objects|lto-partition=.*|whole-program|permissive|openmp-simd)
-		-f(no-)?(tree-.*|ipa-.*|graphite.*|loop-.*|sched.*|gcse.*|align-.*|var-tracking.*|vect-cost-model.*|cse-.*)
+		-f(no-)?(tree-.*|ipa-.*|graphite.*|loop-.*|sched.*|gcse.*|align-[flj].*|var-tracking.*|vect-cost-model.*|cse-.*)
 		-f(no-)?(expensive-optimizations|unroll-all-loops|prefetch-loop-arrays|force-(addr|mem)|rerun-.*|float-store)
 		-f(no-)?(aggressive-loop-optimizations|lifetime-dse.*|predictive-commoning|ext-numeric-literals|inline-limit.*)`)
 
@@ -137,7 +155,7 @@ func parse(command Language, args []string) (request, error) {
 		case takesValue(option):
 			value = args[0]
 			args = args[1:]
-		case strings.ContainsAny(option[1:2], "oxILl"):
+		case strings.ContainsAny(option[1:2], "oxIJLl"):
 			value = option[2:]
 			option = option[:2]
 		}
@@ -155,6 +173,9 @@ func parse(command Language, args []string) (request, error) {
 
 // languageFor returns the language in which a command compiles a file, or "" if it passes the file to the linker.
 func languageFor(command Language, file string) Language {
+	if command.isFortran() && file != "-" {
+		command = C
+	}
 	if file == "-" || LanguageOf(file) == C {
 		return command
 	}

@@ -25,6 +25,7 @@ type stub struct {
 	index    uint32
 	callee   string
 	variadic bool
+	isGlobal bool // The callee is in another object.
 }
 
 // findStubs returns the stubs that trap, and those that pack variadic arguments, which they do without padding.
@@ -35,7 +36,7 @@ func findStubs(m *wasmbin.Module) (stubs []stub) {
 		if match == nil {
 			continue
 		}
-		s := stub{index: index, callee: match[1] + match[3]}
+		s := stub{index: index, callee: match[1] + match[3], isGlobal: match[3] != ""}
 		s.variadic = slices.Contains(variadic, s.callee)
 		if s.variadic || match[2] != "" || match[3] != "" {
 			stubs = append(stubs, s)
@@ -59,6 +60,23 @@ func (t Toolchain) demangleCallees(ctx context.Context, stubs []stub) (map[strin
 		names[s.callee] = strings.TrimSpace(name.String())
 	}
 	return names, nil
+}
+
+// keepCallees returns the options with which the linker keeps the functions of the stubs, and the exports that those add.
+func keepCallees(m *wasmbin.Module) (options, exported []string) {
+	for _, s := range findStubs(m) {
+		if !s.isGlobal { // No option keeps only one static function. The wrappers of the named functions are kept too.
+			return []string{"--no-gc-sections", "--unresolved-symbols=ignore-all", "--undefined=fopen", "--undefined=freopen"}, nil
+		}
+		if _, ok := m.Export(s.callee); !ok {
+			exported = append(exported, s.callee)
+		}
+	}
+	slices.Sort(exported)
+	for _, name := range exported {
+		options = append(options, "--export-if-defined="+name)
+	}
+	return options, exported
 }
 
 // adaptDirectCalls makes the stubs call their functions, which the linker must have kept although nothing refers to them. It
@@ -140,6 +158,9 @@ func adapter(caller, callee wasmbin.Signature, call wasmbin.Asm) (b wasmbin.Asm,
 	case caller.Results == callee.Results:
 	case caller.Results == "":
 		b = b.Op(op.Drop)
+	case caller.Results == wasmbin.Types(wasmbin.F64) && callee.Results == wasmbin.Types(wasmbin.F32):
+		const promoteF32 = 0xbb
+		b = b.Op(promoteF32) // Implicit typing makes gfortran's rand a double for flang.
 	case callee.Results == "":
 		b = b.Zero(caller.Results[0])
 	default:

@@ -24,6 +24,18 @@ type Toolchain struct {
 	Out, Err io.Writer
 }
 
+// flang is the name of the Fortran compiler in LLVM 19.
+const flang = "flang-new"
+
+// errNoFlang is an [ErrMissing] with another text.
+type errNoFlang struct{}
+
+func (errNoFlang) Error() string {
+	return "compiling Fortran needs flang 19, but flang-new-19 is not installed: run `sudo apt-get install flang-19`"
+}
+
+func (errNoFlang) Unwrap() error { return ErrMissing }
+
 // findTool returns the path of a program of LLVM 19. Only Debian adds the version to the names of all of them.
 func findTool(name string) (string, error) {
 	if path, err := exec.LookPath(name + "-19"); err == nil {
@@ -33,6 +45,9 @@ func findTool(name string) (string, error) {
 		if path, err := exec.LookPath(filepath.Join(filepath.Dir(clang), name)); err == nil {
 			return path, nil
 		}
+	}
+	if name == flang {
+		return "", errNoFlang{}
 	}
 	install := "sudo apt-get install clang-19 lld-19 llvm-19"
 	if runtime.GOOS != "linux" {
@@ -54,8 +69,8 @@ func (t Toolchain) command(ctx context.Context, path string, args ...string) *ex
 	c.Stdin = t.In
 	c.Stdout = t.Out
 	c.Stderr = t.Err
-	// These variables name the host's headers.
-	c.Env = append(os.Environ(), "CPATH=", "C_INCLUDE_PATH=", "CPLUS_INCLUDE_PATH=")
+	// These variables name the host's headers. The last one is set by a build, for the host's compilers only.
+	c.Env = append(os.Environ(), "CPATH=", "C_INCLUDE_PATH=", "CPLUS_INCLUDE_PATH=", hostToolsVariable+"=")
 	return c
 }
 

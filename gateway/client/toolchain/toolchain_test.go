@@ -132,8 +132,10 @@ func FuzzListing(f *testing.F) {
 	f.Add("%struct.a = type { i32, [2 x %struct.a] }\n@v = common hidden global %struct.a zeroinitializer, align 4\n")
 	f.Add("a:\n  %1 = catchpad within %0 [ptr null]\n  %2 = call ptr @_ZTW1v()\n  catchret from %1 to label %a\n}\n")
 	f.Fuzz(func(t *testing.T, listing string) {
-		if got := adaptListing(listing); commonLine.MatchString(got) {
-			t.Errorf("a common symbol remains in %q", got)
+		for line := range strings.Lines(adaptListing(listing)) {
+			if commonLine.MatchString(line) {
+				t.Errorf("a common symbol remains in %q", line)
+			}
 		}
 	})
 }

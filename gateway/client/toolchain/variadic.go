@@ -35,17 +35,8 @@ func (e *listingEditor) noteVariadic(line string) string {
 	if m == nil || strings.HasPrefix(line, "define internal ") {
 		return line
 	}
-	e.variadic = append(e.variadic, m[1])
+	e.sections[variadicSection] += m[1] + " "
 	return m[0] + strings.Replace(line[len(m[0]):], "#", `"thunk" #`, 1)
-}
-
-// variadicLines returns the lines that add the listed functions to variadicSection.
-func (e *listingEditor) variadicLines() string {
-	if len(e.variadic) == 0 {
-		return ""
-	}
-	const node = "!999999999" // clang numbers its own nodes from 0.
-	return fmt.Sprintf("!wasm.custom_sections = !{%s}\n%[1]s = !{!%q, !%q}\n", node, variadicSection, strings.Join(e.variadic, " ")+" ")
 }
 
 // forbidAdapting precedes a variadic call through a pointer with code that clears the function's variant; see pointerAdapter. A

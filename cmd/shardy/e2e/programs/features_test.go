@@ -164,18 +164,12 @@ func TestRunCompilesEveryStage(t *testing.T) {
 	checkEqual(t, got, "42\n")
 }
 
-func TestCommonVariableMustHaveOneSize(t *testing.T) {
+func TestCommonVariableHasItsLargestSize(t *testing.T) {
 	needTools(t)
-	dir := writeFiles(t, map[string]string{
-		"main.c":  "struct { int a[2]; } v; int main() { return v.a[1]; }",
-		"same.c":  "struct { char c; } other; struct { unsigned a[2]; } v;",
-		"large.c": "struct { int a[99]; } v;",
-	})
-	output(t, dir, "", site.Binary, "cc", "-fcommon", "main.c", "same.c")
-	out, err := command(t, dir, "", site.Binary, "cc", "-fcommon", "main.c", "large.c").CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "v has different types") {
-		t.Errorf("got %v: %s", err, out)
-	}
+	checkBuildsAgree(t, map[string]string{
+		"main.c":  "#include <stdio.h>\n" + `int v[2], w[99]; int main() { fill(); printf("%d %d\n", v[1], w[50]); }`,
+		"large.c": "struct { char c; long a[99]; } v; int w[99]; void fill() { memset(&v, 1, sizeof v); }",
+	}, "gcc -w -O2 -fcommon -o p main.c large.c", "")
 }
 
 func TestWorkingDirectoryHasNoReservedNames(t *testing.T) {

@@ -22,7 +22,8 @@ const cacheVariable = "PROGRAMS_CACHE"
 
 func needTools(t testing.TB) {
 	t.Helper()
-	soaktest.NeedExtra(t, soaktest.Variable(cacheVariable), soaktest.Programs("clang-19", "g++", "cmake", "automake"))
+	tools := soaktest.Programs("clang-19", "flang-new-19", "g++", "gfortran", "cmake", "automake")
+	soaktest.NeedExtra(t, soaktest.Variable(cacheVariable), tools)
 	site.Command(t, nil, "version") // This makes the cached result of the test depend on the binary's sources.
 }
 

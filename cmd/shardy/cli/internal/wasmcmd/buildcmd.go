@@ -15,9 +15,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain"
 )
 
-// This file has the commands that compile C and C++ programs: cc, c++ and build.
+// This file has the commands that compile programs: cc, c++, fortran and build.
 
-// CompilerCommands returns "shardy cc", "shardy c++" and "shardy build".
+// CompilerCommands returns "shardy cc", "shardy c++", "shardy fortran" and "shardy build".
 func CompilerCommands(a *core.App) []*cobra.Command {
 	return []*cobra.Command{
 		compiler(a, toolchain.C, &cobra.Command{
@@ -30,6 +30,11 @@ func CompilerCommands(a *core.App) []*cobra.Command {
 			Short:   "Compile a C++ program for jobs, with the options of g++",
 			Example: "  shardy c++ -O2 -o sim.wasm sim.cpp",
 		}),
+		compiler(a, toolchain.Fortran, &cobra.Command{
+			Use:     "fortran ARGUMENT...",
+			Short:   "Compile a Fortran program for jobs, with the options of gfortran",
+			Example: "  shardy fortran -O2 -o sim.wasm model.f90 sim.f90 -llapack",
+		}),
 		build(a),
 	}
 }
@@ -40,8 +45,9 @@ func tools(a *core.App) toolchain.Toolchain {
 
 const compilerHelp = `.
 
-It runs clang 19 with Shardy's own libraries, which it prepares at the first use. Options that concern only a native
-build, such as -march=native, are ignored. All arguments go to the compiler, so the global flags do not apply.
+It runs clang 19, or flang 19 for Fortran, with Shardy's own libraries, which it prepares at the first use. Options that
+concern only a native build, such as -march=native, are ignored. All arguments go to the compiler, so the global flags
+do not apply.
 For a program with a Makefile, configure or CMake, use "shardy build".`
 
 func compiler(a *core.App, language toolchain.Language, c *cobra.Command) *cobra.Command {
@@ -58,15 +64,16 @@ func compiler(a *core.App, language toolchain.Language, c *cobra.Command) *cobra
 
 const buildHelp = `Run a build command, such as make, configure or cmake, so that it builds programs for jobs.
 
-In the command, cc, gcc, c++, g++, ar and the related tools and variables are those of "shardy cc". The programs that it
-links also run on this machine, so the tests of configure and a build's own generators work. Pass such a program to
-"shardy run" as it is. The exit status is that of the command.`
+In the command, cc, gcc, c++, g++, gfortran, ar and the related tools and variables are those of "shardy cc". A compiler
+of this machine, such as /usr/bin/gcc, fails. The programs that the command links also run on this machine, so the tests
+of configure and a build's own generators work. Pass such a program to "shardy run" as it is. The exit status is that of
+the command.`
 
 func build(a *core.App) *cobra.Command {
 	var launch bool
 	c := &cobra.Command{
 		Use:     "build COMMAND [ARGUMENT...]",
-		Short:   "Run make, configure or cmake so that it builds C and C++ programs for jobs",
+		Short:   "Run make, configure or cmake so that it builds programs for jobs",
 		Long:    buildHelp,
 		Example: "  shardy build ./configure\n  shardy build make -j4\n  shardy build cmake -B out",
 		Args:    cobra.MinimumNArgs(1),

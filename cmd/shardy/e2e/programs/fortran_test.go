@@ -1,0 +1,277 @@
+package programs
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
+)
+
+func TestFortranFilesGiveGfortransResults(t *testing.T) {
+	needTools(t)
+	files, err := os.ReadDir("testdata/fortran")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		name := file.Name()
+		t.Run(name, func(t *testing.T) {
+			dir := writeFiles(t, map[string]string{name: readFile(t, "testdata/fortran", name)})
+			job := output(t, dir, "", site.Binary, "wasm", "run", name)
+			checkEqual(t, output(t, dir, "", "ls"), name+"\n") // No file of a module is left.
+			options := []string{"gfortran", "-ffree-line-length-none", name}
+			if strings.HasPrefix(name, "openmp") { // The option would also put large arrays on the stack.
+				options = append(options, "-fopenmp")
+			}
+			output(t, dir, "", options...)
+			checkEqual(t, job, output(t, dir, "", "./a.out"))
+		})
+	}
+}
+
+// checkBuildsAgree builds the program p with a shell command, natively and for jobs, and compares the outputs.
+func checkBuildsAgree(t *testing.T, files map[string]string, build, input string) {
+	t.Helper()
+	native, job := writeFiles(t, files), writeFiles(t, files)
+	output(t, native, "", "sh", "-c", build)
+	output(t, job, "", site.Binary, "build", "sh", "-c", build)
+	want := output(t, native, input, "sh", "-c", "cat >input && ./p first <input") // A job can rewind its input.
+	checkEqual(t, output(t, job, input, site.Binary, "wasm", "run", "p", "--arg=first"), want)
+}
+
+func TestFortranCallsAndIsCalledByC(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{
+		"main.c": `#include <complex.h>
+			#include <stdio.h>
+			extern struct { int n; double x[2]; } shared_;
+			void show_(int *, char *), label_(char *, long, int *), visit_(void (*)(int *, char *, long));
+			double complex scale(float complex, double complex);
+			float complex conjugate_(float complex *);
+			double complex from_c(double complex z, float complex c, signed char n) { return z * c + n; }
+			void visitor(int *n, char *text, long length) { printf("%d %.*s\n", *n, (int)length, text); }
+			int main() {
+				char text[6];
+				printf("before\n");
+				show_(&(int){7}, "x"); // The hidden length is missing, as in most calls of LAPACK.
+				double complex z = scale(1 + 2 * I, 3 - I) + conjugate_(&(float complex){I});
+				label_(text, sizeof text, &shared_.n);
+				printf("%g %g %.6s %g\n", creal(z), cimag(z), text, shared_.x[1]);
+				visit_(visitor);
+			}`,
+		"part.f90": `subroutine show(n, letter)
+			  character :: letter
+			  real(8) :: x
+			  common /shared/ k, x(2)
+			  k = n
+			  x = 2.5
+			  print *, n, letter
+			end
+			complex(8) function scale(c, z) bind(c)
+			  complex(4), value :: c
+			  complex(8), value :: z
+			  interface
+			    complex(8) function from_c(z, c, n) bind(c)
+			      complex(8), value :: z
+			      complex(4), value :: c
+			      integer(1), value :: n
+			    end
+			  end interface
+			  scale = from_c(z, c, -3_1)
+			end
+			complex function conjugate(c)
+			  complex c
+			  conjugate = conjg(c)
+			end
+			character(6) function label(n)
+			  write (label, '(a, i0)') 'n=', n
+			end
+			subroutine visit(f)
+			  call f(5, 'five')
+			end`,
+	}, "gfortran -O2 -c part.f90 && ar rc libpart.a part.o && gcc -O2 -o p main.c -L. -lpart $(test $FC || echo -lgfortran)", "")
+}
+
+func TestOldFortranLinksAsOnLinux(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{
+		// Each block is smallest in the first file that has it, and only an archive has its initial values.
+		"main.f": `      COMMON K
+      COMMON /GIVEN/ L
+      COMMON /OTHER/ M(3)
+      EXTERNAL SHOW
+      CALL APPLY(SHOW)
+      CALL SHOW(1, 'LONG TEXT')
+      CALL COUNT(1)
+      CALL COUNT(2, 30)
+      CALL FILL
+      PRINT *, K, L, M
+      END`,
+		"fill.f": `      SUBROUTINE FILL
+      COMMON K(5000)
+      COMMON /GIVEN/ L(5000)
+      COMMON /OTHER/ M(3)
+      PRINT *, SUM(K), SUM(L)
+      K = 1
+      L = 2
+      PRINT *, SUM(K), SUM(L)
+      END
+      SUBROUTINE APPLY(F)
+      CALL F(2, 'PASSED', 3.5)
+      END`,
+		"show.f": `      SUBROUTINE SHOW(N, TEXT)
+      CHARACTER*(*) TEXT
+      IF (N .EQ. 1) PRINT *, TEXT
+      END
+      SUBROUTINE COUNT(N, MORE)
+      IF (N .EQ. 2) PRINT *, MORE
+      END`,
+		"data.f": `      BLOCK DATA
+      COMMON /GIVEN/ L(2)
+      COMMON /OTHER/ M(3)
+      DATA L, M /4, 5, 6, 7, 8/
+      END`,
+		// GNU's linker would not extend the block, so the native build gets it with its full size.
+	}, `test $FC || sed -i 's/L(2)/L(5000)/; s/DATA L,/DATA L(1), L(2),/' data.f
+		gfortran -O2 -c data.f && ar rc libdata.a data.o && gfortran -O2 -std=legacy -o p main.f fill.f show.f libdata.a`, "")
+}
+
+func TestGfortransOptionsKeepTheirMeaning(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{
+		"size.h": "      PARAMETER (N = 3)\n",
+		"m.f90":  "module m\n real :: third = 1. / 3\nend",
+		"p.F": `      USE M
+      INCLUDE 'size.h'
+      CHARACTER*9 WORD
+      READ *, I
+      REWIND 5
+      READ *, J, X
+      CALL GETARG(1, WORD)
+      PRINT *, THIRD, 1D0 / N, I, J, X, WORD, KIND(I), FACTOR,                      'BEYOND COLUMN 72'
+      CALL TICK
+      CALL TICK
+      END
+      SUBROUTINE TICK
+      DIMENSION K(2)
+      K(2) = K(2) + 1
+      PRINT *, K
+      END`,
+	}, `mkdir modules headers && mv size.h headers
+		flags='-O3 -g -march=native -Wall -std=legacy -fallow-argument-mismatch -fbacktrace -fcheck=bounds -ffree-line-length-none
+			-ffixed-line-length-132 -fdefault-real-8 -fdefault-double-8 -fno-automatic'
+		gfortran $flags -J modules -c m.f90 && gfortran $flags -Imodules -I headers -DFACTOR=6 -o p p.F m.o -lgfortran -lquadmath -lm`,
+		"4 2.5\n")
+	checkBuildsAgree(t, map[string]string{"p.f90": `call count(3)
+		call count(3)
+		end
+		subroutine count(n)
+		  integer :: small(5), large(50000), automatic(n)
+		  print *, sum(small), sum(large), sum(automatic)
+		  small = 1; large = 1; automatic = 1
+		  call flush(small(1) + automatic(1) + 4)
+		end`}, "gfortran -finit-local-zero -frecursive -o p p.f90", "")
+}
+
+func TestFortranFailuresNameTheirCause(t *testing.T) {
+	needTools(t)
+	for name, c := range map[string]struct{ source, want string }{
+		"stop":     {"stop 3", "code 3"},
+		"error":    {"error stop 'no convergence'", "no convergence"},
+		"input":    {"read *, i", "input.f90:1): End of file"},
+		"file":     {"open (1, file='absent', status='old')", "No such file"},
+		"memory":   {"real, allocatable :: x(:)\nallocate (x(100000000))\nprint *, x(1)", "raise --memory"},
+		"system":   {"call system('sort a')", "a job cannot start other processes"},
+		"extended": {"real(10) x\nread *, x\nprint *, x * x", "real(10) is not available"},
+		"flags":    {"use ieee_exceptions\nlogical l\ncall ieee_get_flag(ieee_overflow, l)\nprint *, l", "ieee_get_flag is not available"},
+		"rounding": {"use ieee_arithmetic\ncall ieee_set_rounding_mode(ieee_up)", "ieee_set_rounding_mode is not available"},
+		"wrapped": {
+			"type, bind(c) :: t\nreal x\nend type\ninterface\ntype(t) function f() bind(c)\nimport\nend\nend interface\nprint *, f()",
+			"function f cannot return",
+		},
+		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
+		"closures": {
+			"call host\nend\nrecursive subroutine host\ni = 0\ncall apply(inner)\ncontains\n" +
+				"subroutine inner\ni = i + 1\ncall host\nend\nend\nrecursive subroutine apply(f)\ncall f",
+			"the same internal procedure",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := name + ".f90"
+			r := site.Command(t, nil, "wasm", "run", filepath.Join(writeFiles(t, map[string]string{file: c.source + "\nend\n"}), file))
+			if r.Code == 0 || !strings.Contains(r.ErrOut, c.want) {
+				t.Errorf("exit status %d, want a failure with %q:\n%s", r.Code, c.want, r.ErrOut)
+			}
+		})
+	}
+}
+
+var mixedProject = map[string]string{
+	"model.f90": "module model\ncontains\ninteger function twice(n)\ntwice = 2 * n\nend function\nend module\n",
+	"part.f":    "      SUBROUTINE PART(N)\n      USE MODEL\n      PRINT '(I0)', TWICE(N)\n      END\n",
+	"main.cpp":  `extern "C" void part_(int *); int main() { try { throw 21; } catch (int n) { part_(&n); } }`,
+	"Makefile":  "p: main.o model.o part.o\n\t$(CXX) -o $@ $^\n%.o: %.f90\n\t$(FC) -c $<\n",
+	"CMakeLists.txt": `cmake_minimum_required(VERSION 3.21)
+		project(p C CXX Fortran)
+		include(FortranCInterface)
+		FortranCInterface_VERIFY(CXX)
+		add_library(part part.f model.f90)
+		set_target_properties(part PROPERTIES Fortran_MODULE_DIRECTORY modules)
+		add_executable(p main.cpp)
+		target_link_libraries(p part)`,
+	"configure.ac": `AC_INIT([p], [1])
+		AC_PROG_CXX
+		AC_PROG_F77
+		AC_PROG_FC
+		AC_FC_SRCEXT([f90])
+		AC_FC_LIBRARY_LDFLAGS
+		AC_F77_FUNC([part])
+		test "$part $FFLAGS" = "part_ -g -O2" || exit 1
+		$FC -c model.f90 && $F77 -c part.f && $CXX -o p main.cpp model.o part.o $FCLIBS`,
+}
+
+func TestBuildSystemsCompileFortran(t *testing.T) {
+	needTools(t)
+	for name, script := range map[string]string{
+		"make":     `"$0" build make`,
+		"cmake":    `"$0" build cmake . && make`,
+		"autoconf": `autoreconf -i && "$0" build ./configure`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := writeFiles(t, mixedProject)
+			output(t, dir, "", "sh", "-c", script, site.Binary)
+			checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p"), "42\n")
+		})
+	}
+}
+
+func TestBuildRefusesTheHostsCompilers(t *testing.T) {
+	needTools(t)
+	files := map[string]string{"p.f90": "end\n", "p.c": "int main() {}\n"}
+	for compiler, source := range map[string]string{"gfortran": "p.f90", "flang-new-19": "p.f90", "gcc": "p.c", "clang-19": "p.c"} {
+		path, err := exec.LookPath(compiler)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := writeFiles(t, files)
+		out, err := command(t, dir, "", site.Binary, "build", path, source).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "a compiler of this machine") {
+			t.Errorf("%s gives %v: %s", path, err, out)
+		}
+		checkEqual(t, output(t, dir, "", "ls"), "p.c\np.f90\n")
+	}
+	output(t, writeFiles(t, files), "", site.Binary, "build", "COMPILER_PATH=", "sh", "-c", "/usr/bin/gcc p.c && ./a.out")
+}
+
+func TestFortranProgramDoesNotDependOnItsDirectory(t *testing.T) {
+	needTools(t)
+	compile := func() string {
+		dir := writeFiles(t, map[string]string{"p.f90": "include 'read.h'\nstop\nend\n", "read.h": "read *, i\n"})
+		output(t, dir, "", site.Binary, "fortran", "-o", "p.wasm", filepath.Join(dir, "p.f90"))
+		return readFile(t, dir, "p.wasm")
+	}
+	checkEqual(t, compile(), compile())
+}

@@ -1,0 +1,72 @@
+C     OLD FORTRAN WITH GFORTRAN'S EXTENSIONS.
+      PROGRAM LEGACY
+      IMPLICIT DOUBLE PRECISION (A-H,O-Z)
+      COMMON /PAR/ A, NCALL
+      DIMENSION R(2), ISEED(8)
+      REAL T(2), SINGLE(2)
+      EQUIVALENCE (R(2), S)
+      CHARACTER*8 WORD, NAME
+      EXTERNAL F
+      DATA MODE /2/, ISEED /1, 2, 3, 4, 5, 6, 7, 8/
+      GO TO (20, 10), MODE
+   10 CALL MID(F, 100, S, *30)
+   20 STOP 'NOT REACHED'
+   30 WRITE (6,100) NCALL, R(2), NAME(3)
+  100 FORMAT (7H CALLS , I9, 1PD20.11, 1X, A)
+      CALL KEEP(1)
+      CALL KEEP(2)
+      X = RAND()
+      Y = RAND(0)
+      PRINT *, X, Y, IRAND(), IRAND(5), IRAND(1)
+      CALL SRAND(86456)
+      PRINT *, IRAND(0), IARGC(), LNBLNK('AB  ')
+      CALL RANDOM_SEED(SIZE=N)
+      CALL RANDOM_SEED(PUT=ISEED)
+      CALL RANDOM_NUMBER(X)
+      CALL RANDOM_NUMBER(SINGLE)
+      CALL RANDOM_SEED(GET=ISEED)
+      PRINT *, N, X, SINGLE, ISEED
+      CALL GETARG(1, WORD)
+      CALL FLUSH(6)
+      CALL FLUSH()
+      PRINT *, ETIME(T) .GE. 0, WORD
+      OPEN (2, STATUS='SCRATCH', FORM='UNFORMATTED')
+      WRITE (2) X, N
+      WRITE (2) Y
+      BACKSPACE 2
+      READ (2) Z
+      OPEN (3, FILE='direct', ACCESS='DIRECT', RECL=8)
+      WRITE (3, REC=2) Z
+      READ (3, REC=2) X
+      CLOSE (3)
+      CALL UNLINK('direct')
+      CALL UNLINK('direct', N)
+      PRINT *, X, N .NE. 0
+      END
+      BLOCK DATA
+      IMPLICIT DOUBLE PRECISION (A-H,O-Z)
+      COMMON /PAR/ A, NCALL
+      DATA A, NCALL /1.5D0, 0/
+      END
+      SUBROUTINE MID(G, N, S, *)
+      IMPLICIT DOUBLE PRECISION (A-H,O-Z)
+      S = 0
+      DO 10 I = 1, N
+   10 S = S + G((I - 0.5D0) / N) / N
+      RETURN 1
+      END
+      DOUBLE PRECISION FUNCTION F(X)
+      IMPLICIT DOUBLE PRECISION (A-H,O-Z)
+      COMMON /PAR/ A, NCALL
+      NCALL = NCALL + 1
+      F = DEXP(-A * X**2)
+      END
+      CHARACTER*8 FUNCTION NAME(N)
+      WRITE (NAME, '(A, I1)') 'NAME', N
+      END
+C     A LARGE ARRAY KEEPS ITS VALUES WITHOUT SAVE.
+      SUBROUTINE KEEP(N)
+      DIMENSION KEPT(50000)
+      KEPT(N) = N
+      PRINT *, KEPT(1), KEPT(2)
+      END

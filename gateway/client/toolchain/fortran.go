@@ -1,0 +1,138 @@
+package toolchain
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
+)
+
+// This file runs flang. It cannot generate WebAssembly, so it writes an unoptimised listing for AArch64, which adaptFortran
+// edits for clang. That target has the sizes of wasm64, passes each complex number as one argument, and lacks real(10).
+
+// flangFlags are options of flang's front end, which is called directly because starting its driver takes as long again.
+var flangFlags = []string{
+	"-fc1", "-triple", "aarch64-unknown-linux-gnu", "-ffp-contract=off",
+	"-mllvm", "-opt-bisect-limit=0", // This is the only way to skip LLVM's optimiser but not flang's own.
+	"-mmlir", "-fdynamic-heap-array", // As with gfortran, automatic arrays are not limited by the stack.
+}
+
+// flangNoise matches the lines about skipped passes, and the warnings that do not concern the program: those about flang's own
+// modules, and about expressions that it has left to the runtime.
+var flangNoise = regexp.MustCompile(`(?m)^BISECT: .*\n|^(.*/flang/\w+\.mod:[\d:]+ warning: .*|.* cannot be folded on host)\n(  .*\n)*`)
+
+// undeclaredExtension matches the error about a function that is intrinsic only in gfortran, and that the runtime has.
+var undeclaredExtension = regexp.MustCompile(`No explicit type declared for '(iargc|i?rand|ran|time8?|dtime|secnds|lnblnk|derfc?|dgamma)'`)
+
+// compileFortran is compileOne for a Fortran file.
+func (t Toolchain) compileFortran(ctx context.Context, r *request, source input, output string) error {
+	o, err := translateFortranOptions(r.flags, source)
+	if err != nil {
+		return err
+	}
+	for _, option := range o.ignored {
+		fmt.Fprintf(t.Err, "warning: %s has no effect, because flang has no such checks\n", option)
+	}
+	args := slices.Concat(flangFlags, o.flang)
+	switch {
+	case slices.Contains(r.flags, "-E"):
+		return t.runFlang(ctx, append(args, "-E", "-o", cmp.Or(output, "-"), "-x", "f95-cpp-input", source.word))
+	case r.goal == text:
+		return t.runFlang(ctx, append(args, "-fsyntax-only", "-x", "f95-cpp-input", source.word))
+	}
+	listing, err := t.readFlang(ctx, append(args, "-emit-llvm"), source)
+	if err != nil {
+		return err
+	}
+	edited, err := adaptFortran(listing, o)
+	if err == nil && mayReturnWrappedScalar(listing) {
+		err = t.refuseWrappedScalars(ctx, args, source)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", source.word, err)
+	}
+	action := "-c"
+	if r.goal == assembly {
+		action = "-S"
+	}
+	return t.compileListing(ctx, edited, o.optimisation, action, "-o", cmp.Or(output, r.outputName(source)))
+}
+
+// readFlang returns what flang writes for a file.
+func (t Toolchain) readFlang(ctx context.Context, args []string, source input) (string, error) {
+	var listing strings.Builder
+	t.Out = &listing
+	err := t.runFlang(ctx, append(args, "-o", "-", "-x", "f95-cpp-input", source.word))
+	return listing.String(), err
+}
+
+// C returns a structure with one number as that number, but flang passes an address as for any other. The listing does not tell
+// such a function from a subroutine, so flang's earlier form of the file is searched if the listing has such a type.
+var (
+	// The group is the type's name.
+	wrappedScalar = regexp.MustCompile(`(?m)^%(\S+) = type \{ [^,]* \}$`)
+	// The groups are the type of the result and the function's name.
+	wrappedResult = regexp.MustCompile(`func\.func .* -> !fir\.type<([^,\n]*)> attributes \{.*fir\.bindc_name = "(\w+)"`)
+	// Such a type is a pointer of C, or has several numbers.
+	isReturnedCorrectly = regexp.MustCompile(`^_QM__fortran_builtins|complex<|array<([2-9]|\d\d)`).MatchString
+)
+
+func mayReturnWrappedScalar(listing string) bool {
+	return slices.ContainsFunc(wrappedScalar.FindAllStringSubmatch(listing, -1), func(m []string) bool { return !isReturnedCorrectly(m[1]) })
+}
+
+func (t Toolchain) refuseWrappedScalars(ctx context.Context, args []string, source input) error {
+	earlier, err := t.readFlang(ctx, append(args, "-w", "-emit-hlfir"), source)
+	for _, m := range wrappedResult.FindAllStringSubmatch(earlier, -1) {
+		if !isReturnedCorrectly(m[1]) {
+			return fmt.Errorf("the bind(c) function %s cannot return a derived type with one component: return that component", m[2])
+		}
+	}
+	return err
+}
+
+func (t Toolchain) runFlang(ctx context.Context, args []string) error {
+	var messages strings.Builder
+	to := t.Err
+	t.Err = &messages
+	failure := t.run(ctx, flang, args...)
+	text := flangNoise.ReplaceAllString(messages.String(), "")
+	if m := undeclaredExtension.FindStringSubmatch(text); m != nil {
+		text += fmt.Sprintf("note: gfortran's %s is available, but flang needs its type: declare it like an external function\n", m[1])
+	}
+	_, err := io.WriteString(to, text)
+	return errors.Join(failure, err)
+}
+
+// compileListing compiles a listing that does not come from clang.
+func (t Toolchain) compileListing(ctx context.Context, listing string, args ...string) error {
+	t.In = strings.NewReader(listing)
+	return t.run(ctx, "clang", slices.Concat(commonFlags, threadFlags, args, []string{"-Wno-override-module", "-x", "ir", "-"})...)
+}
+
+// withFortranRuntime adds the runtime to the linker's inputs if one of them contains Fortran. Build systems would learn of
+// it from gfortran's own link, which has no counterpart here.
+func withFortranRuntime(inputs []string) []string {
+	hasFortran := func(in string) bool {
+		if name, ok := strings.CutPrefix(in, "-l"); ok {
+			in = findLibrary(name, inputs, exists)
+		}
+		if in == "" || in[0] == '-' {
+			return false
+		}
+		content, _ := written.File(in, maxProgramBytes) // The linker reports a file that cannot be read.
+		return bytes.Contains(content, []byte(fortranSection))
+	}
+	if !slices.ContainsFunc(inputs, hasFortran) {
+		return inputs
+	}
+	// The runtime has the functions of real(16).
+	return append(slices.DeleteFunc(slices.Clone(inputs), func(in string) bool { return in == "-lquadmath" }), "-lgfortran")
+}
