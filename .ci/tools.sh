@@ -98,7 +98,10 @@ install_linters() {
 
 install_apidiff() { on_path from_go golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f; }
 install_buf() { on_path from_npm @bufbuild/buf@1.75.0; }
-install_build_systems() { debian llvm-19 xz-utils g++ flang-19 gfortran zlib1g-dev make cmake autoconf automake ed pkg-config; }
+install_build_systems() {
+  debian llvm-19 xz-utils bzip2 g++ flang-19 gfortran make cmake autoconf automake libtool ed patch pkg-config \
+    zlib1g-dev lib{bz2,gmp,gsl,lzma}-dev
+}
 install_chromium() { debian chromium fonts-liberation; }
 install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }

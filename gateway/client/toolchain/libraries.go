@@ -27,7 +27,7 @@ const printLibraryFlag = "-print-library="
 
 // listingEditors has the code that changes what clang compiles.
 //
-//go:embed listing.go variadic.go commons.go layout.go
+//go:embed listing.go variadic.go commons.go layout.go funclets.go
 var listingEditors embed.FS
 
 // fortranEditors has the code that changes what flang compiles.
@@ -57,7 +57,7 @@ func (t Toolchain) describeCompiler(ctx context.Context, tool string, editors em
 	t.Out = &printed
 	err := t.run(ctx, tool, "--version")
 	text, _, _ := strings.Cut(printed.String(), "\n") // The other lines name the host and the installation.
-	text += fmt.Sprint(commonFlags, cFlags, cxxFlags)
+	text += fmt.Sprint(commonFlags, threadFlags, cFlags, cxxFlags)
 	files, listErr := editors.ReadDir(".")
 	for _, file := range files {
 		code, readErr := editors.ReadFile(file.Name())

@@ -2,9 +2,11 @@ package programs
 
 // A program is a source package of Debian, with a workload.
 type program struct {
-	name   string // the name of the package in testdata/sources.txt
-	build  string // the shell command of both builds
-	binary string
+	name    string // the name of the package in testdata/sources.txt
+	build   string // the shell command of both builds
+	binary  string
+	with    []string // further packages, which are unpacked in directories with their names
+	patched bool     // Debian's patches are applied.
 	// prepare is a shell command that creates further files, with the native program as $0 and its sources in $1.
 	prepare string
 	args    string
@@ -15,6 +17,7 @@ type program struct {
 	ignore  string // a regular expression for the text that depends on the time or on the program's path; group 1 stays
 }
 
+// catalog returns the programs whose speed is measured too.
 func catalog() []program {
 	reference := genome(300_000)
 	withReference := map[string]string{"ref.fa": fasta(reference)}
@@ -79,6 +82,16 @@ func catalog() []program {
 		{
 			name: "voro++", build: "make -j2 -C src", binary: "src/voro++", args: "0 1 0 1 0 1 points",
 			files: map[string]string{"points": points(15000, true)}, result: "points.vol",
+		},
+	}
+}
+
+// largerPrograms returns programs that need libraries, threads or the less common parts of Linux.
+func largerPrograms() []program {
+	return []program{
+		{
+			name: "dieharder", build: "autoreconf -i && ./configure --disable-shared && make", binary: "dieharder/dieharder",
+			args: "-g 43 -S 3000000000 -d 0 -p 10 -D test_name -D pvalues",
 		},
 	}
 }

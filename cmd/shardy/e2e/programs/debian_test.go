@@ -21,19 +21,38 @@ func toolchainVersion(t testing.TB) string {
 		output(t, "../../../../gateway/client/toolchain", "", "sh", "-c", "ls *.go ../../../actors/workload/wasm/memory64/*.go | grep -v _test | xargs sha256sum")
 }
 
+// findArchive returns the file of a package with its sources, which are called "orig", or with the additions of "debian".
+func findArchive(t testing.TB, name, kind string) string {
+	pattern := regexp.MustCompile(`/(` + regexp.QuoteMeta(name) + `_.*\.` + kind + `\.tar.*)`)
+	return pattern.FindStringSubmatch(readFile(t, "testdata/sources.txt"))[1]
+}
+
 // compile returns the directory of a build, which is kept until the source, the command or the version changes.
 func (p program) compile(t testing.TB, kind, version string, wrapper ...string) string {
 	cache := os.Getenv(cacheVariable)
-	archive := regexp.MustCompile(regexp.QuoteMeta(p.name) + `_.*`).FindString(readFile(t, "testdata/sources.txt"))
+	var archives []string
+	for _, name := range append([]string{p.name}, p.with...) {
+		archives = append(archives, findArchive(t, name, "orig"))
+	}
+	if p.patched {
+		archives = append(archives, findArchive(t, p.name, "debian"))
+	}
 	parent := filepath.Join(cache, p.name, kind)
-	dir := filepath.Join(parent, fmt.Sprintf("%.8x", sha256.Sum256([]byte(archive+p.build+version))))
+	dir := filepath.Join(parent, fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(archives, " ")+p.build+version))))
 	if _, err := os.Stat(dir + ".complete"); err == nil {
 		return dir
 	}
 	output(t, "", "", "testdata/download.sh", cache)
 	output(t, "", "", "rm", "-rf", parent)
 	output(t, "", "", "mkdir", "-p", dir)
-	output(t, dir, "", "tar", "--strip-components=1", "-xf", filepath.Join(cache, "archives", archive))
+	for i, subdirectory := range append([]string{"."}, p.with...) {
+		output(t, dir, "", "mkdir", "-p", subdirectory)
+		output(t, dir, "", "tar", "-C", subdirectory, "--strip-components=1", "-xf", filepath.Join(cache, "archives", archives[i]))
+	}
+	if p.patched {
+		output(t, dir, "", "tar", "-xf", filepath.Join(cache, "archives", archives[len(archives)-1]))
+		output(t, dir, "", "sh", "-ec", `for p in $(grep -v '^#' debian/patches/series); do patch -p1 <debian/patches/$p; done`)
+	}
 	output(t, dir, "", append(wrapper, "sh", "-c", p.build)...)
 	output(t, "", "", "touch", dir+".complete")
 	return dir
@@ -95,7 +114,7 @@ func (w workload) runJob(t testing.TB) string {
 
 func TestDebianProgramsGiveNativeResults(t *testing.T) {
 	needTools(t)
-	for _, p := range catalog() {
+	for _, p := range append(catalog(), largerPrograms()...) {
 		t.Run(p.name, func(t *testing.T) {
 			w := p.workload(t)
 			native, took := w.runNative(t)

@@ -136,3 +136,66 @@ func TestBuildSystemsFindLibrary(t *testing.T) {
 		})
 	}
 }
+
+// scientificProgram uses all the larger libraries, and prints values that are known without them.
+const scientificProgram = `#include <Eigen/Core>
+#include <boost/rational.hpp>
+#include <fftw3.h>
+#include <gmp.h>
+#include <gsl/gsl_sf_gamma.h>
+#include <lzma.h>
+#include <cstdio>
+int main() {
+	double in[4] = {1, 2, 3, 4}, out[4];
+	fftw_execute(fftw_plan_r2r_1d(4, in, out, FFTW_R2HC, FFTW_ESTIMATE));
+	mpz_t n;
+	mpz_init(n);
+	mpz_ui_pow_ui(n, 2, 70);
+	std::printf("%g %d %g %s %g %x\n", Eigen::Vector2d(3, 4).norm(), boost::rational<int>(6, 8).numerator(), out[0],
+		mpz_get_str(0, 10, n), gsl_sf_fact(5), lzma_crc32((const uint8_t *)"123456789", 9, 0));
+}`
+
+func TestLargerLibrariesWorkTogether(t *testing.T) {
+	needTools(t)
+	files := map[string]string{
+		"p.cpp": scientificProgram,
+		"CMakeLists.txt": `cmake_minimum_required(VERSION 3.10)
+			project(p C CXX)
+			find_package(Boost 1.70 REQUIRED COMPONENTS system)
+			find_package(Eigen3 3.3 REQUIRED NO_MODULE)
+			find_package(FFTW3 REQUIRED)
+			find_package(GSL 2 REQUIRED)
+			find_package(LibLZMA 5 REQUIRED)
+			find_package(PkgConfig REQUIRED)
+			pkg_check_modules(GMP REQUIRED IMPORTED_TARGET gmp)
+			add_executable(p p.cpp)
+			target_link_libraries(p ${Boost_LIBRARIES} Eigen3::Eigen FFTW3::fftw3 GSL::gsl LibLZMA::LibLZMA PkgConfig::GMP)`,
+	}
+	for name, script := range map[string]string{
+		"one command": `"$0" c++ -o p p.cpp`,
+		"cmake":       `"$0" build cmake . && make`,
+		"pkg-config": `"$0" build sh -c 'c++ -c p.cpp $(pkg-config --cflags eigen3) $(gsl-config --cflags) &&
+			c++ -o p p.o $(pkg-config --libs fftw3 gmp liblzma) $(gsl-config --libs)'`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := writeFiles(t, files)
+			out, err := command(t, dir, "", "sh", "-c", script, site.Binary).CombinedOutput()
+			if err != nil || strings.Count(string(out), "GSL (GPL 3 or later)") != 1 {
+				t.Fatalf("want one note about the licence, got %v: %s", err, out)
+			}
+			checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p"), "5 3 10 1180591620717411303424 120 cbf43926\n")
+			if libraries := os.Getenv("SHARDY_RUNTIMES"); libraries != "" && strings.Contains(readFile(t, dir, "p"), libraries) {
+				t.Error("an assertion has put the directory of a library into the program")
+			}
+		})
+	}
+}
+
+func TestAbsentPartOfBoostIsExplained(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{"p.c": "int main() {}"})
+	out, err := command(t, dir, "", site.Binary, "cc", "p.c", "-lboost_python").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "boost_program_options") {
+		t.Errorf("got %v: %s", err, out)
+	}
+}

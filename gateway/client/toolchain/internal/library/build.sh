@@ -22,7 +22,9 @@ if ! flock --nonblock "$own_lock"; then
 fi
 [[ ! -d $target ]] || exit 0
 
-mapfile -t missing < <(missing_packages)
+tools=()
+if grep -q '\.bz2$' "$here/sources.txt"; then tools+=(bzip2:bzip2); fi
+mapfile -t missing < <(missing_packages "${tools[@]}")
 refuse_missing "${missing[@]}"
 say "building $title, which happens only once and may take a few minutes"
 (lock_cache && download_sources sources.txt)
