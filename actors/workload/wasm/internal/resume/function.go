@@ -33,6 +33,7 @@ func (r *rewriter) rewriteFunction(index uint32, restores bool) []byte {
 		require(wasmbin.IsNumeric(t))
 	}
 	f := &function{graph: newGraph(r, c), index: index, restores: restores}
+	require(r.Stacks == nil || len(f.sites)*len(f.locals) <= maxSitesTimesLocals)
 	size := f.findValues(index)
 	require(size <= maxFrameBytes && len(f.locals) <= r.limits.Locals)
 	if restores {
@@ -273,7 +274,7 @@ func (f *function) attach(s *site, save, restore *node) {
 		restore.code = f.refund(restore.code, s.loop.cost) // The header charges it again.
 		restore.targets[0] = s.loop.before
 	}
-	if s.call != nil {
+	if s.call != nil && f.stops[s.callee] {
 		s.call.code = s.call.code.GetGlobal(f.site)
 		s.call.exit = op.BrIf
 		s.call.targets = []*node{save}

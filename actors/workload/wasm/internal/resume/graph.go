@@ -42,6 +42,7 @@ type region struct {
 // A site is a point at which a function can stop and be resumed.
 type site struct {
 	call     *node   // ends with the call during which the program has stopped; nil at the start of a region
+	callee   uint32  // its node in the call graph
 	loop     *region // the loop that starts here, if any
 	next     *node
 	ordinal  int      // among the function's loops and calls, or -1 at its start
@@ -316,7 +317,9 @@ func (g *graph) compute(i *wasmbin.Instruction) {
 		g.emitOriginal(i)
 		g.keep(0)
 		r := g.top().region
-		r.calls = append(r.calls, g.addSite(g.last(), len(effect.Results)))
+		s := g.addSite(g.last(), len(effect.Results))
+		s.callee = g.calls.Target(i)
+		r.calls = append(r.calls, s)
 	case i.Op == op.GlobalGet && i.Index == g.Depth && g.isSelective():
 		cost := g.code.Peek(i.End)
 		if operation := g.code.Peek(cost.End).Op; operation == op.I32Add || operation == op.I32Sub {

@@ -68,7 +68,8 @@ type rewriter struct {
 	// These slices have an entry for each node of calls.
 	recursive   []bool
 	leadsToStop []bool // A call can reach a resumable function.
-	mayStop     []bool // A call can return because of a stop.
+	mayStop     []bool // A call has a site, because it can return for a stop if the module has segments.
+	stops       []bool // It can do so in this module.
 
 	saved    []uint32 // the globals in a state
 	fuel     uint32
@@ -183,7 +184,7 @@ func (r *rewriter) selectFunctions() (functions []uint32) {
 		long = append(long, r.Stacks.Yield)
 	}
 	for f := range uint32(len(r.Frames)) {
-		if r.stopsAtChecks() && (r.recursive[f] && !isOmitted(f) || !r.isSelective() && hasLoop(r.Code(int(f)))) {
+		if r.recursive[f] && !isOmitted(f) || !r.isSelective() && hasLoop(r.Code(int(f))) {
 			long = append(long, f)
 		}
 	}
@@ -196,6 +197,10 @@ func (r *rewriter) selectFunctions() (functions []uint32) {
 			r.mayStop[node] = true
 			functions = append(functions, uint32(node))
 		}
+	}
+	r.stops = r.mayStop
+	if !r.stopsAtChecks() {
+		r.stops = r.calls.Reversed().Reachable([]uint32{r.Stacks.Yield, r.run})
 	}
 	slices.SortStableFunc(functions, func(a, b uint32) int {
 		return cmp.Compare(r.Functions[a].Type, r.Functions[b].Type)
@@ -245,7 +250,7 @@ func (r *rewriter) rewriteFunctions(functions []uint32) bool {
 		var restoring, called []byte
 		err := wasmbin.Try(func() {
 			restoring = r.rewriteFunction(f, true)
-			if copies && f != r.run {
+			if copies && f != r.run && r.stops[f] {
 				called = r.rewriteFunction(f, false)
 			}
 		})
@@ -254,6 +259,9 @@ func (r *rewriter) rewriteFunctions(functions []uint32) bool {
 			if unsaved[f] && !r.hasBarrier {
 				return false
 			}
+			continue
+		}
+		if !r.stops[f] {
 			continue
 		}
 		if called == nil {

@@ -39,12 +39,15 @@ const (
 	fromStack = math.MaxUint32
 	// basePrice is the fuel for saving and resuming a small frame.
 	basePrice = 200
+	// maxSitesTimesLocals limits a function of a program with stacks, because wasmtime's compiler needs memory in proportion to
+	// that product. Such a program has not asked for segments, and so must not fail to compile because of its sites.
+	maxSitesTimesLocals = 16 << 20
 )
 
 func (r *rewriter) hasThreads() bool { return r.Stacks != nil && r.Stacks.Preemptible != nil }
 
 // stopsAtChecks reports whether a fuel check can stop the program. Otherwise it stops only in Stacks.Yield, and the functions
-// that do not lead there stay as they are.
+// that do not lead there stay as they are. They are still analysed, so that the frames are those of the module with segments.
 func (r *rewriter) stopsAtChecks() bool { return r.Segments || r.hasThreads() }
 
 func (r *rewriter) isYield(f uint32) bool { return r.Stacks != nil && f == r.Stacks.Yield }
