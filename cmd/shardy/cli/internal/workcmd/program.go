@@ -36,7 +36,7 @@ func AddStartFlags(p *submit.ProgramOptions, c *cobra.Command) {
 		return hidden && err == nil
 	}
 	f.Uint64Var(&p.MemoryMiB, "memory", 0,
-		"memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
+		"memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more; threads add 128)")
 	cmdline.GroupFlags(c, "Program", "arg", "env", "data", "memory")
 }
 

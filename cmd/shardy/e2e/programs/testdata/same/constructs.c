@@ -21,6 +21,7 @@ int main(void) {
 #pragma omp parallel
   {
     private_count = omp_get_thread_num();
+    omp_set_num_threads(2); // This lasts only for the region.
     for (int step = 0; step < 4; step++) {
 #pragma omp for schedule(dynamic, 3) nowait
       for (int i = 0; i < N / 2; i++) v[!(step % 2)][i] = slow(v[step % 2][(i + 1) % N] + i);

@@ -76,6 +76,18 @@ static int allocate(void *number) {
   return intact;
 }
 
+static void *say_slowly(void *text) {
+  volatile char large[1 << 20];
+  large[0] = *(char *)text;
+  flockfile(stdout);
+  putchar(large[0]);
+  sem_post(&started);
+  usleep(1000);
+  putchar(large[0]);
+  funlockfile(stdout);
+  return NULL;
+}
+
 static void *finish(void *main_thread) {
   pthread_join(*(pthread_t *)main_thread, NULL);
   puts("last");
@@ -113,6 +125,16 @@ int main(void) {
   for (long n = 0; n < 300; n++) pthread_create(&many[n], &small, diffuse, (void *)n);
   for (long n = 0; n < 300; n++) pthread_join(many[n], NULL);
   printf("%d %d\n", cells[0][0], cells[0][299]);
+
+  for (long n = 0; n < 12; n++) {
+    pthread_attr_setstacksize(&small, n ? 8 << 20 : 1 << 30);
+    pthread_create(&many[n], &small, say_slowly, &"abcdefghijkl"[n]);
+    sem_wait(&started);
+  }
+  for (long n = 0; n < 12; n++) pthread_join(many[n], NULL);
+  static _Atomic __int128 wide;
+  wide += 3;
+  printf(" %d\n", (int)(wide ^= 5));
 
   lines = tmpfile();
   thrd_t allocators[3];

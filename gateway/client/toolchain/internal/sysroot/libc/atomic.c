@@ -23,3 +23,18 @@ void exchange(size_t size, char *variable, char *value, char *result, int order)
     result[i] = old;
   }
 }
+
+#define UPDATE(name, result)                                                                                         \
+  WEAK __uint128_t fetch_##name(__uint128_t *, __uint128_t, int order) __asm__("__atomic_fetch_" #name "_16"); \
+  __uint128_t fetch_##name(__uint128_t *variable, __uint128_t value, int order) {                                    \
+    __uint128_t old = *variable;                                                                                     \
+    *variable = result;                                                                                              \
+    return old;                                                                                                      \
+  }
+
+UPDATE(add, old + value)
+UPDATE(sub, old - value)
+UPDATE(and, old & value)
+UPDATE(or, old | value)
+UPDATE(xor, old ^ value)
+UPDATE(nand, ~(old & value))

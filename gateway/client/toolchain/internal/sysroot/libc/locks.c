@@ -59,6 +59,48 @@ WEAK int pthread_once(pthread_once_t *state, void (*function)(void)) {
   return 0;
 }
 
+// A lock of a stream exists while a thread holds it.
+static struct file_lock {
+  struct file_lock *next;
+  FILE *file;
+  pthread_t owner;
+  int depth;
+} *file_locks;
+
+static struct file_lock **find_lock(FILE *file) {
+  struct file_lock **link = &file_locks;
+  while (*link && (*link)->file != file) link = &(*link)->next;
+  return link;
+}
+
+static bool can_lock_file(void *file) { return !*find_lock(file) || (*find_lock(file))->owner == __shardy_current; }
+
+WEAK void flockfile(FILE *file) {
+  acquire(__func__, can_lock_file, file, &shared_queue, NULL, 0);
+  struct file_lock **link = find_lock(file);
+  if (!*link) *link = __shardy_allocate(sizeof **link);
+  (*link)->file = file;
+  (*link)->owner = __shardy_current;
+  (*link)->depth++;
+  __shardy_current->file_locks++;
+}
+
+WEAK int ftrylockfile(FILE *file) {
+  if (!can_lock_file(file)) return busy(-1);
+  flockfile(file);
+  return 0;
+}
+
+WEAK void funlockfile(FILE *file) {
+  struct file_lock **link = find_lock(file), *lock = *link;
+  if (!lock || lock->owner != __shardy_current) return;
+  __shardy_current->file_locks--;
+  if (--lock->depth) return;
+  *link = lock->next;
+  free(lock);
+  release(&shared_queue, true);
+}
+
 // The pthread_mutex_init of wasi-libc stores the type.
 struct mutex {
   int type, depth;

@@ -9,8 +9,6 @@ enum { MAX_SHARED = 64, MAX_MEMBERS = 1024 };
 static _Thread_local struct member *current, initial_member;
 static _Thread_local struct team initial_team = {.size = 1};
 static _Thread_local int next_size;
-static int default_size;
-static bool dynamic;
 
 struct member *__shardy_member(void) {
   if (current) return current;
@@ -54,7 +52,7 @@ void __kmpc_barrier(void *at, int id) {
 
 // run_member returns when all members have ended. The others no longer use the team then.
 static void run_member(struct team *team, int number) {
-  struct member *outer = current, member = {.team = team, .number = number};
+  struct member *outer = current, member = {.team = team, .number = number, .settings = team->settings};
   current = &member;
   call(team->body, team->count, team->shared);
   __kmpc_barrier(NULL, 0);
@@ -97,12 +95,8 @@ static struct worker *new_worker(int number) {
   if (!workers) __cxa_thread_atexit(dismiss_workers, NULL, NULL);
   struct worker *w = __shardy_allocate(sizeof *w);
   w->number = number;
-  pthread_attr_t attributes;
-  pthread_attr_init(&attributes);
-  pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-  size_t stack = __shardy_stack_setting("OMP_STACKSIZE");
-  if (stack) pthread_attr_setstacksize(&attributes, stack + 1); // The default size would not count as a request.
-  if (pthread_create(&(pthread_t){0}, &attributes, serve, w)) __shardy_fail("out of memory", "raise --memory");
+  size_t stack = __shardy_stack_setting("OMP_STACKSIZE") ?: __shardy_stack_size(NULL);
+  if (__shardy_create(&(pthread_t){0}, stack, true, serve, w)) __shardy_fail("out of memory", "raise --memory");
   return w;
 }
 
@@ -117,6 +111,7 @@ static void assign_workers(struct team *team) {
 
 static struct team new_team(int size) {
   struct team *outer = current_team(), team = {.size = size, .level = outer->level + 1, .active = outer->active || size > 1};
+  team.settings = __shardy_member()->settings;
   pthread_barrier_init(&team.barrier, NULL, size);
   next_size = 0;
   return team;
@@ -149,6 +144,7 @@ struct region {
 void __kmpc_serialized_parallel(void *at, int id) {
   struct region *r = __shardy_allocate(sizeof *r);
   *r = (struct region){.member.team = &r->team, .outer = current, .team = new_team(1)};
+  r->member.settings = r->team.settings;
   current = &r->member;
 }
 
@@ -224,19 +220,20 @@ WEAK int omp_get_thread_limit(void) {
 }
 
 WEAK int omp_get_max_threads(void) {
-  if (!default_size) default_size = setting("OMP_NUM_THREADS", 1);
-  return limited(default_size);
+  static int usual;
+  if (!usual) usual = setting("OMP_NUM_THREADS", 1);
+  return limited(__shardy_member()->settings.size ?: usual);
 }
 
-WEAK void omp_set_num_threads(int size) { default_size = size > 0 ? size : 1; }
+WEAK void omp_set_num_threads(int size) { __shardy_member()->settings.size = size > 0 ? size : 1; }
 WEAK int omp_get_num_threads(void) { return current_team()->size; }
 WEAK int omp_get_thread_num(void) { return __shardy_member()->number; }
 WEAK int omp_get_num_procs(void) { return 1; }
 WEAK int omp_in_parallel(void) { return current_team()->active; }
 WEAK int omp_get_level(void) { return current_team()->level; }
 WEAK int omp_get_active_level(void) { return current_team()->active; }
-WEAK void omp_set_dynamic(int allowed) { dynamic = allowed; }
-WEAK int omp_get_dynamic(void) { return dynamic; }
+WEAK void omp_set_dynamic(int allowed) { __shardy_member()->settings.dynamic = allowed; }
+WEAK int omp_get_dynamic(void) { return __shardy_member()->settings.dynamic; }
 WEAK void omp_set_nested(int allowed) {}
 WEAK int omp_get_nested(void) { return false; }
 WEAK void omp_set_max_active_levels(int levels) {}

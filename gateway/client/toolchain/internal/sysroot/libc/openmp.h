@@ -3,10 +3,19 @@
 #include "scheduler.h"
 #include <omp.h>
 
+// A region begins with the settings of the member that has begun it. A change lasts until the region ends.
+struct settings {
+  int size; // of the next teams, or 0 for that of the environment
+  bool dynamic;
+  omp_sched_t schedule; // or 0 for dynamic chunks of one iteration
+  int chunk;
+};
+
 // A team runs a parallel region. Its counters never start again, so that a member may be several constructs ahead.
 struct team {
   int size, level;
   bool active; // It or an outer team has several members.
+  struct settings settings;
   void *body, **shared;
   int count; // of the shared variables
 
@@ -37,6 +46,7 @@ struct loop {
 struct member {
   struct team *team;
   int number;
+  struct settings settings;
   uint64_t singles, dynamic_iterations, ordered_iterations; // those that it has met
   struct loop loop;
 };

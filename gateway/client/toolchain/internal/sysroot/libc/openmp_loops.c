@@ -4,12 +4,9 @@
 // These are the compiler's numbers of the schedules. An ordered loop adds ORDERED, and the bits above KIND are hints.
 enum { CHUNKED = 33, STATIC, DYNAMIC, GUIDED, RUNTIME, AUTOMATIC, ORDERED = 32, KIND = 0xff };
 
-static omp_sched_t runtime_kind = omp_sched_dynamic;
-static int runtime_chunk = 1;
-
 WEAK void omp_set_schedule(omp_sched_t kind, int chunk) {
-  runtime_kind = kind & KIND;
-  runtime_chunk = chunk;
+  __shardy_member()->settings.schedule = kind & KIND;
+  __shardy_member()->settings.chunk = chunk;
 }
 
 static uint64_t min(uint64_t a, uint64_t b) { return a < b ? a : b; }
@@ -31,8 +28,9 @@ static void begin_loop(int schedule, int64_t lower, int64_t step, uint64_t itera
   bool ordered = (schedule & KIND) >= CHUNKED + ORDERED;
   int kind = (schedule & KIND) - (ordered ? ORDERED : 0);
   if (kind == RUNTIME) {
-    chunk = runtime_chunk;
-    kind = runtime_kind == omp_sched_static ? (chunk > 0 ? CHUNKED : STATIC) : runtime_kind == omp_sched_guided ? GUIDED : DYNAMIC;
+    omp_sched_t chosen = self->settings.schedule;
+    chunk = self->settings.chunk;
+    kind = chosen == omp_sched_static ? (chunk > 0 ? CHUNKED : STATIC) : chosen == omp_sched_guided ? GUIDED : DYNAMIC;
   }
   if (kind == AUTOMATIC || self->team->size == 1) kind = STATIC;
   self->loop = (struct loop){

@@ -165,11 +165,3 @@ uint64_t __shardy_deadline(clockid_t clock, const struct timespec *time) {
 }
 
 WEAK pthread_t pthread_self(void) { return __shardy_current; }
-
-WEAK void flockfile(FILE *file) { __shardy_current->file_locks++; }
-WEAK void funlockfile(FILE *file) { __shardy_current->file_locks--; }
-
-WEAK int ftrylockfile(FILE *file) {
-  flockfile(file);
-  return 0;
-}

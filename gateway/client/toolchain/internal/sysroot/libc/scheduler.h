@@ -30,7 +30,7 @@ struct __pthread {
   uint32_t *stack; // the lowest address, or null for the main thread; the first word has the size of the saved calls
   void *stack_pointer;
   uintptr_t locals_distance; // from the main thread's thread-local variables to its own, which lie above its stack
-  unsigned file_locks; // It is not interrupted while it has one.
+  unsigned file_locks; // It is not interrupted while it has one, because the streams do not test those locks.
 
   void *(*function)(void *);
   void *value; // the argument, and later the result
@@ -77,6 +77,12 @@ uint64_t __shardy_deadline(clockid_t clock, const struct timespec *time);
 // __shardy_destroy_locals runs the destructors of the current thread's variables and keys.
 void __shardy_destroy_locals(void);
 int __cxa_thread_atexit(void (*function)(void *), void *object, void *library);
+
+// __shardy_create is like pthread_create, with the exact size of the stack.
+int __shardy_create(pthread_t *thread, size_t stack_size, bool detached, void *(*function)(void *), void *argument);
+
+// __shardy_stack_size returns the size of the next thread's stack. The attributes may be null.
+size_t __shardy_stack_size(const pthread_attr_t *attributes);
 
 // __shardy_stack_setting returns the size that an environment variable gives, or 0 if it is not set.
 size_t __shardy_stack_setting(const char *name);

@@ -2,7 +2,8 @@
 #include "scheduler.h"
 
 // The first threads have the stack that they have on Linux. A job's memory would not suffice for many of those.
-enum { LARGE_STACKS = 8, LARGE_STACK = 8 << 20, SMALL_STACK = 256 << 10, MAX_STACK = 1 << 30, MAX_ALIGNMENT = 4096 };
+enum { LARGE_STACKS = 8, LARGE_STACK = 8 << 20, SMALL_STACK = 256 << 10, MAX_REQUEST = 16 << 20, MAX_STACK = 1 << 30 };
+enum { MAX_ALIGNMENT = 4096, UNCHANGED_STACK = LARGE_STACK - MAX_ALIGNMENT }; // No program asks for the latter.
 
 // `shardy cc` describes the main thread's thread-local variables here, if the program can create a thread.
 volatile struct { uint32_t address, size; } __shardy_locals;
@@ -81,36 +82,39 @@ size_t __shardy_stack_setting(const char *name) {
   return number << shift;
 }
 
-// A program's own figure suits the smaller frames of a native build, so no stack is very small.
-static size_t stack_size(const pthread_attr_t *attributes) {
-  size_t size = LARGE_STACK, least = __shardy_stack_setting("SHARDY_THREAD_STACK");
+// A program's own figure suits the smaller frames of a native build, and is often generous because Linux does not charge for it.
+size_t __shardy_stack_size(const pthread_attr_t *attributes) {
+  size_t size = UNCHANGED_STACK, setting = __shardy_stack_setting("SHARDY_THREAD_STACK");
   if (attributes) pthread_attr_getstacksize(attributes, &size);
-  if (size == LARGE_STACK && (least || others >= LARGE_STACKS)) size = 0;
-  if (!least) least = SMALL_STACK;
-  return size > least ? size : least;
+  if (setting) return setting;
+  if (size == UNCHANGED_STACK) return others < LARGE_STACKS ? LARGE_STACK : SMALL_STACK;
+  return size < SMALL_STACK ? SMALL_STACK : size < MAX_REQUEST ? size : MAX_REQUEST;
 }
 
 WEAK int pthread_attr_init(pthread_attr_t *attributes) {
   *attributes = (pthread_attr_t){0};
-  return pthread_attr_setstacksize(attributes, LARGE_STACK);
+  return pthread_attr_setstacksize(attributes, UNCHANGED_STACK);
 }
 
 WEAK int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*function)(void *), void *argument) {
   if (others >= LARGE_STACKS && others % LARGE_STACKS == 0) sched_yield(); // Short threads end, and free their stacks.
-  free_ended();
   int state = PTHREAD_CREATE_JOINABLE;
   if (attributes) pthread_attr_getdetachstate(attributes, &state);
-  size_t size = stack_size(attributes);
+  return __shardy_create(thread, __shardy_stack_size(attributes), state == PTHREAD_CREATE_DETACHED, function, argument);
+}
+
+int __shardy_create(pthread_t *thread, size_t size, bool detached, void *(*function)(void *), void *argument) {
+  free_ended();
   pthread_t t = calloc(1, sizeof *t);
   // An aligned allocation would not fit into the space of an earlier one.
-  char *stack = t && size <= MAX_STACK ? malloc(size + MAX_ALIGNMENT + __shardy_locals.size) : NULL;
+  char *stack = t ? malloc(size + MAX_ALIGNMENT + __shardy_locals.size) : NULL;
   if (!stack) {
     free(t);
     return EAGAIN;
   }
   t->function = function;
   t->value = argument;
-  t->detached = state == PTHREAD_CREATE_DETACHED;
+  t->detached = detached;
   t->stack = (uint32_t *)stack;
   *t->stack = 0;
   t->stack_pointer = __builtin_align_up(stack + size, MAX_ALIGNMENT);
