@@ -149,8 +149,22 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 	if err != nil {
 		return err
 	}
+	if isUnoptimised(r.flags) {
+		args = append(args, "-O1")
+	}
 	t.In = strings.NewReader(adaptListing(listing))
 	return t.run(ctx, "clang", append(args, "-Wno-override-module", "-x", "ir", "-")...)
+}
+
+// isUnoptimised reports whether options select -O0. The listing then marks each function as not to be optimised, and a higher
+// level affects only the generation of code. At -O0, that gives every value its own local, so engines run out of memory.
+func isUnoptimised(flags []string) bool {
+	for _, flag := range slices.Backward(flags) {
+		if strings.HasPrefix(flag, "-O") {
+			return flag == "-O0"
+		}
+	}
+	return true
 }
 
 // listWithoutCPUQueries preprocesses a source file, edits it, and returns the listing of the result.

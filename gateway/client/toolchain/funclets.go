@@ -6,11 +6,12 @@ import (
 )
 
 // Within a handler or a cleanup, which LLVM calls a funclet, each call must name that funclet. Otherwise it becomes a trap.
-// clang 19 omits the name from the call that initialises a thread_local variable at its first use.
+// clang 19 omits the name from the call that initialises a thread_local variable at its first use, and so do the calls
+// that adaptListing adds.
 
 var (
-	localsCall = regexp.MustCompile(`(?m)^  %\S+ = call .*@_ZTW\S+\(\)( #\d+)?$`)
-	blockLabel = regexp.MustCompile(`^("[^"]*"|[^\s"]+):`)
+	unnamedCall = regexp.MustCompile(`(?m)^  (%\S+ = )?call [^@]*@(_ZTW|__shardy_report_|shardy\.frexp\.)[^\s(]+\(.*\)( #\d+)?$`)
+	blockLabel  = regexp.MustCompile(`^("[^"]*"|[^\s"]+):`)
 	// The groups are the result, the instruction and the enclosing funclet, which for a catchpad is its catchswitch.
 	padDefinition = regexp.MustCompile(`^  (%\S+) = (catchswitch|catchpad|cleanuppad) within (\S+)`)
 	handlerExit   = regexp.MustCompile(`^  catchret from (\S+) `)
@@ -19,12 +20,12 @@ var (
 
 // withFuncletBundles adds the missing names to a listing.
 func withFuncletBundles(listing string) string {
-	if !strings.Contains(listing, "@_ZTW") {
+	if !strings.Contains(listing, "pad within ") {
 		return listing
 	}
 	functions := strings.SplitAfter(listing, "\n}\n")
 	for n, function := range functions {
-		if !strings.Contains(function, "pad within ") || !localsCall.MatchString(function) {
+		if !strings.Contains(function, "pad within ") || !unnamedCall.MatchString(function) {
 			continue
 		}
 		var out strings.Builder
@@ -34,7 +35,7 @@ func withFuncletBundles(listing string) string {
 			if m := blockLabel.FindStringSubmatch(line); m != nil {
 				block = m[1]
 			}
-			if funclet := funclets[block]; strings.HasPrefix(funclet, "%") && localsCall.MatchString(line) {
+			if funclet := funclets[block]; strings.HasPrefix(funclet, "%") && unnamedCall.MatchString(line) {
 				line = strings.TrimSuffix(line, "\n") + ` [ "funclet"(token ` + funclet + ") ]\n"
 			}
 			out.WriteString(line)

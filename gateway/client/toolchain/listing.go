@@ -26,7 +26,6 @@ var (
 func adaptListing(listing string) string {
 	e := newListingEditor(listing, "shardy")
 	setErrno := usesErrno(listing)
-	listing = withFuncletBundles(listing)
 	for line := range strings.Lines(listing) {
 		switch {
 		case strings.HasPrefix(line, "@"):
@@ -47,7 +46,7 @@ func adaptListing(listing string) string {
 		}
 		e.out.WriteString(line)
 	}
-	return e.finish()
+	return withFuncletBundles(e.finish())
 }
 
 type listingEditor struct {

@@ -32,6 +32,11 @@ func (t Toolchain) linkProgram(ctx context.Context, r *request, root string, inp
 	}
 	fmt.Fprint(t.Err, r.licenceNote(l.layout))
 	keeping, exported := keepCallees(l.Module)
+	if slices.Contains(keeping, ignoreUndefined) { // Only the other functions may lack what they refer to.
+		if _, err := t.runLinker(ctx, slices.Concat(args, exportCallees(findStubs(l.Module))), scratch); err != nil {
+			return nil, err
+		}
+	}
 	first, last, err := t.compileCommons(ctx, string(l.CustomData(commonsSection)), scratch)
 	if err != nil {
 		return nil, err

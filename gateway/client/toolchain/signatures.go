@@ -62,21 +62,27 @@ func (t Toolchain) demangleCallees(ctx context.Context, stubs []stub) (map[strin
 	return names, nil
 }
 
+const ignoreUndefined = "--unresolved-symbols=ignore-all"
+
+func exportCallees(stubs []stub) (options []string) {
+	for _, s := range stubs {
+		options = append(options, "--export-if-defined="+s.callee)
+	}
+	slices.Sort(options)
+	return options
+}
+
 // keepCallees returns the options with which the linker keeps the functions of the stubs, and the exports that those add.
 func keepCallees(m *wasmbin.Module) (options, exported []string) {
 	for _, s := range findStubs(m) {
 		if !s.isGlobal { // No option keeps only one static function. The wrappers of the named functions are kept too.
-			return []string{"--no-gc-sections", "--unresolved-symbols=ignore-all", "--undefined=fopen", "--undefined=freopen"}, nil
+			return []string{"--no-gc-sections", ignoreUndefined, "--undefined=fopen", "--undefined=freopen"}, nil
 		}
 		if _, ok := m.Export(s.callee); !ok {
 			exported = append(exported, s.callee)
 		}
 	}
-	slices.Sort(exported)
-	for _, name := range exported {
-		options = append(options, "--export-if-defined="+name)
-	}
-	return options, exported
+	return exportCallees(findStubs(m)), exported
 }
 
 // adaptDirectCalls makes the stubs call their functions, which the linker must have kept although nothing refers to them. It

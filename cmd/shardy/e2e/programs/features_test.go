@@ -1,6 +1,7 @@
 package programs
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,6 +52,7 @@ func TestFailuresNameTheirCause(t *testing.T) {
 		{"array.cpp", `#include <thread>
 			volatile int n = 9 << 20;
 			int main() { std::thread([] { volatile char v[n]; v[0] = 1; }).join(); }`, "SHARDY_THREAD_STACK"},
+		{"undefined.c", `int main() { return get(0); } extern int table[]; int get(i) long i; { return table[i]; }`, "undefined symbol: table"},
 		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
 		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
 		{"shift.c", "int main(int n, char **v) { return n > 1 << 40; }", "shift count >= width of type"},
@@ -220,4 +222,16 @@ func TestBuildRunsProgramsWithThreads(t *testing.T) {
 	dir := writeFiles(t, map[string]string{"p.c": readFile(t, "testdata/same/constructs.c")})
 	output(t, dir, "", "gcc", "-fopenmp", "p.c", "-latomic")
 	checkEqual(t, output(t, dir, "", site.Binary, "build", "sh", "-c", "gcc -O2 -fopenmp -o p p.c && ./p"), output(t, dir, "", "./a.out"))
+}
+
+// Without optimisation, such a function would have so many locals that no engine could compile its resumable form.
+func TestLargeFunctionCanWaitForThreads(t *testing.T) {
+	needTools(t)
+	source := "#include <map>\n#include <string>\n#include <thread>\n#include <cstdio>\nint main() { std::map<std::string, std::string> m;\n"
+	for n := range 400 {
+		source += fmt.Sprintf(`m[std::string("k%d") + "x"] = std::to_string(%[1]d) + "y";`+"\n", n)
+	}
+	dir := writeFiles(t, map[string]string{"p.cpp": source + `std::thread([&] { printf("%zu", m.size()); }).join(); }`})
+	output(t, dir, "", site.Binary, "c++", "-o", "p.wasm", "p.cpp")
+	checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p.wasm"), "400")
 }

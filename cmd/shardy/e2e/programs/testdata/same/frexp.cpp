@@ -1,8 +1,17 @@
 // The C++ library calls the compiler's built-in functions for these.
+#include <cerrno>
 #include <cmath>
 #include <cstdio>
 
 int main() {
+  try {
+    throw -1.0;
+  } catch (double x) { // The calls that the compilation adds here must not trap.
+    int exponent;
+    errno = 0;
+    double fraction = std::frexp(x * 12, &exponent) + std::isnan(std::log(x)) + std::isnan(log(x));
+    std::printf("%g %d %d\n", fraction, exponent, errno == EDOM);
+  }
   volatile double x = 48.5;
   int a, b, c;
   double whole;
