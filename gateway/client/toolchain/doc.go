@@ -21,6 +21,8 @@
 // The package calls the linker itself, so the result depends neither on the host's libraries nor on whether wasm-opt is
 // installed. The result is an ordinary WASI program, which admission treats like any other.
 //
+// A header or an archive that is missing in step 2 or 4 may belong to a library that is built on demand (libraries.go).
+//
 // # Builds and comparisons
 //
 // [Toolchain.Build] runs make, configure or CMake with these steps in place of the compilers. A build may run the

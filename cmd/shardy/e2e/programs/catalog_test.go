@@ -90,8 +90,37 @@ func catalog() []program {
 func largerPrograms() []program {
 	return []program{
 		{
+			// Debian has removed the manual page, whose generation needs further tools.
+			name: "gmp-ecm", build: "autoreconf -i && ./configure && touch ecm.1 && make", binary: "ecm",
+			args: "-sigma 1:20 -q 20000", input: "10^59+1\n2^193-1\n2^257-1\n",
+		},
+		{
+			// Debian has removed a library that only another of the programs needs.
+			name: "hmmer", patched: true,
+			build:  "autoconf && ./configure && make -C easel libeasel.a && make -C src phmmer LIBS='-lhmmer -leasel -lpthread -lm'",
+			binary: "src/phmmer", prepare: `cp "$1"/tutorial/HBB_HUMAN "$1"/tutorial/globins45.fa .`,
+			args: "HBB_HUMAN globins45.fa", ignore: `(?m)^#.*`,
+		},
+		{
+			// Debian has split the libraries off. The program uses zlib, bzip2 and liblzma.
+			name: "samtools", with: []string{"htslib", "htscodecs"}, binary: "samtools",
+			build: `mv htscodecs htslib && echo '#define HTSCODECS_VERSION_TEXT "1.6.1"' >htslib/htscodecs/htscodecs/version.h &&
+				(cd htslib && autoreconf -i && ./configure --disable-libcurl) &&
+				autoreconf -i && ./configure --without-curses && make samtools`,
+			prepare: `cp "$1"/test/dat/mpileup.1.sam .`, args: "sort -@ 2 -m 10M -n --no-PG -O bam mpileup.1.sam",
+		},
+		{
 			name: "dieharder", build: "autoreconf -i && ./configure --disable-shared && make", binary: "dieharder/dieharder",
 			args: "-g 43 -S 3000000000 -d 0 -p 10 -D test_name -D pvalues",
+		},
+		{
+			name: "minisat2", patched: true, build: "make r", binary: "build/release/bin/minisat",
+			input: formula(200), ignore: `(?m)^(?:CPU time|Memory used|WARNING).*\n|\(.*/sec\)|time:.*`,
+		},
+		{
+			name: "paml", build: "make -C src codeml CC='gcc -fcommon'", binary: "src/codeml",
+			prepare: `cp "$1"/stewart.* "$1"/dat/jones.dat . && sed 's,dat/,,' "$1"/codeml.ctl >codeml.ctl`,
+			result:  "mlc", ignore: `Time used.*`,
 		},
 	}
 }

@@ -73,7 +73,7 @@ func (p program) workload(t testing.TB) workload {
 		program: p,
 		dir:     writeFiles(t, p.files),
 		native:  []string{filepath.Join(sources, p.binary)},
-		job:     []string{filepath.Join(built, p.binary), "--memory=256", "--ok-status=10,20"},
+		job:     []string{filepath.Join(built, p.binary), "--memory=256", "--ok-status=6,10,20"},
 	}
 	output(t, w.dir, "", "sh", "-c", p.prepare, w.native[0], sources)
 	for name := range strings.FieldsSeq(output(t, w.dir, "", "ls")) {
@@ -95,7 +95,7 @@ func (w workload) runNative(t testing.TB) (string, time.Duration) {
 	c := command(t, w.dir, w.input, w.native...)
 	c.Env = append(os.Environ(), w.env...)
 	out, err := c.Output()
-	if !slices.Contains([]int{0, 10, 20}, c.ProcessState.ExitCode()) { // SAT solvers answer with 10 or 20.
+	if !slices.Contains([]int{0, 6, 10, 20}, c.ProcessState.ExitCode()) { // GMP-ECM answers with 6, and SAT solvers with 10 or 20.
 		t.Fatalf("%v: %v\n%s", w.native, err, out)
 	}
 	if w.result != "" {
