@@ -17,6 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/gateway/client/submit/pythonjob"
 	"github.com/shardy-network/orchestrator/gateway/client/toolchain/internal/library"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // This file gives a command the libraries of package library. A command gets one only by asking for a header or an archive
@@ -142,7 +143,7 @@ func (t Toolchain) preprocess(ctx context.Context, r *request, source input, arg
 	}
 	var piped []byte
 	if source.word == "-" && t.In != nil {
-		piped, err = io.ReadAll(t.In)
+		piped, err = written.Read(t.In, "the standard input", maxProgramBytes)
 		if err != nil {
 			return err
 		}

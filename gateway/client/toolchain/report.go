@@ -19,7 +19,7 @@ const (
 	progressFile   = "progress"
 	failureFile    = "failure"
 
-	maxFailureBytes  = 1 << 20
+	maxReportBytes   = 1 << 20
 	progressInterval = 200 * time.Millisecond
 )
 
@@ -61,7 +61,7 @@ func recordedFailure(dir string) error {
 	if !exists(path) {
 		return nil
 	}
-	text, err := written.File(path, maxFailureBytes)
+	text, err := written.File(path, maxReportBytes)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func withReports(messages io.Writer, run func(setting string) error) error {
 		case err = <-ended:
 			running = false
 		}
-		if news, _ := io.ReadAll(progress); len(news) > 0 {
+		if news, _ := written.Read(progress, progressFile, maxReportBytes); len(news) > 0 {
 			fmt.Fprintf(messages, "%s", news)
 		}
 	}
