@@ -122,5 +122,9 @@ func largerPrograms() []program {
 			prepare: `cp "$1"/stewart.* "$1"/dat/jones.dat . && sed 's,dat/,,' "$1"/codeml.ctl >codeml.ctl`,
 			result:  "mlc", ignore: `Time used.*`,
 		},
+		{
+			name: "glpk", build: "./configure --disable-shared && make", binary: "examples/glpsol",
+			prepare: `cp "$1"/examples/jssp.mod .`, args: "--math jssp.mod", ignore: `(?m)^(?:Time|Memory) used.*`,
+		},
 	}
 }
