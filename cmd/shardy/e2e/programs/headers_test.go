@@ -64,3 +64,9 @@ func TestCPUSetsNeedNoOtherHeader(t *testing.T) {
 		}`})
 	output(t, dir, "", site.Binary, "wasm", "run", "sets.cpp")
 }
+
+// Debian's patches replace the headers of the intrinsics with those of SIMDe.
+func TestSIMDeMayBeIncludedDirectly(t *testing.T) {
+	needTools(t)
+	output(t, "", "#include <simde/x86/avx.h>\n#include <emmintrin.h>\n", site.Binary, "cc", "-msse3", "-fsyntax-only", "-xc", "-")
+}

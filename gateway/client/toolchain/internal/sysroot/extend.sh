@@ -68,6 +68,9 @@ add_headers() {
 	sed -i -E -e 's/typedef v128_t (simde__m128[id]?);/typedef \1_element \1 __attribute__((__vector_size__(16), __may_alias__));/' \
 		-e 's/simde__m128_element/float/' -e 's/simde__m128d_element/double/' -e 's/simde__m128i_element/long long/' \
 		root/include/simde/x86/sse{,2}.h
+	# SIMDe must not see the macros that announce SSE to the program, or it would use the instructions of x86.
+	sed -i -E 's/\b__S+E[0-9_]*__\b/SIMDE_UNDEFINED&/g' root/include/simde/*.h root/include/simde/x86/*.h
+	sed -i '1i #define SIMDE_FLOAT16_API SIMDE_FLOAT16_API_PORTABLE' root/include/simde/simde-f16.h
 	add_aliases
 	intrinsics mmintrin mmx
 	intrinsics xmmintrin sse2 # GCC's header includes that of SSE2 too.
@@ -102,19 +105,14 @@ add_aliases() {
 	done
 }
 
-# intrinsics HEADER SET... writes a header that includes SIMDe's instruction sets. SIMDe must not see the macros that
-# announce them to the program, or it would use the instructions of x86.
+# intrinsics HEADER SET... writes a header that includes SIMDe's instruction sets.
 intrinsics() {
-	local macro macros=(__{SSE,SSE2,SSE3,SSSE3,SSE4_1,SSE4_2}__)
 	echo '#pragma once'
-	for macro in "${macros[@]}"; do printf '#pragma push_macro("%s")\n#undef %s\n' "$macro" "$macro"; done
 	echo '#define SIMDE_ENABLE_NATIVE_ALIASES'
-	echo '#define SIMDE_FLOAT16_API SIMDE_FLOAT16_API_PORTABLE'
 	printf '#ifdef __cplusplus\nextern "C++" {\n#endif\n' # Eigen includes the header within extern "C".
 	printf '#include <simde/x86/%s.h>\n' "${@:2}"
 	printf '#ifdef __cplusplus\n}\n#endif\n'
 	echo '#include <scalar_intrinsics.h>'
-	printf '#pragma pop_macro("%s")\n' "${macros[@]}"
 } >"root/include/x86/$1.h"
 
 # Old programs declare main, srand and qsort wrongly or not at all. The linker can adapt a call to a different signature
