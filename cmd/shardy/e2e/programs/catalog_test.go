@@ -11,11 +11,15 @@ type program struct {
 	prepare string
 	args    string
 	env     []string // for the native program
+	memory  int      // of the job in MiB, if it needs more than 256
 	input   string
 	files   map[string]string
 	result  string // the file with the result, if that is not the standard output
 	ignore  string // a regular expression for the text that depends on the time or on the program's path; group 1 stays
 }
+
+// withoutFMA makes glibc round as it does on the CPUs whose results a job has.
+var withoutFMA = []string{"GLIBC_TUNABLES=glibc.cpu.hwcaps=-FMA,-FMA4,-AVX2"}
 
 // catalog returns the programs whose speed is measured too.
 func catalog() []program {
@@ -38,7 +42,7 @@ func catalog() []program {
 			args: "20 600 -t 10 -r 40 100000 -seed 1", ignore: `\A.*`,
 			// On a CPU with FMA, glibc rounds one of the 1,025 logarithms in scrm's table differently, and a long run
 			// diverges. A job has the native result of the other CPUs.
-			env: []string{"GLIBC_TUNABLES=glibc.cpu.hwcaps=-FMA,-FMA4,-AVX2"},
+			env: withoutFMA,
 		},
 		{
 			name: "fairymax", build: "make fairymax fairydir=.", binary: "fairymax", prepare: `cp "$1/data/fmax.ini" .`,
@@ -82,6 +86,26 @@ func catalog() []program {
 		{
 			name: "voro++", build: "make -j2 -C src", binary: "src/voro++", args: "0 1 0 1 0 1 points",
 			files: map[string]string{"points": points(15000, true)}, result: "points.vol",
+		},
+
+		{
+			// The archive has no top directory, so the build unpacks it again.
+			name: "tm-align", build: `tar -xf "$PROGRAMS_CACHE"/archives/tm-align_* && gfortran -O2 -o TMalign TMalign.f`,
+			binary: "TMalign", args: "a.pdb b.pdb", memory: 1024,
+			files: map[string]string{"a.pdb": chain(1, 400), "b.pdb": chain(2, 400)},
+		},
+		{
+			// The Makefile names /usr/bin/gfortran and -march=native.
+			name: "packmol", build: "make FORTRAN=gfortran FLAGS=-O2", binary: "packmol", input: mixture, result: "packed.pdb",
+			prepare: `cp "$1"/testing/structure_files/SOD.pdb "$1"/testing/structure_files/CLA.pdb .`,
+			env:     withoutFMA,
+		},
+		{
+			// The package builds a translation to C, and lacks the Fortran of the routine that opens the input.
+			name: "mopac7", binary: "fortran/mopac",
+			build: `cd fortran && rm mopac7lib.f && echo "subroutine getdat; open (5, file='in'); end" >getdat.f90 &&
+				gfortran -O2 -w -std=legacy -fno-automatic -o mopac *.f getdat.f90`,
+			files: map[string]string{"in": alkanes(28)}, env: withoutFMA, ignore: `(?m)^.*(TIME|CALC'D|SECONDS).*|\w{3} \w{3} .. ..:..:.. \d{4}`,
 		},
 	}
 }

@@ -73,7 +73,7 @@ func (p program) workload(t testing.TB) workload {
 		program: p,
 		dir:     writeFiles(t, p.files),
 		native:  []string{filepath.Join(sources, p.binary)},
-		job:     []string{filepath.Join(built, p.binary), "--memory=256", "--ok-status=6,10,20"},
+		job:     []string{filepath.Join(built, p.binary), fmt.Sprint("--memory=", max(p.memory, 256)), "--ok-status=6,10,20"},
 	}
 	output(t, w.dir, "", "sh", "-c", p.prepare, w.native[0], sources)
 	for name := range strings.FieldsSeq(output(t, w.dir, "", "ls")) {
@@ -92,7 +92,13 @@ func (p program) workload(t testing.TB) workload {
 func cpuTime(p *os.ProcessState) time.Duration { return p.UserTime() + p.SystemTime() }
 
 func (w workload) runNative(t testing.TB) (string, time.Duration) {
-	c := command(t, w.dir, w.input, w.native...)
+	input, err := os.Open(filepath.Join(writeFiles(t, map[string]string{"input": w.input}), "input"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer input.Close()
+	c := command(t, w.dir, "", w.native...)
+	c.Stdin = input // As in a job, the program can rewind it.
 	c.Env = append(os.Environ(), w.env...)
 	out, err := c.Output()
 	if !slices.Contains([]int{0, 6, 10, 20}, c.ProcessState.ExitCode()) { // GMP-ECM answers with 6, and SAT solvers with 10 or 20.
