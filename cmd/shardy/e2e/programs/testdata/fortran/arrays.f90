@@ -45,7 +45,7 @@ program arrays
   integer :: m(3, 4), i
   integer, volatile :: one = 1, two = 2
   real(8) :: a(3, 4)
-  real :: x(2) = 0
+  real :: x(2) = 0, b(2, 2) = 5
   m = reshape([(mod(7 * i, 5), i = 1, 12)], shape(m))
   a = m / 4d0
   call alternate(x, one, two, two, one)
@@ -56,5 +56,9 @@ program arrays
   print *, findloc(m, 2), findloc(m, 2, back=.true.), findloc(m, 9), findloc(a, 1, 1), findloc(m, 4_8, 2, mask=a > 0, kind=8)
   print *, findloc(['ab ', 'cd '], 'cd', 1), findloc(m > 3, .true.), findloc(m(3:1:-1, :), 3.0), findloc(m, 2, mask=.false.)
   print *, cshift(m, 1, 2), eoshift(m(1, :), -1), pack(m, m > 2), unpack([1, 2], [.true., .false., .true.], 0), spread(x, 1, 2)
+  call alternate(b(2, :), one, two, two, one)
+  b(1, :) = b(2, 2:1:-1)
+  b(:, 1) = b(2:1:-1, 1)
+  print *, b
   print *, transfer(x, m(1, :)), merge(1, 0, m(:, 1) > 2), sum(a, 1), dot_product(a(1, :), m(2, :))
 end program

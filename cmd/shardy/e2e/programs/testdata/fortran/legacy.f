@@ -36,6 +36,7 @@ C     OLD FORTRAN WITH GFORTRAN'S EXTENSIONS.
       BACKSPACE 2
       READ (2) Z
       OPEN (3, FILE='direct', ACCESS='DIRECT', RECL=8)
+      OPEN (3, FILE='direct', STATUS='UNKNOWN')
       WRITE (3, REC=2) Z
       READ (3, REC=2) X
       CLOSE (3)

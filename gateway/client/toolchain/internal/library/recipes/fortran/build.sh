@@ -23,15 +23,19 @@ match_gfortran() (
 		-e '/^void OpenFile::Predefine/,/^}/s/mayPosition_ = false/mayPosition_ = fd == 0 \&\& ::lseek(fd, 0, SEEK_CUR) == 0/' \
 		-e '/^std::size_t OpenFile::Write(/,/^}/s/::write(/fd_ == 1 ? (std::fwrite(buffer, bytes, 1, stdout) ? long(bytes) : -1) : &/' file.cpp
 	sed -i 's/^  std::abort();/std::fflush(stdout); &/' terminator.cpp
+	# A unit can be opened again with the same file and an unknown status.
+	sed -i 's/\*status != OpenStatus::Old/& \&\& *status != OpenStatus::Unknown/' external-unit.cpp
 	sed -i 's/setsid()/-1/' execute.cpp # It follows a fork, which fails.
 	# A program may have procedures of its own with these names. flush.cpp has a flush whose argument is optional.
 	sed -i -e '/^void FORTRAN_PROCEDURE_NAME(flush)/,/^}/d' -e 's/^[a-z].* FORTRAN_PROCEDURE_NAME/__attribute__((weak)) &/' extensions.cpp
 )
 
-# The second call follows the allocation of the destination.
+# The runtime also copies each section that is passed to an array without a descriptor, and copies it back.
 speed_up_assignments() {
 	sed -i -e '/^#include "tools.h"/a #include "shardy/assignment.h"' \
 		-e '/^void RTDEF(Assign)(/,/^}/s/^  Terminator terminator/if (TryCopy(to, from)) return; &/' \
+		-e 's/^  RTNAME(AssignTemporary)(temp, var,/if (!var.Addendum() \&\& !temp.Allocate() \&\& TryCopy(temp, var)) return; &/' \
+		-e '/^void RTDEF(CopyOutAssign)(/,/^}/s/if (var)/if (var \&\& !TryCopy(*var, temp))/' \
 		-e 's|} else { // elemental copies|} else if (!TryCopy(to, from)) { //|' flang/runtime/assign.cpp
 }
 

@@ -1,6 +1,9 @@
-# shellcheck shell=bash disable=SC2154
-# The runtime's own tests need LLVM's build, so the suite compares Fortran programs with gfortran's instead. This is the test that
-# flang's source has for calling the runtime from C alone.
-unpack llvm-toolchain-19 '*/flang/'{include,test/Runtime/no-cpp-dep.c}
-cc -Iflang/include -o test.wasm flang/test/Runtime/no-cpp-dep.c -lgfortran
+# shellcheck shell=bash
+# The runtime's own tests need a build of LLVM, so fortran_test.go of the suite compares programs with gfortran's instead. This
+# checks that a program in C can use the library.
+cat >test.c <<'END'
+int lnblnk_(const char *, long);
+int main(void) { return lnblnk_("two  ", 5) != 3; }
+END
+cc -o test.wasm test.c -lgfortran
 job test.wasm
