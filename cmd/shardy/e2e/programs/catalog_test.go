@@ -87,7 +87,12 @@ func catalog() []program {
 			name: "voro++", build: "make -j2 -C src", binary: "src/voro++", args: "0 1 0 1 0 1 points",
 			files: map[string]string{"points": points(15000, true)}, result: "points.vol",
 		},
+	}
+}
 
+// fortranPrograms returns programs whose speed is measured separately.
+func fortranPrograms() []program {
+	return []program{
 		{
 			// The archive has no top directory, so the build unpacks it again.
 			name: "tm-align", build: `tar -xf "$PROGRAMS_CACHE"/archives/tm-align_* && gfortran -O2 -o TMalign TMalign.f`,

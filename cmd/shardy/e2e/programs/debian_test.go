@@ -120,7 +120,7 @@ func (w workload) runJob(t testing.TB) string {
 
 func TestDebianProgramsGiveNativeResults(t *testing.T) {
 	needTools(t)
-	for _, p := range append(catalog(), largerPrograms()...) {
+	for _, p := range slices.Concat(catalog(), largerPrograms(), fortranPrograms()) {
 		t.Run(p.name, func(t *testing.T) {
 			w := p.workload(t)
 			native, took := w.runNative(t)
@@ -149,11 +149,15 @@ func (w workload) jobTime(b *testing.B, engine string) time.Duration {
 
 // BenchmarkAgainstNative reports each program's CPU time as a multiple of its native one, which it measures just before
 // and after. E2E_BINARY must name a binary with wasmtime.
-func BenchmarkAgainstNative(b *testing.B) {
+func BenchmarkAgainstNative(b *testing.B) { measureAgainstNative(b, catalog()) }
+
+func BenchmarkAgainstGfortran(b *testing.B) { measureAgainstNative(b, fortranPrograms()) }
+
+func measureAgainstNative(b *testing.B, programs []program) {
 	needTools(b)
 	for _, engine := range []string{"wazero", "wasmtime"} {
 		var logSum, count float64
-		for _, p := range catalog() {
+		for _, p := range programs {
 			b.Run(engine+"/"+p.name, func(b *testing.B) {
 				w := p.workload(b)
 				var job, native time.Duration
