@@ -248,6 +248,27 @@ func TestBuildSystemsCompileFortran(t *testing.T) {
 	}
 }
 
+func TestCMakeFindsLAPACKForC(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{
+		"p.c": `#include <stdio.h>
+			void dposv_(char *, int *, int *, double *, int *, double *, int *, int *);
+			int main() {
+				int n = 2, one = 1, info;
+				double a[] = {4, 2, 2, 3}, b[] = {20, 14};
+				dposv_("U", &n, &one, a, &n, b, &n, &info);
+				printf("%g%g\n", b[0], b[1]);
+			}`,
+		"CMakeLists.txt": `cmake_minimum_required(VERSION 3.21)
+			project(p C)
+			find_package(LAPACK REQUIRED)
+			add_executable(p p.c)
+			target_link_libraries(p LAPACK::LAPACK)`,
+	})
+	output(t, dir, "", site.Binary, "build", "sh", "-c", "cmake . && make")
+	checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p"), "42\n")
+}
+
 func TestBuildRefusesTheHostsCompilers(t *testing.T) {
 	needTools(t)
 	files := map[string]string{"p.f90": "end\n", "p.c": "int main() {}\n"}
