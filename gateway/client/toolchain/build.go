@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -20,7 +21,9 @@ import (
 const cmakeSettings = `set(CMAKE_HOST_SYSTEM_PROCESSOR wasm64)
 set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/cc")
 set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/c++")
-set(CMAKE_Fortran_COMPILER "${CMAKE_CURRENT_LIST_DIR}/gfortran")
+if(EXISTS "${CMAKE_CURRENT_LIST_DIR}/gfortran")
+  set(CMAKE_Fortran_COMPILER "${CMAKE_CURRENT_LIST_DIR}/gfortran")
+endif()
 set(CMAKE_AR "${CMAKE_CURRENT_LIST_DIR}/ar" CACHE FILEPATH "")
 set(CMAKE_RANLIB "${CMAKE_CURRENT_LIST_DIR}/ranlib" CACHE FILEPATH "")
 set(CMAKE_STRIP "${CMAKE_CURRENT_LIST_DIR}/strip" CACHE FILEPATH "")
@@ -88,16 +91,28 @@ func buildVariables(tools, root, path string) []string {
 	if strings.Contains(prefix, " ") {
 		prefix = ""
 	}
-	return []string{
+	variables := []string{
 		"PATH=" + tools + ":" + path,
 		"CC=" + prefix + "gcc", "CXX=" + prefix + "g++", // Some scripts optimise only if they know the name.
-		"FC=" + prefix + "gfortran", "F77=" + prefix + "gfortran", "F90=" + prefix + "gfortran", "F95=" + prefix + "gfortran",
 		hostToolsVariable + "=" + filepath.Join(tools, hostToolsDir),
 		"AR=" + prefix + "ar", "RANLIB=" + prefix + "ranlib", "NM=" + prefix + "nm", "STRIP=" + prefix + "strip",
 		"PKG_CONFIG_LIBDIR=" + filepath.Join(root, "lib", "pkgconfig") + ":" + tools, "PKG_CONFIG_PATH=",
 		"CMAKE_TOOLCHAIN_FILE=" + filepath.Join(tools, "toolchain.cmake"),
 		"CONFIG_SITE=" + filepath.Join(tools, "config.site"),
 	}
+	if expectsFortran() {
+		for _, name := range []string{"FC", "F77", "F90", "F95"} {
+			variables = append(variables, name+"="+prefix+"gfortran")
+		}
+	}
+	return variables
+}
+
+// expectsFortran reports whether the machine has a compiler for it. If that is only gfortran, ours gives the advice to install
+// flang. Without either, a project in which Fortran is optional must not find one.
+func expectsFortran() bool {
+	_, err := exec.LookPath("gfortran")
+	return err == nil || hasFlang()
 }
 
 // script returns a shell script that passes its arguments to a program, after the given words.
@@ -111,7 +126,7 @@ func toolFiles(root string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	files := library.DiscoveryFiles()
+	files := library.DiscoveryFiles(isOffered)
 	files["toolchain.cmake"] = fmt.Sprintf(cmakeSettings, root)
 	files["config.site"] = configSite
 	files["strip"] = script("true", "") // The linker has kept only the names that stack traces need.
@@ -122,7 +137,9 @@ func toolFiles(root string) (map[string]string, error) {
 		files[name] = script(self, "c++ "+executableFlag)
 	}
 	for _, name := range []string{"gfortran", "f77", "f90", "f95", "g77", "flang", flang} {
-		files[name] = script(self, "fortran "+executableFlag)
+		if expectsFortran() {
+			files[name] = script(self, "fortran "+executableFlag)
+		}
 	}
 	for _, name := range []string{"as", "collect2", "ld", "ld.bfd", "ld.gold", "ld.lld"} {
 		files[filepath.Join(hostToolsDir, name)] = hostToolScript

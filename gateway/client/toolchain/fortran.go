@@ -62,7 +62,11 @@ func (t Toolchain) compileFortran(ctx context.Context, r *request, source input,
 	if r.goal == assembly {
 		action = "-S"
 	}
-	return t.compileListing(ctx, edited, o.optimisation, action, "-o", cmp.Or(output, r.outputName(source)))
+	level := []string{o.optimisation}
+	if o.optimisation == "-O0" { // See isUnoptimised. flang does not mark its functions.
+		level = []string{"-O1", "-Xclang", "-disable-llvm-passes"}
+	}
+	return t.compileListing(ctx, edited, append(level, action, "-o", cmp.Or(output, r.outputName(source)))...)
 }
 
 // readFlang returns what flang writes for a file.

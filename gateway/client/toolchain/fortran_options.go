@@ -14,20 +14,20 @@ import (
 var (
 	// flang knows these by the same names.
 	isFlangOption = words(`-[DU].* -w -P -(no)?cpp -f(fixed|free)-form -ffixed-line-length[-=](\d+|none) -f(no-)?implicit-none
-		-f(no-)?backslash -fno-automatic -fdefault-(real|double|integer)-8 -fconvert=.* -f(no-)?underscoring -fopenmp -ffast-math`)
+		-f(no-)?backslash -fno-automatic -fdefault-(real|double)-8 -fconvert=.* -f(no-)?underscoring -fopenmp`)
 
 	// These options permit what flang accepts anyway, ask for warnings or debugging aids, or only affect the speed.
 	isHarmlessFortranOption = words(`-std=.* -W.* -pedantic(-errors)? -v -pipe -c -S -M(M?D|P) -ffree-line-length-(\d+|none)
 		-fallow-(argument-mismatch|invalid-boz|leading-underscore) -f(no-)?(range-check|backtrace|dump-core|realloc-lhs)
 		-f(dollar-ok|cray-pointer|all-intrinsics|d-lines-as-comments|dec-(structure|static|intrinsic-ints|math|include))
-		-f(no-second-underscore|pad-source|no-f2c|automatic|align-commons|sign-zero|recursive|record-marker=4)
-		-f(coarray=none|no-openmp|preprocessed)
+		-f(no-second-underscore|pad-source|no-f2c|align-commons|sign-zero|recursive|record-marker=4)
+		-f(coarray=none|preprocessed)
 		-f(max-(errors|identifier-length|array-constructor)|fpe-summary|message-length|fp-contract|excess-precision)=.*
 		-f(no-)?(stack-arrays|repack-arrays|frontend-.*|protect-parens|external-blas|inline.*|blas-matmul-limit=.*|check-array-temporaries)
 		-f(no-)?(unroll-loops|peel-loops|omit-frame-pointer|strict-aliasing|common|lto|exceptions|builtin.*|diagnostics-.*|visibility=.*)
 		-f(no-)?(math-errno|trapping-math|signed-zeros|finite-math-only|unsafe-math-optimizations|(associative|reciprocal)-math)
 		-f(no-)?(function-sections|data-sections|asynchronous-unwind-tables|optimize-sibling-calls|cx-.*|signaling-nans)
-		-fno-(fast-math|bounds-check|rounding-math) -f(file|debug|macro)-prefix-map=.* -fopt-info.*`)
+		-f(no-)?fast-math -fno-(bounds-check|rounding-math) -f(file|debug|macro)-prefix-map=.* -fopt-info.*`)
 
 	isRuntimeCheck  = words(`-fcheck=.* -fbounds-check`)
 	isZeroingOption = words(`-finit-(local-zero|real=zero|integer=0|logical=false|character=0|derived)`)
@@ -37,6 +37,9 @@ var (
 	isOnlyForFortran = words(`-(no)?cpp -std=(legacy|gnu|f\d+) -f(fixed|free)-.* -f(no-)?(implicit-none|backslash|automatic|range-check)
 		-f(no-)?(backtrace|(second-)?underscor.*|recursive|bounds-check) -f(default|allow|init|max|fpe)-.* -f(check|convert)=.*`)
 )
+
+// opposites has the options that undo an earlier one, and that flang does not know.
+var opposites = map[string]string{"-fno-openmp": "-fopenmp", "-fautomatic": "-fno-automatic"}
 
 // gfortranMacros make build systems choose the options of gfortran, and autoconf optimise.
 var gfortranMacros = []string{
@@ -98,9 +101,10 @@ func (o *fortranOptions) add(option, value string) error {
 		o.flang = append(o.flang, strings.Replace(option, "length-", "length=", 1))
 	case isFlangOption(option):
 		o.flang = append(o.flang, option)
+	case opposites[option] != "":
+		o.flang = slices.DeleteFunc(o.flang, func(earlier string) bool { return earlier == opposites[option] })
 	case option == "-Ofast":
 		o.optimisation = "-O3"
-		o.flang = append(o.flang, "-ffast-math")
 	case isOptimisation(option):
 		o.optimisation = option
 	case isZeroingOption(option):

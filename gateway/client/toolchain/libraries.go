@@ -172,7 +172,7 @@ func missingLibrary(messages string) (library.Recipe, bool) {
 	if m == nil {
 		return library.Recipe{}, false
 	}
-	return library.WithHeader(strings.TrimPrefix(m[1], hostHeaders))
+	return offered(library.WithHeader(strings.TrimPrefix(m[1], hostHeaders)))
 }
 
 func flush(from *bytes.Buffer, to io.Writer) error {
@@ -212,7 +212,7 @@ func (t Toolchain) withoutHostHeaders(ctx context.Context, r *request, args []st
 		if !isHost || args[i-1] != "-I" && args[i-1] != "-isystem" {
 			continue
 		}
-		recipe, ok := library.WithHeader(inner)
+		recipe, ok := offered(library.WithHeader(inner))
 		if !ok {
 			continue
 		}
@@ -266,7 +266,7 @@ func (t Toolchain) withLibraries(ctx context.Context, r *request, inputs []strin
 		if err := library.CheckLink(name); err != nil {
 			return nil, err
 		}
-		recipe, ok := library.WithLink(name)
+		recipe, ok := offered(library.WithLink(name))
 		if !ok {
 			continue
 		}

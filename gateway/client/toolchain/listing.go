@@ -27,6 +27,7 @@ func adaptListing(listing string) string {
 	e := newListingEditor(listing, "shardy")
 	setErrno := usesErrno(listing)
 	for line := range strings.Lines(listing) {
+		e.noteHiddenResult(line)
 		switch {
 		case strings.HasPrefix(line, "@"):
 			line = e.adaptCommon(line)
@@ -96,6 +97,25 @@ func (e *listingEditor) declare(function string) {
 	if !e.declared[function] {
 		e.declared[function] = true
 		fmt.Fprintf(&e.added, "declare %s nounwind\n", function)
+	}
+}
+
+// exactSection is like variadicSection, for the functions whose parameters are not the arguments of their calls: the static
+// variadic ones, and those whose first parameter is the address of their result. A call of another type could shift them.
+const exactSection = "shardy.exact"
+
+// The groups are the text before the name, the name, and the first parameter's attributes.
+var definition = regexp.MustCompile(`^define ([^@]*)@([\w$]+)\(([^,)]*)`)
+
+var isHiddenResult = regexp.MustCompile(`\{ |\[|\b(fp|i)128\b`).MatchString
+
+func (e *listingEditor) noteHiddenResult(line string) {
+	if !strings.HasPrefix(line, "define ") {
+		return
+	}
+	m := definition.FindStringSubmatch(line)
+	if m != nil && !strings.HasPrefix(m[2], "_Z") && (isHiddenResult(m[1]) || strings.Contains(m[3], " sret(")) {
+		e.sections[exactSection] += m[2] + " "
 	}
 }
 

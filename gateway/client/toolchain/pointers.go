@@ -93,15 +93,16 @@ func adaptIndirectCalls(m *wasmbin.Module) {
 	a.addDispatchers()
 }
 
-// listVariants leaves out the variadic functions, whose last parameter is the address of their further arguments.
+// listVariants leaves out the functions that have a parameter for the address of their further arguments or of their result.
 func (a *pointerAdapter) listVariants() {
 	table := a.Elements[0]
 	names := a.FunctionNames()
-	variadic := strings.Fields(string(a.CustomData(variadicSection)))
+	exact := listedFunctions(a.Module, variadicSection, exactSection)
 	numbers := make([]byte, len(table.Functions))
 	for n, f := range table.Functions {
 		s := a.SignatureOf(f)
-		if _, ok := kindsOf(s); !ok || slices.Contains(variadic, names[f]) || strings.Contains(names[f], "...)") {
+		name, _, _ := strings.Cut(names[f], ".") // Link-time optimisation numbers static functions of the same name.
+		if _, ok := kindsOf(s); !ok || exact[name] || strings.Contains(names[f], "...)") {
 			continue
 		}
 		if a.variantOf(s) == 0 && len(a.variants) < 255 {
@@ -179,7 +180,7 @@ func (a *pointerAdapter) dispatcher(call wasmbin.Signature, converter uint32) (b
 
 // These instructions convert a value of each type to a 64-bit integer, and back.
 var (
-	toBits   = map[byte][]byte{wasmbin.I32: {op.I64ExtendS}, wasmbin.F32: {op.I32Reinterp, op.I64ExtendS}, wasmbin.F64: {op.I64Reinterp}}
+	toBits   = map[byte][]byte{wasmbin.I32: {op.I64ExtendU}, wasmbin.F32: {op.I32Reinterp, op.I64ExtendU}, wasmbin.F64: {op.I64Reinterp}}
 	fromBits = map[byte][]byte{wasmbin.I32: {op.I32Wrap}, wasmbin.F32: {op.I32Wrap, op.F32Reinterp}, wasmbin.F64: {op.F64Reinterp}}
 )
 

@@ -121,7 +121,7 @@ var (
 		--dependency-file=.* -[sSx] --strip-all --no-gc-sections --?Map=.*`)
 	isNativeLinkerPair = words(`--?(rpath|rpath-link|soname|version-script|exclude-libs|Map) -[Rhz]`)
 
-	isHostDirectory = words(`(/usr|/usr/local)?/(include|lib|lib64)(/[^/]*-linux-gnu.*)?`)
+	isHostDirectory = words(`(/usr|/usr/local)?/(include|lib|lib64)(/[^/]*-linux-gnu.*|/gcc/.*)?`)
 )
 
 // sseMacros announce the versions of SSE, in order. Every x86-64 CPU has the first two. Programs choose their code by

@@ -25,20 +25,34 @@ type stub struct {
 	index    uint32
 	callee   string
 	variadic bool
+	exact    bool // See exactSection.
 	isGlobal bool // The callee is in another object.
 }
 
-// findStubs returns the stubs that trap, and those that pack variadic arguments, which they do without padding.
+// listedFunctions returns the names in some custom sections.
+func listedFunctions(m *wasmbin.Module, sections ...string) map[string]bool {
+	names := map[string]bool{}
+	for _, section := range sections {
+		for name := range strings.FieldsSeq(string(m.CustomData(section))) {
+			names[name] = true
+		}
+	}
+	return names
+}
+
+// findStubs returns the stubs that trap, those that may shift arguments, and those that pack variadic ones without padding.
 func findStubs(m *wasmbin.Module) (stubs []stub) {
-	variadic := strings.Fields(string(m.CustomData(variadicSection)))
+	variadic := listedFunctions(m, variadicSection)
+	exact := listedFunctions(m, exactSection)
 	for index, name := range m.FunctionNames() {
 		match := stubName.FindStringSubmatch(name)
 		if match == nil {
 			continue
 		}
 		s := stub{index: index, callee: match[1] + match[3], isGlobal: match[3] != ""}
-		s.variadic = slices.Contains(variadic, s.callee)
-		if s.variadic || match[2] != "" || match[3] != "" {
+		s.variadic = variadic[s.callee]
+		s.exact = exact[s.callee]
+		if s.variadic || s.exact || match[2] != "" || match[3] != "" {
 			stubs = append(stubs, s)
 		}
 	}
@@ -111,6 +125,9 @@ func (s stub) code(m *wasmbin.Module, candidates []uint32) (wasmbin.Asm, bool) {
 		return nil, false
 	}
 	caller, callee := m.SignatureOf(s.index), m.SignatureOf(candidates[0])
+	if s.exact && (caller.Results != callee.Results || len(caller.Params) < len(callee.Params)) {
+		return nil, false
+	}
 	call := wasmbin.Asm{}.Call(candidates[0])
 	if s.variadic && callee.Params != "" {
 		callee.Params = callee.Params[:len(callee.Params)-1] // The last one is the address of the variadic arguments.
@@ -144,7 +161,7 @@ func adapter(caller, callee wasmbin.Signature, call wasmbin.Asm) (b wasmbin.Asm,
 	convert := func(from, to byte) {
 		switch {
 		case from == wasmbin.I32 && to == wasmbin.I64:
-			b = b.Op(op.I64ExtendS)
+			b = b.Op(op.I64ExtendU) // x86-64 clears the upper half of a register with the lower one.
 		case from == wasmbin.I64 && to == wasmbin.I32:
 			b = b.Op(op.I32Wrap)
 		case from != to:

@@ -1,6 +1,7 @@
 package toolchain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,7 @@ func (t Toolchain) command(ctx context.Context, path string, args ...string) *ex
 // beside the binary's directory. Otherwise it lies among the runtimes.
 func (t Toolchain) sysroot(ctx context.Context) (string, error) {
 	name, err := sysroot.Name()
-	if err != nil {
+	if err := cmp.Or(err, checkOffers()); err != nil {
 		return "", err
 	}
 	if self, err := os.Executable(); err == nil {

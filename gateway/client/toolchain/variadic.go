@@ -32,7 +32,11 @@ const variadicSection = "shardy.variadic"
 // optimisation then leaves a call without a prototype to adaptDirectCalls, instead of passing its arguments unpadded.
 func (e *listingEditor) noteVariadic(line string) string {
 	m := variadicDefinition.FindStringSubmatch(line)
-	if m == nil || strings.HasPrefix(line, "define internal ") {
+	if m == nil {
+		return line
+	}
+	if strings.HasPrefix(line, "define internal ") {
+		e.sections[exactSection] += m[1] + " "
 		return line
 	}
 	e.sections[variadicSection] += m[1] + " "

@@ -41,6 +41,9 @@ func TestFailuresNameTheirCause(t *testing.T) {
 		{"variadic.c", "#include <stdio.h>\n" + `int (*volatile p)() = (void *)printf; int main() { p("%d", 1); }`, "type mismatch"},
 		{"structure.c", `struct s { int a, b; } f(void) { return (struct s){1, 2}; } long (*volatile p)(void) = (void *)f;
 			int main() { return p(); }`, "type mismatch"},
+		{"static.c", `static int f(int n, ...) { return n; } int (*volatile p)() = (void *)f; int main() { return p(0, 40); }`, "type mismatch"},
+		{"ignored.c", `struct s { double a, b; } f(double *x) { return (struct s){*x, 2}; } void (*volatile p)(void *) = (void *)f;
+			int main() { p((double[2]){0}); }`, "type mismatch"},
 		{"rdtsc.c", `int main() { int a; asm("rdtsc" : "=a"(a)); }`, "constraint"},
 		{"deadlock.c", `#include <pthread.h>
 			pthread_mutex_t m = PTHREAD_MUTEX_INITIALIZER;

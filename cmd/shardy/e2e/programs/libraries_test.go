@@ -199,3 +199,19 @@ func TestAbsentPartOfBoostIsExplained(t *testing.T) {
 		t.Errorf("got %v: %s", err, out)
 	}
 }
+
+func TestOptionalLibraryCanBeDeclined(t *testing.T) {
+	needTools(t)
+	libraries := withoutLibraries(t)
+	t.Setenv("SHARDY_LIBRARIES", "gsl,xz")
+	dir := writeFiles(t, map[string]string{"conftest.c": bzip2Program, "own.h": "", "CMakeLists.txt": `cmake_minimum_required(VERSION 3.21)
+		project(p NONE)
+		find_path(BZIP bzlib.h)
+		find_path(OWN NAMES own.h DOC "" PATHS ${CMAKE_SOURCE_DIR} REQUIRED)
+		file(WRITE found ${BZIP})`})
+	got := output(t, dir, "", site.Binary, "build", "sh", "-c", "cmake . >&2 && ! cc -c conftest.c && cat found")
+	checkEqual(t, got, "BZIP-NOTFOUND")
+	if _, err := os.Stat(libraries); err == nil {
+		t.Error("a library was built")
+	}
+}

@@ -11,10 +11,13 @@ import (
 // DiscoveryFiles returns the files by which pkg-config, CMake and scripts such as gsl-config find the libraries. They belong
 // in one directory with the compiler cc, and do not depend on what has been built. As on Linux, the options that they give
 // name no directories, because the compiler finds the headers and archives itself.
-func DiscoveryFiles() map[string]string {
+func DiscoveryFiles(isOffered func(Recipe) bool) map[string]string {
 	found := map[string]string{}
 	cmake := string(must(files.ReadFile("find.cmake")))
 	for _, r := range All() {
+		if !isOffered(r) {
+			continue
+		}
 		cmake += fmt.Sprintf("shardy_offer(%s [[^(%s)(/|$)]] [[^(lib)?(%s)(\\.a|\\.so)?$]])\n", r.Name, anyOf(r.Headers), anyOf(r.Links))
 		for name, options := range r.PkgConfig {
 			found[name+".pc"] = fmt.Sprintf("prefix=/usr\nincludedir=/usr/include\nlibdir=/usr/lib\n"+

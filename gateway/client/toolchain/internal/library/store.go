@@ -53,8 +53,8 @@ func (s Store) Get(ctx context.Context, r Recipe) (string, error) {
 	}
 	if err := s.build(ctx, r, dir); err != nil {
 		// The error does not wrap an exit status, which would pass for that of a compiler that has explained itself.
-		return "", fmt.Errorf("cannot build the library %s (%v): correct the cause above, or name your own copy with -I and -L",
-			r.Title, err)
+		return "", fmt.Errorf("cannot build the library %s (%v): correct the cause above, name your own copy with -I and -L, "+
+			"or do without it by setting SHARDY_LIBRARIES=none", r.Title, err)
 	}
 	return dir, nil
 }
