@@ -26,8 +26,9 @@ with_large_heap() { GOGC=400 "$@"; }
 # build NAME [FLAG...] builds the shardy command as $scratch/NAME.
 build() { with_large_heap go build "${@:2}" -o "$scratch/$1" ./cmd/shardy; }
 
-# soak_tests runs the tests of the packages that belong to this suite, at their full size.
-soak_tests() { packages_of "$suite" | SOAK_TESTS=1 xargs go test -timeout 30m; }
+# soak_tests [OPTION...] runs the tests of the packages that belong to this suite, at their full size.
+# shellcheck disable=SC2120 # Most suites pass no option.
+soak_tests() { packages_of "$suite" | SOAK_TESTS=1 xargs go test -timeout 30m "$@"; }
 
 # Libraries that only compute are built without the race detector, which would triple their run time. They must not use
 # the generic types of package sync, because the linker could keep their uninstrumented copy for the whole binary.

@@ -14,6 +14,9 @@ match_gfortran() (
 		-e '/if (!RealOutputEditing<KIND>{io, x\[0\]}.Edit(rEdit) ||/{N;s/.*/if (!EmitComplex<KIND>(io, x[0], x[1])) {/}' descriptor-io.h
 	sed -i -e '/^#include "edit-output.h"/a #include "shardy/output.h"' \
 		-e '/return RealOutputEditing<KIND>{io, re}.Edit(rEdit) &&/{N;s/.*/return EmitComplex<KIND>(io, re, im);/}' io-api-minimal.cpp
+	sed -i -e '/^#include "edit-input.h"/a #include "shardy/input.h"' \
+		-e '/^RT_API_ATTRS bool EditIntegerInput(/,/^}/s/^  char sign{/if (RefusesField(io, edit)) return false; &/' \
+		-e '/^RT_API_ATTRS bool EditCommonRealInput(/,/^}/s/^  if (TryFastPath/if (RefusesField(io, edit)) return false; &/' edit-input.cpp
 	# A namelist with unquoted strings could not be read back.
 	sed -i "/^bool IODEF(OutputNamelist)/,/^}/s/.*inNamelist = true;/& if (!io.mutableModes().delim) io.mutableModes().delim = '\"';/" \
 		namelist.cpp
