@@ -50,7 +50,7 @@ type trialFunc func(context.Context, link.Form, *operatorv1.AdmitModuleRequest) 
 // trialForVariant returns the trial for an admitted program with other settings. The same linker gives it the same
 // code, which has passed a trial already, unless it becomes resumable.
 func (ma *moduleAdmitter) trialForVariant(base *eventv1.ModuleAdmitted) trialFunc {
-	const presentLinker = 9 // the last wasm.RewriterVersion that changed the linker
+	const presentLinker = 9 // the last wasm.RewriterVersion that changed the linker for all programs
 	if base.Rewriter < presentLinker || base.Rewriter > wasm.RewriterVersion {
 		return ma.runTrial
 	}

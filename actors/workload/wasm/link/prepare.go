@@ -17,6 +17,9 @@ type Form struct {
 	Canonical bool // NaNs are canonicalised
 	Program   bool
 	Resumable bool // The program has Settings.Resumable.
+	// Originals names the frames of a stack trace. For each function of Metered in which saved calls continue, it has the index
+	// of the function that they began in.
+	Originals map[uint32]uint32
 }
 
 // Metering holds the options with which Prepare rewrites a linked program. Its limits are generous,

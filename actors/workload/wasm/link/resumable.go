@@ -105,7 +105,7 @@ func makeResumable(f Form, p resume.Program) Form {
 	if p.Segments && f.Info.Class != wasm.Integer && !f.Canonical {
 		resume.Refuse(wasm.ErrComplex, "it is admitted with --reviewed, so its NaNs would depend on the machine")
 	}
-	f.Metered = resume.Rewrite(f.Metered, p, Metering.Limits)
+	f.Metered, f.Originals = resume.Rewrite(f.Metered, p, Metering.Limits)
 	f.Plain = f.Metered
 	f.Resumable = p.Segments
 	return f

@@ -89,11 +89,13 @@ type rewriter struct {
 	refuse, checkFrame, endFrame uint32 // functions
 
 	resumable  []uint32 // sorted by type; a frame has its function's position in this list
+	originals  map[uint32]uint32
 	spareStack int
 }
 
-// Rewrite returns the resumable form of a metered program. It refuses with [wasmbin.Fail].
-func Rewrite(metered []byte, p Program, limits wasm.Limits) []byte {
+// Rewrite returns the resumable form of a metered program. It refuses with [wasmbin.Fail]. originals has the function
+// for each copy in which it is resumed.
+func Rewrite(metered []byte, p Program, limits wasm.Limits) (module []byte, originals map[uint32]uint32) {
 	r := &rewriter{Module: wasmbin.Decode(metered, wasmbin.Dialect{}), Program: p, limits: limits}
 	r.run = r.exported("shardy_run")
 	r.fuel = r.exported(wasm.FuelGlobal)
@@ -118,7 +120,7 @@ func Rewrite(metered []byte, p Program, limits wasm.Limits) []byte {
 	out := r.Encode()
 	r.checkSize(len(out))
 	out, _ = wasm.MakePortable(out, limits.RewrittenBytes) // If it is too large for that, the sandbox does it.
-	return out
+	return out, r.originals
 }
 
 func (r *rewriter) isSelective() bool { return len(r.Selected) > 0 }
@@ -241,6 +243,7 @@ func (r *rewriter) makesCopies(functions []uint32) bool {
 // leaves them unchanged and reports false.
 func (r *rewriter) rewriteFunctions(functions []uint32) bool {
 	r.resumable = nil
+	r.originals = map[uint32]uint32{}
 	r.spareStack = spareStackBytes
 	rewritten := slices.Clone(r.Functions)
 	unsaved := make([]bool, len(r.Functions))
@@ -269,6 +272,7 @@ func (r *rewriter) rewriteFunctions(functions []uint32) bool {
 			r.resumable = append(r.resumable, f)
 		} else {
 			rewritten[f].Body = called
+			r.originals[uint32(len(rewritten))] = f
 			r.resumable = append(r.resumable, uint32(len(rewritten)))
 			rewritten = append(rewritten, wasmbin.Function{Type: rewritten[f].Type, Body: restoring})
 		}

@@ -129,7 +129,7 @@ func (r *runFlags) run(ctx context.Context, a *core.App) error {
 func (r *runFlags) report(ctx context.Context, a *core.App, task *localTask, res sandbox.Result, o runResult) error {
 	a.Logf("%s: %d fuel, %.3f s, %d bytes, sha256 %s", o.Status, o.Fuel, o.Seconds, o.OutputBytes, o.Output)
 	submit.LogStderr(a.Workspace(), res.Errors)
-	trace := newStackTrace(task.original, res)
+	trace := newStackTrace(task.original, task.originals, res)
 	trace.print(a)
 	o.Trace = trace.functions
 	// A program that has exceeded a limit might never end without one.

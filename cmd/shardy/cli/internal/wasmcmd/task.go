@@ -19,7 +19,8 @@ type localTask struct {
 	sandbox.Task
 	original  []byte // the user's file with its settings, or nil if the module comes from a job
 	rewritten []byte
-	memory    uint64 // a bound on the module's memory, in bytes
+	originals map[uint32]uint32 // see link.Form
+	memory    uint64            // a bound on the module's memory, in bytes
 }
 
 // readTask returns the task that the flags describe.
@@ -49,14 +50,15 @@ func (r *sandboxFlags) readTask(ctx context.Context, a *core.App) (*localTask, e
 
 // readModule gives a task the module and the shared data of r.file.
 func (r *sandboxFlags) readModule(ctx context.Context, a *core.App, t *localTask) error {
-	original, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramOptions)
+	original, form, l, err := prepareModule(ctx, a, r.file, &r.ProgramOptions)
 	if err != nil {
 		return err
 	}
 	t.original = original
-	t.rewritten = rewritten
+	t.rewritten = form.Metered
+	t.originals = form.Originals
 	t.memory = l.MemoryBytes
-	t.Module = sha256.Sum256(rewritten)
+	t.Module = sha256.Sum256(form.Metered)
 	t.Shared = submit.SharedData(&r.SharedData)
 	return nil
 }

@@ -17,7 +17,7 @@ type stackTrace struct {
 }
 
 // newStackTrace names the frames of a result, given the program as it was before linking.
-func newStackTrace(program []byte, res sandbox.Result) (t stackTrace) {
+func newStackTrace(program []byte, originals map[uint32]uint32, res sandbox.Result) (t stackTrace) {
 	if len(res.Trace) == 0 || strings.HasPrefix(res.Detail, "exit status ") || !link.IsProgram(program) {
 		return t
 	}
@@ -29,6 +29,10 @@ func newStackTrace(program []byte, res sandbox.Result) (t stackTrace) {
 	t.stripped = len(names) == 0
 	t.truncated = len(res.Trace) == sandbox.MaxTrace
 	for _, f := range res.Trace {
+		if original, isCopy := originals[f]; isCopy {
+			f = original
+			t.truncated = true // Its callers have been saved.
+		}
 		if int(f) >= len(m.Functions) { // Admission has added the function.
 			continue
 		}

@@ -46,23 +46,23 @@ type lintResult struct {
 // prepareModule reads a module, then validates and rewrites it as an orchestrator does on upload.
 func prepareModule(
 	ctx context.Context, a *core.App, file string, p *submit.ProgramOptions,
-) (original, rewritten []byte, l lintResult, err error) {
+) (original []byte, form link.Form, l lintResult, err error) {
 	original, err = submit.ReadModule(ctx, a.Workspace(), file)
 	noteOperatorSize(a, original)
 	if err != nil {
-		return nil, nil, l, err
+		return nil, form, l, err
 	}
 	if original, err = submit.BindProgram(a.Workspace(), file, original, p); err != nil {
-		return nil, nil, l, err
+		return nil, form, l, err
 	}
-	form, err := link.Prepare(original, false)
+	form, err = link.Prepare(original, false)
 	if err != nil {
-		return nil, nil, l, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+		return nil, form, l, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
 	info, rewritten := form.Info, form.Metered
 	first := wasm.Name(original)
 	second := wasm.Name(rewritten)
-	return original, rewritten, lintResult{
+	return original, form, lintResult{
 		Original: core.Hex(first[:]), Name: core.Hex(second[:]), Class: classNames[info.Class],
 		MemoryBytes: uint64(info.MemoryPages) << 16, Functions: info.Functions, Loops: info.Loops,
 		Instructions: info.Instructions, CallDepth: info.CallDepth, SIMD: info.SIMD,
