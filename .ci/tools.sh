@@ -103,7 +103,7 @@ install_build_systems() {
     zlib1g-dev lib{bz2,gmp,gsl,lzma}-dev
 }
 install_chromium() { debian chromium fonts-liberation; }
-install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt; }
+install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt llvm-19 make xz-utils; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }
 install_nginx() { program nginx nginx-light; }
 install_pebble() { on_path from_go github.com/letsencrypt/pebble/v2/cmd/...@v2.10.1; } # a certificate authority for tests
