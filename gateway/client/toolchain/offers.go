@@ -35,7 +35,13 @@ func isOffered(r library.Recipe) bool {
 	case runtime.GOOS != "linux", slices.Contains(r.Needs, "fortran") && !hasFlang():
 		return false
 	}
-	return chosen == "" || slices.Contains(strings.FieldsFunc(chosen, isComma), r.Name)
+	for name := range strings.FieldsFuncSeq(chosen, isComma) {
+		wanted, err := library.Named(name)
+		if err == nil && slices.ContainsFunc(wanted.WithNeeds(), func(needed library.Recipe) bool { return needed.Name == r.Name }) {
+			return true
+		}
+	}
+	return chosen == ""
 }
 
 // offered filters the result of a search for a library.

@@ -51,6 +51,10 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			int main() { pthread_t t; f(0); pthread_create(&t, 0, f, 0); pthread_join(t, 0); }`, "pthread_mutex_lock: deadlock"},
 		{"thread.cpp", `#include <thread>
 			int main() { std::thread([] { throw std::range_error("near"); }).join(); }`, "std::range_error: near"},
+		{"trace.c", `#include <pthread.h>
+			volatile int zero;
+			void *divide(void *p) { for (int i = 0; i < 9000000; i++) zero *= i; return (void *)(long)(*(int *)p / zero); }
+			int main() { pthread_t t; pthread_create(&t, 0, divide, &t); pthread_join(t, 0); }`, "innermost call first:\n  divide"},
 		{"endless.c", `volatile int v; int f(int n) { return v ? 0 : f(n + 1) ^ n * v; } int main() { return f(0); }`, "stack overflow"},
 		{"array.cpp", `#include <thread>
 			volatile int n = 9 << 20;

@@ -14,5 +14,11 @@ int main(void) {
       asinhl(large), acoshl(large), atanhl(usual), (expl(usual) - exp(usual)) > 1e-15L,
   };
   for (unsigned i = 0; i < sizeof results / sizeof *results; i++) printf("%.16Lg\n", results[i]);
-  printf("%.14Lg %.14Lg\n", tgammal(large), tgammal(usual));
+  printf("%.14Lg %.14Lg %.14Lg\n", tgammal(large), tgammal(usual), erfcl(large / 30));
+
+  int exact = 0;
+  for (volatile long i = 1; i <= 300; i++)
+    exact += (powl(i * i, 0.5L) == i) + (powl(large / 500, 3 * i) == ldexpl(1, 3 * i)) +
+             (log2l(ldexpl(1, i)) == i) + (powl(i * i, 1.5L) == i * i * i);
+  printf("%d\n", exact);
 }
