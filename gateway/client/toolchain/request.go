@@ -21,10 +21,10 @@ const (
 	Fortran Language = "f95"
 )
 
-const (
-	fixedFortran Language = "f77"
-	withMacros            = "-cpp-input" // the suffix of either Fortran with a preprocessor
-)
+const fixedFortran Language = "f77"
+
+// withMacros is the suffix of either Fortran with a preprocessor.
+const withMacros = "-cpp-input"
 
 // LanguageOf returns the language of a source file, or "" for any other file.
 func LanguageOf(file string) Language {
