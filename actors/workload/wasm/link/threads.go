@@ -42,7 +42,9 @@ func (l *linker) hasThreads() bool { return slices.ContainsFunc(l.Imports, memor
 func (l *linker) addStacks() {
 	s := &l.stacks
 	if !l.savesCalls() {
-		l.implement(memory64.IsSwitch, l.appendFailure(nil, unsavedNote))
+		if l.hasThreads() { // The host of the network interpreter cannot fail with a note.
+			l.implement(memory64.IsSwitch, l.appendFailure(nil, unsavedNote))
+		}
 		return
 	}
 	s.Pointer = stackPointer
