@@ -234,11 +234,12 @@ func TestBuildRunsProgramsWithThreads(t *testing.T) {
 // Without optimisation, such a function would have so many locals that no engine could compile its resumable form.
 func TestLargeFunctionCanWaitForThreads(t *testing.T) {
 	needTools(t)
-	source := "#include <map>\n#include <string>\n#include <thread>\n#include <cstdio>\nint main() { std::map<std::string, std::string> m;\n"
+	var source strings.Builder
+	source.WriteString("#include <map>\n#include <string>\n#include <thread>\n#include <cstdio>\nint main() { std::map<std::string, std::string> m;\n")
 	for n := range 400 {
-		source += fmt.Sprintf(`m[std::string("k%d") + "x"] = std::to_string(%[1]d) + "y";`+"\n", n)
+		fmt.Fprintf(&source, `m[std::string("k%d") + "x"] = std::to_string(%[1]d) + "y";`+"\n", n)
 	}
-	dir := writeFiles(t, map[string]string{"p.cpp": source + `std::thread([&] { printf("%zu", m.size()); }).join(); }`})
+	dir := writeFiles(t, map[string]string{"p.cpp": source.String() + `std::thread([&] { printf("%zu", m.size()); }).join(); }`})
 	output(t, dir, "", site.Binary, "c++", "-o", "p.wasm", "p.cpp")
 	checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p.wasm"), "400")
 }

@@ -34,9 +34,10 @@ func alkanes(longest int) (text string) {
 }
 
 func alkane(carbons int) string {
-	text := "AM1 1SCF\nan alkane\n\n C 0 0 0 0 0 0 0 0 0\n C 1.5 1 0 0 0 0 1 0 0\n C 1.5 1 110 1 0 0 2 1 0\n"
+	var text strings.Builder
+	text.WriteString("AM1 1SCF\nan alkane\n\n C 0 0 0 0 0 0 0 0 0\n C 1.5 1 0 0 0 0 1 0 0\n C 1.5 1 110 1 0 0 2 1 0\n")
 	for i := 4; i <= carbons; i++ {
-		text += fmt.Sprintln(" C 1.5 1 110 1 170 1", i-1, i-2, i-3)
+		fmt.Fprintln(&text, " C 1.5 1 110 1 170 1", i-1, i-2, i-3)
 	}
 	for i := 1; i <= carbons; i++ {
 		towards, angles := -1, []int{60, -60}
@@ -47,10 +48,10 @@ func alkane(carbons int) string {
 			angles = append(angles, 180)
 		}
 		for _, angle := range angles {
-			text += fmt.Sprintln(" H 1.1 1 110 1", angle, 1, i, i+towards, i+2*towards)
+			fmt.Fprintln(&text, " H 1.1 1 110 1", angle, 1, i, i+towards, i+2*towards)
 		}
 	}
-	return text + "\n"
+	return text.String() + "\n"
 }
 
 // mixture is an input of Packmol. With molecules instead of ions, their rotation would amplify the last bits of sin and cos.

@@ -13,12 +13,13 @@ import (
 // name no directories, because the compiler finds the headers and archives itself.
 func DiscoveryFiles(isOffered func(Recipe) bool) map[string]string {
 	found := map[string]string{}
-	cmake := string(must(files.ReadFile("find.cmake")))
+	var cmake strings.Builder
+	cmake.Write(must(files.ReadFile("find.cmake")))
 	for _, r := range All() {
 		if !isOffered(r) {
 			continue
 		}
-		cmake += fmt.Sprintf("shardy_offer(%s [[^(%s)(/|$)]] [[^(lib)?(%s)(\\.a|\\.so)?$]])\n", r.Name, anyOf(r.Headers), anyOf(r.Links))
+		fmt.Fprintf(&cmake, "shardy_offer(%s [[^(%s)(/|$)]] [[^(lib)?(%s)(\\.a|\\.so)?$]])\n", r.Name, anyOf(r.Headers), anyOf(r.Links))
 		for name, options := range r.PkgConfig {
 			found[name+".pc"] = fmt.Sprintf("prefix=/usr\nincludedir=/usr/include\nlibdir=/usr/lib\n"+
 				"Name: %s\nDescription: %s\nVersion: %s\nLibs: %s\n", name, r.Title, r.Version, options)
@@ -33,7 +34,7 @@ func DiscoveryFiles(isOffered func(Recipe) bool) map[string]string {
 			}
 		}
 	}
-	found["libraries.cmake"] = cmake
+	found["libraries.cmake"] = cmake.String()
 	return found
 }
 
@@ -46,9 +47,10 @@ func anyOf(names []string) string {
 }
 
 func (r Recipe) cmakeConfig(targets map[string]string) string {
-	text := fmt.Sprintf("shardy_begin_package(%s)\n", r.Name)
+	var text strings.Builder
+	fmt.Fprintf(&text, "shardy_begin_package(%s)\n", r.Name)
 	for _, target := range slices.Sorted(maps.Keys(targets)) {
-		text += fmt.Sprintf("shardy_add_target(%s %q)\n", target, targets[target])
+		fmt.Fprintf(&text, "shardy_add_target(%s %q)\n", target, targets[target])
 	}
-	return text + "shardy_end_package()\n"
+	return text.String() + "shardy_end_package()\n"
 }
