@@ -77,14 +77,13 @@ func conflicts(function wasmbin.Signature) (mask uint64) {
 
 // adaptIndirectCalls lets a call reach a function with other sizes of integers, and with more or fewer parameters or results.
 func adaptIndirectCalls(m *wasmbin.Module) {
-	export, ok := m.Export(variantsExport)
-	m.DeleteExports(variantsExport)
+	array, ok := takeAddress(m, variantsExport)
 	if !ok || len(m.Elements) != 1 || m.Tables[0].Min > maxPointers {
 		return
 	}
 	a := pointerAdapter{
 		Module:      m,
-		array:       uint32((&wasmbin.Reader{Data: m.Globals[export.Index].Init, At: 1}).I64()),
+		array:       array,
 		pointer:     m.AddVariable(wasmbin.I32),
 		dispatchers: map[wasmbin.Signature]uint32{},
 	}

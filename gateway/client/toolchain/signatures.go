@@ -182,8 +182,7 @@ func adapter(caller, callee wasmbin.Signature, call wasmbin.Asm) (b wasmbin.Asm,
 	case caller.Results == "":
 		b = b.Op(op.Drop)
 	case caller.Results == wasmbin.Types(wasmbin.F64) && callee.Results == wasmbin.Types(wasmbin.F32):
-		const promoteF32 = 0xbb
-		b = b.Op(promoteF32) // Implicit typing makes gfortran's rand a double for flang.
+		b = b.Op(op.F64Promote) // Implicit typing makes gfortran's rand a double for flang.
 	case callee.Results == "":
 		b = b.Zero(caller.Results[0])
 	default:

@@ -105,7 +105,7 @@ func (l *linker) variableBytes(f int) uint32 {
 		add(locals.Count, locals.Type)
 	}
 	size := max(baseline, optimised) + uint32(l.operandBytes[f])
-	if l.savesCalls() {
+	if l.savesCalls {
 		size += slotBytesPerFrame
 	}
 	return size
@@ -125,7 +125,7 @@ func (l *linker) limitDepth() {
 	l.costs = budget.costs
 	l.implement(isDepthQuery, l.depthQueryCode(budget))
 	var saver uint32
-	if l.savesCalls() {
+	if l.savesCalls {
 		saver = l.addCallSaver(budget.limit)
 	}
 	entries := l.goEntries()
@@ -137,11 +137,11 @@ func (l *linker) limitDepth() {
 		b := e.Asm()
 		if pc, ok := entries[l.IndexOf(f)]; ok {
 			b = l.appendGoPrologue(b, pc, unwinder)
-		} else if !l.savesCalls() {
+		} else if !l.savesCalls {
 			b = l.trapBeyond(b, budget.limit)
 		}
 		b = adjustGlobal(b, l.depth, op.I32Add, cost)
-		if l.savesCalls() { // The depth at a frame's site must include its cost.
+		if l.savesCalls { // The depth at a frame's site must include its cost.
 			b = b.GetGlobal(l.depth).I32(budget.limit/2).Op(op.I32GreaterU, op.If, op.Void).Call(saver).Op(op.End)
 		}
 		e.Insert(e.Begin, b.Op(op.Block).Signed(l.BlockType(wasmbin.Signature{Results: e.Results})))

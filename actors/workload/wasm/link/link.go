@@ -20,9 +20,11 @@ package link
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/internal/resume"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
@@ -63,13 +65,16 @@ type linker struct {
 	unwindDepth  uint32
 	frozen       bool // the program is the network interpreter; see interpreter.go
 	initialising bool // the result is the job of Initialiser
+	hasThreads   bool // the program imports memory64.SwitchImport
 	own          int  // the number of the program's own functions, which precede the added ones
 
 	// validate sets these fields. They describe the program as it was submitted.
 	calls        *wasmbin.CallGraph
 	operandBytes []int // by function
 
-	stack stack
+	// findStack sets these fields.
+	stack      stack
+	savesCalls bool // see threads.go
 
 	// layOutMemory sets these fields.
 	size  uint32            // memory size in pages
@@ -102,6 +107,7 @@ func newLinker(program []byte) *linker {
 	l.settings = readSettings(l.CustomData(settingsSection))
 	l.unwindDepth = DefaultTurn
 	l.own = len(l.Functions)
+	l.hasThreads = slices.ContainsFunc(l.Imports, memory64.IsSwitch)
 	l.MaxGrowth = maxLinked
 	if l.Memory == nil || l.Memory.Min == 0 {
 		wasmbin.Fail(wasm.ErrMemory, "the program does not define a memory")

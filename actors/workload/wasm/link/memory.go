@@ -57,7 +57,7 @@ func (l *linker) buildImage() {
 	}
 	if !l.frozen {
 		notes := []string{l.stackNote(), uncaughtNote}
-		if l.hasThreads() {
+		if l.hasThreads {
 			notes = append(notes, unsavedNote)
 		}
 		for _, note := range notes {
@@ -83,7 +83,7 @@ func (l *linker) sizeMemory() {
 	if with := begin + headroomPages + l.stack.ownBytes>>16; l.stack.ownBytes > movedStackBytes && with <= usualMaxPages {
 		l.size = max(l.size, with)
 	}
-	if l.hasThreads() {
+	if l.hasThreads {
 		l.size = max(l.size, min(l.size+threadPages, usualMaxPages))
 	}
 	if l.settings.Memory > 0 {

@@ -42,7 +42,7 @@ var pythonCalls = regexp.MustCompile(strings.Join([]string{
 }, "|"))
 
 // hasWorkspace reports whether package resume will rewrite the program.
-func (l *linker) hasWorkspace() bool { return l.settings.Resumable || l.savesCalls() }
+func (l *linker) hasWorkspace() bool { return l.settings.Resumable || l.savesCalls }
 
 // addWorkspace places the workspace between the input and a moved stack. All addresses that the program sees thus stay
 // the same, and it only runs out of memory a little earlier.

@@ -43,6 +43,7 @@ type stack struct {
 	ownBytes  uint32     // an upper bound on the size with which a moved stack was linked
 	bytes     uint32     // the size of a moved stack
 	limit     uint32     // the global with the lowest address of a moved stack, or of one with saved calls
+	overflow  uint32     // the function that fails the job; set by checkStack
 	uses      []stackUse // by function
 	// switches is set if the program may have other stacks beside a moved one. They lie below its limit, so only
 	// allocations that begin within the moved stack are checked.
@@ -78,6 +79,7 @@ func (l *linker) findStackBelow(end uint32) {
 	switch {
 	case l.isLowered:
 		l.stack.kind = firstStack
+		l.savesCalls = l.canSaveCalls()
 	case !survey.isStack:
 	case survey.above > survey.below:
 		l.stack.kind = firstStack
@@ -155,8 +157,8 @@ func (l *linker) checkStack() {
 	if l.stack.kind == noStack {
 		return
 	}
-	overflow := l.AddFunction(wasmbin.Signature{}, l.appendFailure(nil, l.stackNote()).Body())
-	failIf := asm{op.If, op.Void}.Call(overflow).Op(op.Unreachable, op.End)
+	l.stack.overflow = l.AddFunction(wasmbin.Signature{}, l.appendFailure(nil, l.stackNote()).Body())
+	failIf := asm{op.If, op.Void}.Call(l.stack.overflow).Op(op.Unreachable, op.End)
 	allocate, allocateIfLikely := l.addStackAllocators(failIf)
 	l.Edit(l.own, func(f int, e *wasmbin.Editor) {
 		if l.stack.uses[f] == unused {
@@ -205,10 +207,10 @@ func (l *linker) hasHighStack() bool {
 // that has passed 0 is negative.
 func (l *linker) appendBelowLimit(b asm) asm {
 	switch {
-	case l.savesCalls() && l.hasThreads(): // Their stacks can be high. The addition moves invalid addresses below all others.
+	case l.savesCalls && l.hasThreads: // Their stacks can be high. The addition moves invalid addresses below all others.
 		const invalid = 1<<32 - MaxMemory
 		return b.I32(invalid).Op(op.I32Add).GetGlobal(l.stack.limit).I32(invalid).Op(op.I32Add, op.I32LessU)
-	case l.stack.kind == firstStack && !l.savesCalls():
+	case l.stack.kind == firstStack && !l.savesCalls:
 		return b.I32(0).Op(op.I32LessS)
 	case l.hasHighStack():
 		return b.GetGlobal(l.stack.limit).Op(op.I32LessU)

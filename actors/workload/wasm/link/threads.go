@@ -1,8 +1,6 @@
 package link
 
 import (
-	"slices"
-
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/internal/resume"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/memory64"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
@@ -29,20 +27,18 @@ const (
 
 var switchSignature = wasmbin.Signature{Params: i32 + i32 + i32 + i32}
 
-// savesCalls reports whether the program can move its calls. The function of sharedExport would run before the start, and
-// the job of an initialiser has no wrapper.
-func (l *linker) savesCalls() bool {
+// canSaveCalls reports whether a lowered program can move its calls. The function of sharedExport would run before the start,
+// and the job of an initialiser has no wrapper.
+func (l *linker) canSaveCalls() bool {
 	_, runsEarly := l.Export(sharedExport)
-	return l.isLowered && l.stack.kind == firstStack && !runsEarly && !l.initialising
+	return !runsEarly && !l.initialising
 }
-
-func (l *linker) hasThreads() bool { return slices.ContainsFunc(l.Imports, memory64.IsSwitch) }
 
 // addStacks sets l.stacks, and implements memory64.SwitchImport.
 func (l *linker) addStacks() {
 	s := &l.stacks
-	if !l.savesCalls() {
-		if l.hasThreads() { // The host of the network interpreter cannot fail with a note.
+	if !l.savesCalls {
+		if l.hasThreads { // The host of the network interpreter cannot fail with a note.
 			l.implement(memory64.IsSwitch, l.appendFailure(nil, unsavedNote))
 		}
 		return
@@ -57,10 +53,9 @@ func (l *linker) addStacks() {
 	l.Globals[s.Current].Init = asm{}.I32(firstStackBottom)
 	l.Globals[s.Limit].Init = asm{}.I32(firstStackBottom + resume.StackReserve)
 	s.Yield = l.AddFunction(wasmbin.Signature{}, asm{}.Body())
-	s.Overflow = l.AddFunction(wasmbin.Signature{}, l.appendFailure(nil, l.stackNote()).Body())
 
 	call := asm{op.Unreachable}
-	if l.hasThreads() && len(l.Tables) > 0 && l.Tables[0].Type == wasmbin.FuncRef {
+	if l.hasThreads && len(l.Tables) > 0 && l.Tables[0].Type == wasmbin.FuncRef {
 		call = asm{}.Get(0).Index(op.CallIndirect, l.TypeIndex(wasmbin.Signature{})).U32(0)
 		s.Preemptible = append([]byte{}, l.CustomData(memory64.PreemptibleSection)...)
 	}
@@ -89,12 +84,12 @@ func (l *linker) addCallSaver(limit uint32) uint32 {
 
 // describeStacks returns l.stacks with the final indices of its functions, or nil if the program has none.
 func (l *linker) describeStacks() *resume.Stacks {
-	if !l.savesCalls() {
+	if !l.savesCalls {
 		return nil
 	}
 	s := l.stacks
 	s.Yield = l.finalIndex(s.Yield)
 	s.Call = l.finalIndex(s.Call)
-	s.Overflow = l.finalIndex(s.Overflow)
+	s.Overflow = l.finalIndex(l.stack.overflow)
 	return &s
 }

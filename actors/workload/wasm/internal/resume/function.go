@@ -43,7 +43,7 @@ func (r *rewriter) rewriteFunction(index uint32, restores bool) []byte {
 	end := asm{}.I32(uint32(len(r.resumable))).Get(f.scratch).I32(size).Call(r.endFrame)
 	f.saves = []*node{{code: appendZeros(end, c.Results)}}
 	f.check = asm{}.I32(uint32(len(f.sites))).I32(size).I32(r.frame(index).Cost)
-	if r.Stacks != nil {
+	if restores && r.Stacks != nil {
 		f.check = f.check.I32(r.price(index))
 	}
 	f.check = f.check.Call(r.checkFrame)

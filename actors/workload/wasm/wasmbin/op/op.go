@@ -107,6 +107,7 @@ const (
 	I32Wrap      = 0xa7
 	I64ExtendS   = 0xac
 	I64ExtendU   = 0xad
+	F64Promote   = 0xbb
 	I32Reinterp  = 0xbc
 	I64Reinterp  = 0xbd
 	F32Reinterp  = 0xbe
