@@ -31,13 +31,18 @@ var wrappedCalls = []string{
 	"fd_filestat_get", "fd_filestat_set_size", "fd_close", "fd_renumber", "clock_time_get", "poll_oneoff",
 }
 
+// wrappedFunctions are those of the C library that append.c and sysconf.c intercept.
+var wrappedFunctions = []string{"fopen", "freopen", "sysconf"}
+
 func libraryDirectory(root string) string { return filepath.Join(root, "lib", "wasm64-wasi") }
 
 // linkerArgs returns the arguments that link a program, except for the names of the outputs.
 func (r *request) linkerArgs(root string, inputs []string) []string {
 	lib := libraryDirectory(root)
 	args := slices.Concat(codeFlags, programFlags)
-	args = append(args, "--wrap=fopen", "--wrap=freopen") // See append.c.
+	for _, name := range wrappedFunctions {
+		args = append(args, "--wrap="+name)
+	}
 	for _, call := range wrappedCalls {
 		args = append(args, "--wrap=__wasi_"+call)
 	}

@@ -90,7 +90,11 @@ func exportCallees(stubs []stub) (options []string) {
 func keepCallees(m *wasmbin.Module) (options, exported []string) {
 	for _, s := range findStubs(m) {
 		if !s.isGlobal { // No option keeps only one static function. The wrappers of the named functions are kept too.
-			return []string{"--no-gc-sections", ignoreUndefined, "--undefined=fopen", "--undefined=freopen"}, nil
+			options = []string{"--no-gc-sections", ignoreUndefined}
+			for _, name := range wrappedFunctions {
+				options = append(options, "--undefined="+name)
+			}
+			return options, nil
 		}
 		if _, ok := m.Export(s.callee); !ok {
 			exported = append(exported, s.callee)

@@ -15,6 +15,7 @@ int main(void) {
   };
   for (unsigned i = 0; i < sizeof results / sizeof *results; i++) printf("%.16Lg\n", results[i]);
   printf("%.14Lg %.14Lg %.14Lg\n", tgammal(large), tgammal(usual), erfcl(large / 30));
+  printf("%.14Lg %.14Lg\n", erfl(1 / usual), erfl(expl(-large)));
 
   int exact = 0;
   for (volatile long i = 1; i <= 300; i++)

@@ -4,10 +4,9 @@
 #include <fcntl.h>
 #include <wasi/api.h>
 
-enum { DESCRIPTORS = 256 };
-static struct { bool duplicate; uint8_t original; } table[DESCRIPTORS];
+static struct { bool duplicate; uint8_t original; } table[OPEN_FILES];
 
-static bool in_table(int fd) { return fd >= 0 && fd < DESCRIPTORS; }
+static bool in_table(int fd) { return fd >= 0 && fd < OPEN_FILES; }
 static int original(int fd) { return in_table(fd) && table[fd].duplicate ? table[fd].original : fd; }
 
 #define REDIRECT(name, parameters, ...)         \
@@ -31,7 +30,7 @@ typeof(__wasi_fd_renumber) __real___wasi_fd_renumber;
 // If the descriptor has duplicates, the first of them becomes the original.
 __wasi_errno_t __wrap___wasi_fd_close(int fd) {
   int heir = -1;
-  for (int i = 0; i < DESCRIPTORS; i++) {
+  for (int i = 0; i < OPEN_FILES; i++) {
     if (i == fd) table[i].duplicate = false;
     if (!table[i].duplicate || table[i].original != fd) continue;
     if (heir < 0) heir = i;

@@ -11,7 +11,7 @@
 // A program may define its own function with the name of a library function.
 #define WEAK __attribute__((weak))
 
-enum { NANOSECONDS = 1000000000 };
+enum { NANOSECONDS = 1000000000, OPEN_FILES = 256 };
 
 static inline int fail_with(int error) {
   errno = error;

@@ -125,6 +125,7 @@ WEAK int pthread_mutex_timedlock(pthread_mutex_t *mutex, deadline end) {
   return 0;
 }
 
+WEAK int pthread_mutex_consistent(pthread_mutex_t *m) { return EINVAL; } // No mutex is robust.
 WEAK int pthread_mutex_lock(pthread_mutex_t *m) { return pthread_mutex_timedlock(m, NULL); }
 WEAK int pthread_mutex_trylock(pthread_mutex_t *m) { return can_lock(m) ? pthread_mutex_lock(m) : busy(EBUSY); }
 
@@ -168,7 +169,7 @@ WEAK int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mute
   int result = __shardy_wait("pthread_cond_wait", &c->waiters, until, CANCELLABLE);
   pthread_mutex_lock(mutex);
   if (result == ECANCELED) pthread_testcancel();
-  return result;
+  return result == ETIMEDOUT ? result : 0;
 }
 
 // A counter is a semaphore, or a read-write lock. That counts its readers, and is -1 while it has a writer.
@@ -226,7 +227,7 @@ WEAK int sem_getvalue(sem_t *s, int *value) {
 }
 
 struct barrier {
-  unsigned size, arrived;
+  unsigned size, arrived, round;
   struct queue waiters;
 };
 
@@ -240,8 +241,14 @@ WEAK int pthread_barrier_init(pthread_barrier_t *b, const pthread_barrierattr_t 
 WEAK int pthread_barrier_wait(pthread_barrier_t *barrier) {
   struct barrier *b = (struct barrier *)barrier;
   b->arrived++;
-  if (b->arrived < b->size) return __shardy_wait(__func__, &b->waiters, FOREVER, 0);
+  if (b->arrived < b->size) {
+    // The last thread may destroy the barrier at once, so only an interrupted one reads it again.
+    unsigned round = b->round;
+    while (__shardy_wait(__func__, &b->waiters, FOREVER, 0) == EINTR && b->round == round) continue;
+    return 0;
+  }
   b->arrived = 0;
+  b->round++;
   __shardy_wake(&b->waiters, true);
   return PTHREAD_BARRIER_SERIAL_THREAD;
 }

@@ -111,3 +111,6 @@ WEAK quad erfcl(quad x) {
   for (int n = 19; n > 0; n -= 2) sum = 1 - sum * n / (2 * x * x);
   return expl(-x * x) / (x * sqrtl(4 * atanl(1))) * sum;
 }
+
+// Near zero, the first term of the series takes over.
+WEAK quad erfl(quad x) { return fabsl(x) < 0x1p-60 ? x / sqrtl(atanl(1)) : erf(x); }

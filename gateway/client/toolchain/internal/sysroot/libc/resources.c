@@ -4,7 +4,7 @@
 #include <sys/resource.h>
 #include <sys/times.h>
 
-enum { MICROSECONDS = 1000000, TICKS = 100, PAGE_KIB = 64, OPEN_FILES = 256 };
+enum { MICROSECONDS = 1000000, TICKS = 100, PAGE_KIB = 64 };
 
 static uint64_t microseconds(void) {
   struct timespec now;

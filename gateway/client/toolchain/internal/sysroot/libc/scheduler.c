@@ -9,9 +9,11 @@ enum { TURN_FUEL = 10000000 };
 __attribute__((import_module("shardy"), import_name("switch_stack")))
 void switch_stack(uint32_t stack, uint32_t entry, uint32_t fuel, uint32_t handler);
 
-static struct __pthread main_thread;
+static struct __pthread main_thread = {.links[LIVE] = {&main_thread, &main_thread}};
 pthread_t __shardy_current = &main_thread;
+void (*__shardy_on_wake)(void);
 
+static struct queue live = {&main_thread};
 static struct queue ready, timed; // The latter is in the order of the deadlines.
 
 // This is set with the second thread, so that other programs do not have the import.
@@ -65,6 +67,10 @@ void __shardy_end_wait(pthread_t t, int result) {
   t->wait_result = result;
 }
 
+void __shardy_interrupt(pthread_t t) {
+  if (t->queue != &ready) __shardy_end_wait(t, EINTR);
+}
+
 bool __shardy_wake(struct queue *queue, bool all) {
   bool starved = false;
   while (queue->first) {
@@ -100,7 +106,15 @@ int __shardy_wait(const char *function, struct queue *queue, uint64_t deadline, 
   if (deadline != FOREVER) set_deadline(self, deadline ?: 1);
   pthread_t next = take_next(function);
   if (next != self) transfer(next);
-  return self->wait_result;
+  int result = self->wait_result; // A handler may wait too.
+  if (__shardy_on_wake) __shardy_on_wake();
+  return result;
+}
+
+void __shardy_stop(void) {
+  unlink_from(&live, LIVE, __shardy_current);
+  __shardy_wait("pthread_exit", NULL, FOREVER, 0);
+  abort();
 }
 
 static void yield(uint64_t nanoseconds) {
@@ -110,8 +124,8 @@ static void yield(uint64_t nanoseconds) {
   }
   uint64_t deadline;
   if (__builtin_add_overflow(__shardy_now(), nanoseconds, &deadline)) deadline = FOREVER;
-  pthread_testcancel();
-  __shardy_wait("sleep", NULL, deadline, CANCELLABLE);
+  do pthread_testcancel();
+  while (__shardy_wait("sleep", NULL, deadline, CANCELLABLE) == EINTR);
   pthread_testcancel();
 }
 
@@ -146,6 +160,7 @@ __attribute__((noinline)) static void switch_to(pthread_t t) {
 }
 
 void __shardy_start(pthread_t t) {
+  insert(&live, LIVE, t, NULL);
   enqueue(&ready, t, false);
   if (transfer) return;
   *(void (*volatile *)(pthread_t))&transfer = switch_to; // The compiler must not call it directly.

@@ -6,6 +6,7 @@
 #include "internal.h"
 #include <pthread.h>
 #include <setjmp.h>
+#include <signal.h>
 #include <stdio.h>
 
 // A deadline is a value of __shardy_now.
@@ -18,8 +19,9 @@ struct queue {
   pthread_t first;
 };
 
-// A thread is in at most two rings: one of those that are ready or wait for the same event, and that of the deadlines.
-enum ring { WAITING, TIMED, RINGS };
+// A thread is in at most three rings: one of those that are ready or wait for the same event, that of the deadlines, and that of
+// all threads that have not ended.
+enum ring { WAITING, TIMED, LIVE, RINGS };
 
 struct __pthread {
   struct { pthread_t next, previous; } links[RINGS];
@@ -31,6 +33,10 @@ struct __pthread {
   void *stack_pointer;
   uintptr_t locals_distance; // from the main thread's thread-local variables to its own, which lie above its stack
   unsigned file_locks; // It is not interrupted while it has one, because the streams do not test those locks.
+
+  sigset_t blocked, pending;
+  sigset_t awaited; // the signals that its call of sigwait takes
+  unsigned handled; // the number of handlers that it has run
 
   void *(*function)(void *);
   void *value; // the argument, and later the result
@@ -46,14 +52,18 @@ struct __pthread {
 
 extern pthread_t __shardy_current;
 
+// This hook is set once a signal has been sent. It runs the current thread's handlers after a wait.
+extern void (*__shardy_on_wake)(void);
+
 // These are the flags of a wait.
 enum {
   CANCELLABLE = 1, // pthread_cancel ends it.
   STARVED = 2,     // The thread was woken before, but another one took the resource first.
 };
 
-// __shardy_wait lets other threads run until this one is woken. The queue may be null. The result is 0, ETIMEDOUT or
-// ECANCELED. If no thread can ever continue, the program fails, and names the function.
+// __shardy_wait lets other threads run until this one is woken. The queue may be null. The result is 0, ETIMEDOUT,
+// ECANCELED or EINTR. After the last, the caller must test its condition again. If no thread can ever continue, the program
+// fails, and names the function.
 int __shardy_wait(const char *function, struct queue *queue, uint64_t deadline, int flags);
 
 // __shardy_wake makes the first or all threads of a queue ready, and reports whether a starved one is next.
@@ -67,9 +77,15 @@ static inline void release(struct queue *queue, bool all) {
 // __shardy_end_wait makes a thread ready, whatever it waits for. __shardy_wait then returns the result.
 void __shardy_end_wait(pthread_t thread, int result);
 
+// __shardy_interrupt ends another thread's wait with EINTR, if it waits.
+void __shardy_interrupt(pthread_t thread);
+
 // __shardy_start makes a new thread ready. Whenever a thread has no open calls, it begins in __shardy_run_thread.
 void __shardy_start(pthread_t thread);
 _Noreturn void __shardy_run_thread(void);
+
+// __shardy_stop lets the other threads run, and never continues this one.
+_Noreturn void __shardy_stop(void);
 
 // __shardy_deadline converts a time of a clock. Null gives FOREVER.
 uint64_t __shardy_deadline(clockid_t clock, const struct timespec *time);

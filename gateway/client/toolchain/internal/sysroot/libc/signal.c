@@ -1,11 +1,11 @@
-// This file delivers the signals that a program sends to itself, directly or with a timer.
-#include "internal.h"
-#include <setjmp.h>
-#include <signal.h>
+// This file delivers the signals that a program sends to itself, directly or with a timer. A handler may jump out of its thread's
+// calls, so it runs only within a call of this library, and never at the end of a turn.
+#include "scheduler.h"
 #include <sys/time.h>
 
 static struct sigaction actions[_NSIG];
-static sigset_t blocked, pending;
+static sigset_t undirected;    // the pending signals that any thread may take
+static struct queue listeners; // the threads that wait for a signal
 
 // The addresses of these functions are SIG_IGN and SIG_ERR.
 void __SIG_IGN(int number) {}
@@ -21,7 +21,7 @@ static int store(sigset_t *set, sigset_t value) {
 
 WEAK int sigemptyset(sigset_t *set) { return store(set, 0); }
 WEAK int sigfillset(sigset_t *set) { return store(set, ~0ULL); }
-WEAK int sigpending(sigset_t *set) { return store(set, pending); }
+WEAK int sigpending(sigset_t *set) { return store(set, undirected | __shardy_current->pending); }
 WEAK int sigaddset(sigset_t *set, int n) { return valid(n) ? store(set, *set | bit(n)) : fail_with(EINVAL); }
 WEAK int sigdelset(sigset_t *set, int n) { return valid(n) ? store(set, *set & ~bit(n)) : fail_with(EINVAL); }
 WEAK int sigismember(const sigset_t *set, int n) { return valid(n) ? !!(*set & bit(n)) : fail_with(EINVAL); }
@@ -33,29 +33,65 @@ static void handle(int number) {
     if (number == SIGCHLD || number == SIGCONT || number == SIGURG || number == SIGWINCH) return;
     __shardy_fail("the program was ended by a signal", strsignal(number));
   }
-  sigset_t before = blocked;
-  blocked |= action.sa_mask | (action.sa_flags & SA_NODEFER ? 0 : bit(number));
+  pthread_t self = __shardy_current;
+  sigset_t before = self->blocked;
+  self->handled++;
+  self->blocked |= action.sa_mask | (action.sa_flags & SA_NODEFER ? 0 : bit(number));
   if (action.sa_flags & SA_RESETHAND) actions[number] = (struct sigaction){0};
   if (action.sa_flags & SA_SIGINFO) action.sa_sigaction(number, &(siginfo_t){.si_signo = number}, NULL);
   else action.sa_handler(number);
-  blocked = before;
+  self->blocked = before;
+}
+
+// take removes one of the wanted signals from those that are pending for this thread. It returns 0 if there is none.
+static int take(sigset_t wanted) {
+  sigset_t *from = __shardy_current->pending & wanted ? &__shardy_current->pending : &undirected;
+  int number = __builtin_ffsll(*from & wanted);
+  if (number) *from &= ~bit(number);
+  return number;
 }
 
 static void deliver(void) {
-  while (pending & ~blocked) {
-    int number = __builtin_ctzll(pending & ~blocked) + 1;
-    pending &= ~bit(number);
-    handle(number);
-  }
+  for (int number; (number = take(~(__shardy_current->blocked | __shardy_current->awaited)));) handle(number);
 }
 
-WEAK int raise(int number) {
-  if (number && sigaddset(&pending, number)) return -1;
-  deliver();
+static bool accepts(pthread_t t, int number) { return (~t->blocked | t->awaited) & bit(number); }
+
+// choose_thread prefers a thread that waits for the signal, and then this one. It returns null if all block it.
+static pthread_t choose_thread(int number) {
+  pthread_t t = __shardy_current, chosen = NULL;
+  do {
+    if (accepts(t, number) && (!chosen || t->queue == &listeners)) chosen = t;
+    t = t->links[LIVE].next;
+  } while (t != __shardy_current);
+  return chosen;
+}
+
+static uint64_t fire_timers(void);
+
+// send_signal returns 0 or EINVAL. Without a thread, it chooses one.
+static int send_signal(pthread_t t, int number) {
+  if (!valid(number)) return number ? EINVAL : 0;
+  t = t ?: choose_thread(number);
+  *(t ? &t->pending : &undirected) |= bit(number);
+  __shardy_on_wake = deliver;
+  if (!t || !accepts(t, number)) return 0;
+  if (t == __shardy_current) {
+    deliver();
+  } else if (actions[number].sa_handler == SIG_DFL && !(t->awaited & bit(number))) {
+    handle(number);
+  } else {
+    __shardy_on_clock = fire_timers;
+    __shardy_interrupt(t);
+  }
   return 0;
 }
 
-WEAK int kill(pid_t pid, int number) { return !pid || pid == getpid() ? raise(number) : fail_with(ESRCH); }
+static int status_of(int error) { return error ? fail_with(error) : 0; }
+
+WEAK int pthread_kill(pthread_t t, int number) { return t->ended ? 0 : send_signal(t, number); }
+WEAK int raise(int number) { return status_of(send_signal(__shardy_current, number)); }
+WEAK int kill(pid_t pid, int number) { return status_of(!pid || pid == getpid() ? send_signal(NULL, number) : ESRCH); }
 
 WEAK int sigaction(int number, const struct sigaction *action, struct sigaction *old) {
   if (!valid(number) || (action && (number == SIGKILL || number == SIGSTOP))) return fail_with(EINVAL);
@@ -69,11 +105,16 @@ WEAK sighandler_t signal(int number, sighandler_t handler) {
   return sigaction(number, &(struct sigaction){.sa_handler = handler}, &old) ? SIG_ERR : old.sa_handler;
 }
 
-WEAK int sigprocmask(int how, const sigset_t *set, sigset_t *old) {
-  if (old) *old = blocked;
-  if (set) blocked = how == SIG_BLOCK ? blocked | *set : how == SIG_UNBLOCK ? blocked & ~*set : *set;
-  blocked &= ~(bit(SIGKILL) | bit(SIGSTOP));
+static void set_mask(sigset_t mask) {
+  __shardy_current->blocked = mask & ~(bit(SIGKILL) | bit(SIGSTOP));
   deliver();
+}
+
+WEAK int sigprocmask(int how, const sigset_t *set, sigset_t *old) {
+  sigset_t before = __shardy_current->blocked;
+  sigset_t after = !set ? before : how == SIG_BLOCK ? before | *set : how == SIG_UNBLOCK ? before & ~*set : *set;
+  if (old) *old = before;
+  set_mask(after);
   return 0;
 }
 
@@ -82,12 +123,12 @@ WEAK int sigaltstack(const stack_t *stack, stack_t *old) { return fail_with(ENOS
 
 struct __jmp_buf_tag *__shardy_save_mask(jmp_buf buffer, int save) {
   buffer->__fl = save;
-  memcpy(buffer->__ss, &blocked, sizeof blocked);
+  memcpy(buffer->__ss, &__shardy_current->blocked, sizeof(sigset_t));
   return buffer;
 }
 
 struct __jmp_buf_tag *__shardy_restore_mask(jmp_buf buffer) {
-  if (buffer->__fl) memcpy(&blocked, buffer->__ss, sizeof blocked);
+  if (buffer->__fl) memcpy(&__shardy_current->blocked, buffer->__ss, sizeof(sigset_t));
   return buffer;
 }
 
@@ -101,9 +142,10 @@ static uint64_t fire_timers(void) {
   for (int i = 0; i < TIMERS; i++) {
     if (!timers[i].due || timers[i].due > now) continue;
     timers[i].due = timers[i].interval ? now + timers[i].interval : 0;
-    raise(signals[i]);
+    send_signal(NULL, signals[i]);
   }
-  bool interrupts = actions[SIGALRM].sa_handler != SIG_IGN && !(blocked & bit(SIGALRM));
+  deliver();
+  bool interrupts = actions[SIGALRM].sa_handler != SIG_IGN && !(__shardy_current->blocked & bit(SIGALRM));
   return interrupts && timers[ITIMER_REAL].due > now ? timers[ITIMER_REAL].due - now : 0;
 }
 
@@ -121,12 +163,15 @@ WEAK int getitimer(int which, struct itimerval *value) {
 WEAK int setitimer(int which, const struct itimerval *value, struct itimerval *old) {
   if (getitimer(which, old ? old : &(struct itimerval){0})) return -1;
   uint64_t delay = nanoseconds(value->it_value);
-  if (delay && !__shardy_on_clock) {
+  static bool explained;
+  if (delay && !explained) {
+    explained = true;
     __shardy_note("alarm", "a timer's signal arrives only when the program reads a clock or sleeps");
     __shardy_on_clock = fire_timers;
   }
   timers[which].due = delay ? __shardy_now() + delay : 0;
   timers[which].interval = nanoseconds(value->it_interval);
+  __shardy_wake(&listeners, true);
   return 0;
 }
 
@@ -136,9 +181,46 @@ WEAK unsigned alarm(unsigned seconds) {
   return old.it_value.tv_sec + (old.it_value.tv_usec > 0);
 }
 
-WEAK int pause(void) {
-  if (!timers[ITIMER_REAL].due) __shardy_fail("pause", "no signal can arrive");
-  uint64_t now = __shardy_now(), left = timers[ITIMER_REAL].due > now ? timers[ITIMER_REAL].due - now : 1;
-  nanosleep(&(struct timespec){left / NANOSECONDS, left % NANOSECONDS}, NULL);
+// await_signal returns when a signal may have arrived, or at a deadline.
+static void await_signal(const char *function, uint64_t deadline) {
+  uint64_t due = timers[ITIMER_REAL].due;
+  if (due && due < deadline && accepts(__shardy_current, SIGALRM)) deadline = due;
+  if (deadline == FOREVER && !__shardy_on_yield) __shardy_fail(function, "no signal can arrive");
+  pthread_testcancel();
+  __shardy_wait(function, &listeners, deadline, CANCELLABLE);
+  fire_timers();
+}
+
+static int suspend(const char *function, sigset_t mask) {
+  pthread_t self = __shardy_current;
+  sigset_t before = self->blocked;
+  unsigned handled = self->handled;
+  set_mask(mask);
+  while (self->handled == handled) await_signal(function, FOREVER);
+  set_mask(before);
   return fail_with(EINTR);
+}
+
+WEAK int sigsuspend(const sigset_t *mask) { return suspend(__func__, *mask); }
+WEAK int pause(void) { return suspend(__func__, __shardy_current->blocked); }
+
+WEAK int sigtimedwait(const sigset_t *set, siginfo_t *info, const struct timespec *timeout) {
+  uint64_t deadline = FOREVER;
+  if (timeout && timeout->tv_sec < INT32_MAX) deadline = __shardy_now() + timeout->tv_sec * NANOSECONDS + timeout->tv_nsec;
+  __shardy_current->awaited = *set;
+  int number = take(*set);
+  for (bool late = false; !number && !late; late = __shardy_now() >= deadline) {
+    await_signal("sigwait", deadline);
+    number = take(*set);
+  }
+  __shardy_current->awaited = 0;
+  if (number && info) *info = (siginfo_t){.si_signo = number};
+  return number ?: fail_with(EAGAIN);
+}
+
+WEAK int sigwaitinfo(const sigset_t *set, siginfo_t *info) { return sigtimedwait(set, info, NULL); }
+
+WEAK int sigwait(const sigset_t *set, int *number) {
+  *number = sigtimedwait(set, NULL, NULL);
+  return 0;
 }

@@ -37,8 +37,7 @@ static _Noreturn void end_thread(void) {
     ended = self;
   }
   __shardy_wake(&self->joiners, true);
-  __shardy_wait("pthread_exit", NULL, FOREVER, 0);
-  abort();
+  __shardy_stop();
 }
 
 static void run_cleanups(void *result) {
@@ -54,10 +53,12 @@ static bool must_end_at_once(pthread_t t) {
 
 void __shardy_run_thread(void) {
   pthread_t self = __shardy_current;
-  if (must_end_at_once(self))
+  if (must_end_at_once(self)) {
     run_cleanups(PTHREAD_CANCELED);
-  else if (!setjmp(self->exit))
+  } else if (!setjmp(self->exit)) {
+    if (__shardy_on_wake) __shardy_on_wake();
     self->value = self->function(self->value);
+  }
   self->cancel_state = PTHREAD_CANCEL_DISABLE;
   end_thread();
 }
@@ -115,6 +116,7 @@ int __shardy_create(pthread_t *thread, size_t size, bool detached, void *(*funct
   t->function = function;
   t->value = argument;
   t->detached = detached;
+  t->blocked = __shardy_current->blocked;
   t->stack = (uint32_t *)stack;
   *t->stack = 0;
   t->stack_pointer = __builtin_align_up(stack + size, MAX_ALIGNMENT);

@@ -1,0 +1,24 @@
+// A program asks about its process and its machine.
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/sysinfo.h>
+#include <unistd.h>
+
+int main(void) {
+  struct sysinfo machine;
+  long memory = sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
+  int status = sysinfo(&machine);
+  printf("%d %d %d\n", status, memory > 1 << 30, labs((long)(machine.totalram * machine.mem_unit) - memory) < 1 << 20);
+  printf("%d %d\n", get_avphys_pages() > 0, sysconf(_SC_OPEN_MAX) == getdtablesize());
+
+  int policy;
+  struct sched_param parameters;
+  pthread_getschedparam(pthread_self(), &policy, &parameters);
+  printf("%d %d\n", parameters.sched_priority, sched_get_priority_max(policy));
+  printf("%d %d %d\n", getpgrp() == getpgid(0), getloadavg((double[5]){0}, 5), !secure_getenv("ABSENT"));
+  fflush(stdout);
+  dprintf(dup3(1, 9, O_CLOEXEC), "%d %d\n", eaccess(".", R_OK), lchown("absent", -1, -1));
+}
