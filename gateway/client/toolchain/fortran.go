@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,13 +23,6 @@ var flangFlags = []string{
 	"-mmlir", "-fdynamic-heap-array", // As with gfortran, automatic arrays are not limited by the stack.
 }
 
-// flangNoise matches the lines about skipped passes, and the warnings that do not concern the program: those about flang's own
-// modules, and about expressions that it has left to the runtime.
-var flangNoise = regexp.MustCompile(`(?m)^BISECT: .*\n|^(.*/flang/\w+\.mod:[\d:]+ warning: .*|.* cannot be folded on host)\n(  .*\n)*`)
-
-// undeclaredExtension matches the error about a function that is intrinsic only in gfortran, and that the runtime has.
-var undeclaredExtension = regexp.MustCompile(`No explicit type declared for '(iargc|i?rand|ran|time8?|dtime|secnds|lnblnk|derfc?|dgamma)'`)
-
 // compileFortran is compileOne for a Fortran file.
 func (t Toolchain) compileFortran(ctx context.Context, r *request, source input, output string) error {
 	o, err := translateFortranOptions(r.flags, source)
@@ -40,7 +32,17 @@ func (t Toolchain) compileFortran(ctx context.Context, r *request, source input,
 	for _, option := range o.ignored {
 		fmt.Fprintf(t.Err, "warning: %s has no effect, because flang has no such checks\n", option)
 	}
-	args := slices.Concat(flangFlags, o.flang)
+	return t.withHeaders(ctx, r, source, nil, func(attempt Toolchain, used []builtLibrary, _ *bytes.Buffer) error {
+		args := slices.Concat(flangFlags, o.flang)
+		for _, l := range used {
+			args = append(args, "-I", filepath.Join(l.dir, "include"))
+		}
+		return attempt.translateFortran(ctx, r, source, output, o, args)
+	})
+}
+
+// translateFortran runs flang with the given arguments, and then clang if the request needs an object.
+func (t Toolchain) translateFortran(ctx context.Context, r *request, source input, output string, o fortranOptions, args []string) error {
 	switch {
 	case slices.Contains(r.flags, "-E"):
 		return t.runFlang(ctx, append(args, "-E", "-o", cmp.Or(output, "-"), "-x", "f95-cpp-input", source.word))
@@ -100,19 +102,6 @@ func (t Toolchain) refuseWrappedScalars(ctx context.Context, args []string, sour
 		}
 	}
 	return err
-}
-
-func (t Toolchain) runFlang(ctx context.Context, args []string) error {
-	var messages strings.Builder
-	to := t.Err
-	t.Err = &messages
-	failure := t.run(ctx, flang, args...)
-	text := flangNoise.ReplaceAllString(messages.String(), "")
-	if m := undeclaredExtension.FindStringSubmatch(text); m != nil {
-		text += fmt.Sprintf("note: gfortran's %s is available, but flang needs its type: declare it like an external function\n", m[1])
-	}
-	_, err := io.WriteString(to, text)
-	return errors.Join(failure, err)
 }
 
 // compileListing compiles a listing that does not come from clang.

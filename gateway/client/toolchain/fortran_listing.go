@@ -29,6 +29,15 @@ var renamedFunctions = strings.NewReplacer(
 	"@llvm.set.rounding(", `@"ieee_set_rounding_mode is not available, because WebAssembly always rounds to the nearest"(`,
 )
 
+// With default integers of 8 bytes, flang also gives those to the function main.
+var narrowedMain = strings.NewReplacer(
+	"define i64 @main(i64 ", "define i32 @main(i32 ", "@_FortranAProgramStart(i64", "@_FortranAProgramStart(i32",
+	"@_FortranAProgramEndStatement()\n  ret i64 0", "@_FortranAProgramEndStatement()\n  ret i32 0",
+)
+
+// storingExtension matches the extensions of the runtime that store integers of 4 bytes. A call does not show the size of its variable.
+var storingExtension = regexp.MustCompile(`@(idate|itime|unlink|chdir|hostnm)_\b`)
+
 // A procedure is the definition of a function in a listing.
 type procedure struct {
 	signature
@@ -48,6 +57,9 @@ type fortranEditor struct {
 }
 
 func adaptFortran(listing string, o fortranOptions) (string, error) {
+	if slices.Contains(o.flang, "-fdefault-integer-8") {
+		listing = storingExtension.ReplaceAllString(narrowedMain.Replace(listing), `@"$1 is not available with -fdefault-integer-8"`)
+	}
 	e := fortranEditor{
 		listingEditor: newListingEditor(listing, "fortran"), fortranOptions: o,
 		procedures: map[string]signature{}, paths: map[string]string{}, aliases: newAliasTags(listing),

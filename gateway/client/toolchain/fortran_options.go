@@ -14,7 +14,7 @@ import (
 var (
 	// flang knows these by the same names.
 	isFlangOption = words(`-[DU].* -w -P -(no)?cpp -f(fixed|free)-form -ffixed-line-length[-=](\d+|none) -f(no-)?implicit-none
-		-f(no-)?backslash -fno-automatic -fdefault-(real|double)-8 -fconvert=.* -f(no-)?underscoring -fopenmp`)
+		-f(no-)?backslash -fno-automatic -fdefault-(real|double|integer)-8 -fconvert=.* -f(no-)?underscoring -fopenmp`)
 
 	// These options permit what flang accepts anyway, ask for warnings or debugging aids, or only affect the speed.
 	isHarmlessFortranOption = words(`-std=.* -W.* -pedantic(-errors)? -v -pipe -c -S -M(M?D|P) -ffree-line-length-(\d+|none)

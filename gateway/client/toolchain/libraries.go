@@ -131,16 +131,33 @@ func (t Toolchain) printLibrary(ctx context.Context, r *request, name string) er
 	return err
 }
 
-var missingHeader = regexp.MustCompile(`error: .*'([^'\n]+)' file not found`)
+// missingHeader matches the errors of clang and flang.
+var missingHeader = regexp.MustCompile(`error: .*'([^'\n]+)' (?:file|was) not found`)
 
-// preprocess runs clang on a source file. If a header is missing that a library has, it runs clang again with that library,
-// which it adds to the request. Only the output of the last run is shown. It returns errAssembly in silence if
+// preprocess runs clang on a source file, with the libraries that it needs. It returns errAssembly in silence if
 // withoutCPUQueries may help.
 func (t Toolchain) preprocess(ctx context.Context, r *request, source input, args []string) error {
 	args, used, err := t.withoutHostHeaders(ctx, r, args)
 	if err != nil {
 		return err
 	}
+	colours := colourFlags(t.Err)
+	return t.withHeaders(ctx, r, source, used, func(attempt Toolchain, used []builtLibrary, messages *bytes.Buffer) error {
+		failure := attempt.run(ctx, "clang", slices.Concat(colours, args, headerFlags(used))...)
+		_, isMissing := missingLibrary(messages.String())
+		if failure != nil && !isMissing && r.goal != text && source.isEditable() && refusedRegister.Match(messages.Bytes()) {
+			return errAssembly
+		}
+		return failure
+	})
+}
+
+// A compilation is one attempt to compile a file with the headers of some libraries. The buffer receives its messages.
+type compilation func(attempt Toolchain, used []builtLibrary, messages *bytes.Buffer) error
+
+// withHeaders repeats a compilation while a header is missing that a library has, and adds those libraries to the request. Only the
+// output of the last attempt is shown.
+func (t Toolchain) withHeaders(ctx context.Context, r *request, source input, used []builtLibrary, compile compilation) (err error) {
 	var piped []byte
 	if source.word == "-" && t.In != nil {
 		piped, err = written.Read(t.In, "the standard input", maxProgramBytes)
@@ -150,12 +167,11 @@ func (t Toolchain) preprocess(ctx context.Context, r *request, source input, arg
 	}
 	for {
 		var out, messages bytes.Buffer
-		attempt := Toolchain{In: bytes.NewReader(piped), Out: &out, Err: &messages}
-		failure := attempt.run(ctx, "clang", slices.Concat(colourFlags(t.Err), args, headerFlags(used))...)
-		recipe, ok := missingLibrary(messages.String())
-		if failure != nil && !ok && r.goal != text && source.isEditable() && refusedRegister.Match(messages.Bytes()) {
-			return errAssembly
+		failure := compile(Toolchain{In: bytes.NewReader(piped), Out: &out, Err: &messages}, used, &messages)
+		if errors.Is(failure, errAssembly) {
+			return failure
 		}
+		recipe, ok := missingLibrary(messages.String())
 		if failure == nil || !ok || isUsed(used, recipe) {
 			r.libraries = append(r.libraries, used...)
 			return errors.Join(failure, flush(&messages, t.Err), flush(&out, t.Out))

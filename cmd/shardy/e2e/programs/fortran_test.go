@@ -176,6 +176,37 @@ func TestGfortransOptionsKeepTheirMeaning(t *testing.T) {
 		end`}, "gfortran -finit-local-zero -frecursive -o p p.f90", "")
 }
 
+func TestDefaultIntegersCanHaveEightBytes(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{"p.f90": `integer :: v(4), iargc
+		logical :: found
+		character(9) :: word
+		read (*, *, iostat=ios) n
+		v = [(n * i, i = 1, 4)]
+		call getarg(iargc(), word)
+		open (11, file='f', form='unformatted')
+		write (11) v
+		flush (11)
+		inquire (11, exist=found, size=length)
+		rewind 11
+		read (11, iostat=ios) v, k
+		print *, kind(n), huge(n), sum(v), maxloc(v), nint(3d9), 2**40, 1.5**(n / n), found, length, ios > 0, word, len_trim(word)
+		end`}, "gfortran -O2 -fdefault-integer-8 -o p p.f90", "5000000000\n")
+}
+
+func TestFortranIncludesTheFileOfALibrary(t *testing.T) {
+	needTools(t)
+	source := `use iso_c_binding
+		include 'fftw3.f03'
+		complex(c_double_complex) :: x(2) = [3, 1], y(2)
+		call fftw_execute_dft(fftw_plan_dft_1d(2, x, y, FFTW_FORWARD, FFTW_ESTIMATE), x, y)
+		print '(2i0)', nint(real(y))
+		end`
+	dir := t.TempDir()
+	output(t, dir, source, site.Binary, "fortran", "-I/usr/include", "-x", "f95", "-o", "p.wasm", "-")
+	checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p.wasm"), "42\n")
+}
+
 func TestFortranFailuresNameTheirCause(t *testing.T) {
 	needTools(t)
 	for name, c := range map[string]struct{ source, want string }{
@@ -193,6 +224,7 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 			"function f cannot return",
 		},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
+		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
 		"closures": {
 			"call host\nend\nrecursive subroutine host\ni = 0\ncall apply(inner)\ncontains\n" +
 				"subroutine inner\ni = i + 1\ncall host\nend\nend\nrecursive subroutine apply(f)\ncall f",
