@@ -100,7 +100,7 @@ install_apidiff() { on_path from_go golang.org/x/exp/cmd/apidiff@v0.0.0-20261211
 install_buf() { on_path from_npm @bufbuild/buf@1.75.0; }
 install_build_systems() {
   debian llvm-19 xz-utils bzip2 g++ flang-19 gfortran make cmake autoconf automake libtool ed patch pkg-config \
-    zlib1g-dev lib{bz2,gmp,gsl,lzma}-dev
+    zlib1g-dev lib{bz2,gmp,gsl,lzma,simde}-dev
 }
 install_chromium() { debian chromium fonts-liberation; }
 install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt llvm-19 make xz-utils; }

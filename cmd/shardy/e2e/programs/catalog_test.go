@@ -155,5 +155,22 @@ func largerPrograms() []program {
 			name: "glpk", build: "./configure --disable-shared && make", binary: "examples/glpsol",
 			prepare: `cp "$1"/examples/jssp.mod .`, args: "--math jssp.mod", ignore: `(?m)^(?:Time|Memory) used.*`,
 		},
+		{
+			name: "mrbayes", build: "./configure --without-readline --disable-avx --disable-fma && make -C src", binary: "src/mb",
+			prepare: `cp "$1"/examples/primates.nex .`, result: "primates.nex.t", env: withoutFMA,
+			input: "set seed=1 swapseed=1 autoclose=yes\nexecute primates.nex\nmcmc nruns=1 ngen=2000 samplefreq=100\nquit\n",
+		},
+		{
+			// The lengths of the branches come from an iteration that amplifies the last bits of logarithms.
+			name: "raxml", patched: true, build: "make -f Makefile.SSE3.gcc", binary: "raxmlHPC-SSE3",
+			args: "-m GTRGAMMA -p 1 -s a.fa -n a", files: map[string]string{"a.fa": family(12, 300)},
+			result: "RAxML_bestTree.a", ignore: `(:\d\.\d{4})\d*`, env: withoutFMA,
+		},
+		{
+			name: "autodocksuite", patched: true, build: "cd autodock && autoreconf -i && ./configure && make autodock4",
+			binary:  "autodock/autodock4",
+			prepare: `cd "$1/autodock/Tests" && cp 1pgp.dpf 1pgp_lig.pdbqt 1pgp_rec.*.map 1pgp_rec.maps.fld ../AD4.1_bound.dat "$OLDPWD"`,
+			args:    "-p 1pgp.dpf -l a.dlg", result: "a.dlg", ignore: `(?m)^(DOCKED: .*\n)|.*\n`, memory: 1024, env: withoutFMA,
+		},
 	}
 }
