@@ -43,6 +43,9 @@ func wasmRun(a *core.App) *cobra.Command {
 			if r.job != "" && len(args) == 0 {
 				return nil
 			}
+			if c.ArgsLenAtDash() == 1 && len(args) > 1 {
+				return core.Usagef("this command takes no arguments after --: pass each with --arg, as in --arg=%s", args[1])
+			}
 			return cobra.ExactArgs(1)(c, args)
 		},
 		Example: "  shardy wasm run primes.wasm --input chunk.bin --output out.bin\n" +
