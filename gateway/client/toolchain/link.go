@@ -31,8 +31,8 @@ var wrappedCalls = []string{
 	"fd_filestat_get", "fd_filestat_set_size", "fd_close", "fd_renumber", "clock_time_get", "poll_oneoff",
 }
 
-// wrappedFunctions are those of the C library that append.c and sysconf.c intercept.
-var wrappedFunctions = []string{"fopen", "freopen", "sysconf"}
+// wrappedFunctions are those of the C library that append.c, permissions.c and sysconf.c intercept.
+var wrappedFunctions = []string{"fopen", "freopen", "chmod", "fchmod", "fchmodat", "sysconf"}
 
 func libraryDirectory(root string) string { return filepath.Join(root, "lib", "wasm64-wasi") }
 

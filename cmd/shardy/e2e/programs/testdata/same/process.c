@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/sysinfo.h>
 #include <unistd.h>
 
@@ -19,6 +20,7 @@ int main(void) {
   pthread_getschedparam(pthread_self(), &policy, &parameters);
   printf("%d %d\n", parameters.sched_priority, sched_get_priority_max(policy));
   printf("%d %d %d\n", getpgrp() == getpgid(0), getloadavg((double[5]){0}, 5), !secure_getenv("ABSENT"));
+  printf("%d %d %d\n", fchmod(fileno(tmpfile()), 0644), chmod("absent", 0644), fchmodat(AT_FDCWD, ".", 0700, 0));
   fflush(stdout);
   dprintf(dup3(1, 9, O_CLOEXEC), "%d %d\n", eaccess(".", R_OK), lchown("absent", -1, -1));
 }
