@@ -107,7 +107,7 @@ func newLinker(program []byte) *linker {
 	l.settings = readSettings(l.CustomData(settingsSection))
 	l.unwindDepth = DefaultTurn
 	l.own = len(l.Functions)
-	l.hasThreads = slices.ContainsFunc(l.Imports, memory64.IsSwitch)
+	l.hasThreads = !l.frozen && slices.ContainsFunc(l.Imports, memory64.IsSwitch)
 	l.MaxGrowth = maxLinked
 	if l.Memory == nil || l.Memory.Min == 0 {
 		wasmbin.Fail(wasm.ErrMemory, "the program does not define a memory")
