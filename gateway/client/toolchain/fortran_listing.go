@@ -35,8 +35,16 @@ var narrowedMain = strings.NewReplacer(
 	"@_FortranAProgramEndStatement()\n  ret i64 0", "@_FortranAProgramEndStatement()\n  ret i32 0",
 )
 
-// storingExtension matches the extensions of the runtime that store integers of 4 bytes. A call does not show the size of its variable.
-var storingExtension = regexp.MustCompile(`@(idate|itime|unlink|chdir|hostnm)_\b`)
+// refuseStoringExtensions renames the extensions of the runtime that store integers of 4 bytes, since a call does not show the size of
+// its variable. A COMMON block with such a name stays.
+func refuseStoringExtensions(listing string) string {
+	for _, name := range []string{"idate", "itime", "unlink", "chdir", "hostnm"} {
+		if !strings.Contains(listing, "\n@"+name+"_ = ") {
+			listing = regexp.MustCompile(`@`+name+`_\b`).ReplaceAllString(listing, `@"`+name+` is not available with -fdefault-integer-8"`)
+		}
+	}
+	return listing
+}
 
 // A procedure is the definition of a function in a listing.
 type procedure struct {
@@ -58,7 +66,7 @@ type fortranEditor struct {
 
 func adaptFortran(listing string, o fortranOptions) (string, error) {
 	if slices.Contains(o.flang, "-fdefault-integer-8") {
-		listing = storingExtension.ReplaceAllString(narrowedMain.Replace(listing), `@"$1 is not available with -fdefault-integer-8"`)
+		listing = refuseStoringExtensions(narrowedMain.Replace(listing))
 	}
 	e := fortranEditor{
 		listingEditor: newListingEditor(listing, "fortran"), fortranOptions: o,

@@ -181,6 +181,7 @@ func TestDefaultIntegersCanHaveEightBytes(t *testing.T) {
 	checkBuildsAgree(t, map[string]string{"p.f90": `integer :: v(4), iargc
 		logical :: found
 		character(9) :: word
+		common /itime/ n
 		read (*, *, iostat=ios) n
 		v = [(n * i, i = 1, 4)]
 		call getarg(iargc(), word)
