@@ -1,6 +1,7 @@
 // Threads send signals to each other, and wait for them.
 #define _GNU_SOURCE
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
@@ -49,6 +50,19 @@ static void *take_signals(void *unused) {
   return NULL;
 }
 
+static void *spin(void *unused) {
+  name = "spinner";
+  while (!receiver) continue;
+  return NULL;
+}
+
+static void *sleep_long(void *unused) {
+  name = "sleeper";
+  printf("the sleep was cut short: %d\n", sleep(600) > 0);
+  released = 0;
+  return NULL;
+}
+
 static pthread_t start(void *(*function)(void *), long argument) {
   pthread_t t;
   pthread_create(&t, NULL, function, (void *)argument);
@@ -58,6 +72,32 @@ static pthread_t start(void *(*function)(void *), long argument) {
 static void report(const char *step) {
   while (sem_wait(&handled)) continue;
   printf("%s: %s\n", step, receiver);
+}
+
+// Timers and other threads interrupt each kind of wait.
+static void interrupt_waits(void) {
+  struct itimerval soon = {.it_value.tv_usec = 50000};
+  setitimer(ITIMER_REAL, &soon, NULL);
+  printf("sem_wait is restarted: %d\n", sem_wait(&handled));
+
+  sigaction(SIGALRM, &(struct sigaction){.sa_handler = note}, NULL);
+  setitimer(ITIMER_REAL, &soon, NULL);
+  printf("sem_wait is interrupted: %d\n", sem_wait(&started) < 0 && errno == EINTR);
+  report("in sem_wait");
+
+  setitimer(ITIMER_REAL, &soon, NULL);
+  printf("poll is interrupted: %d\n", poll(NULL, 0, 600000) < 0 && errno == EINTR);
+  report("in poll");
+
+  receiver = NULL;
+  pthread_t t = start(spin, 0);
+  setitimer(ITIMER_REAL, &soon, NULL);
+  pthread_join(t, NULL);
+  report("in pthread_join");
+
+  for (t = start(sleep_long, 0); released; usleep(1000)) pthread_kill(t, SIGUSR1);
+  pthread_join(t, NULL);
+  while (!sem_trywait(&handled)) continue;
 }
 
 int main(void) {
@@ -78,6 +118,8 @@ int main(void) {
   released = 1;
   pthread_barrier_wait(&barrier);
   pthread_join(t, NULL);
+
+  interrupt_waits();
 
   sigset_t old, pending;
   sigemptyset(&user);

@@ -3,8 +3,8 @@
 #include "internal.h"
 #include <wasi/api.h>
 
-uint64_t (*__shardy_on_clock)(void);
-void (*__shardy_on_yield)(uint64_t nanoseconds);
+bool (*__shardy_on_clock)(void);
+bool (*__shardy_on_yield)(uint64_t nanoseconds);
 
 typeof(__wasi_clock_time_get) __real___wasi_clock_time_get;
 typeof(__wasi_poll_oneoff) __real___wasi_poll_oneoff;
@@ -46,26 +46,41 @@ __wasi_errno_t __wrap___wasi_poll_oneoff(const __wasi_subscription_t *in, __wasi
   __wasi_subscription_t expired = timeout(0);
   if (__shardy_on_yield) {
     uint64_t wait = n == 1 ? duration(in) : 0;
-    __shardy_on_yield(wait);
+    if (!__shardy_on_yield(wait)) return __WASI_ERRNO_INTR;
     if (wait) {
       expired.userdata = in->userdata;
       in = &expired;
     }
   }
-  __wasi_errno_t error = __real___wasi_poll_oneoff(in, out, n, done);
-  if (__shardy_on_clock) __shardy_on_clock();
-  return error;
+  return __real___wasi_poll_oneoff(in, out, n, done);
 }
 
 static struct timespec timespec(uint64_t t) { return (struct timespec){t / NANOSECONDS, t % NANOSECONDS}; }
 
+// wasi-libc's function does not report an interruption.
+WEAK int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, struct timespec *rest) {
+  if (time->tv_sec < 0 || time->tv_nsec < 0 || time->tv_nsec >= NANOSECONDS) return EINVAL;
+  bool is_endless = (uint64_t)time->tv_sec >= UINT64_MAX / NANOSECONDS;
+  uint64_t wanted = is_endless ? UINT64_MAX : time->tv_sec * (uint64_t)NANOSECONDS + time->tv_nsec;
+  __wasi_subscription_t subscription = timeout(wanted);
+  if (flags & TIMER_ABSTIME) {
+    subscription.u.u.clock.id = clock->id;
+    subscription.u.u.clock.flags = __WASI_SUBCLOCKFLAGS_SUBSCRIPTION_CLOCK_ABSTIME;
+  }
+  uint64_t begin = __shardy_now();
+  int error = __wrap___wasi_poll_oneoff(&subscription, &(__wasi_event_t){0}, 1, &(size_t){0});
+  if (error == EINTR && rest && !(flags & TIMER_ABSTIME)) {
+    uint64_t slept = __shardy_now() - begin;
+    *rest = timespec(slept < wanted ? wanted - slept : 0);
+  }
+  return error;
+}
+
+// thrd_sleep calls it by this name.
+typeof(clock_nanosleep) __clock_nanosleep __attribute__((alias("clock_nanosleep")));
+
 WEAK int nanosleep(const struct timespec *time, struct timespec *rest) {
-  uint64_t wanted = time->tv_sec * (uint64_t)NANOSECONDS + time->tv_nsec;
-  uint64_t limit = __shardy_on_clock ? __shardy_on_clock() : 0;
-  bool interrupted = limit && limit < wanted;
-  struct timespec actual = interrupted ? timespec(limit) : *time;
-  int error = clock_nanosleep(CLOCK_MONOTONIC, 0, &actual, NULL) ?: interrupted ? EINTR : 0;
-  if (interrupted && rest) *rest = timespec(wanted - limit);
+  int error = clock_nanosleep(CLOCK_MONOTONIC, 0, time, rest);
   return error ? fail_with(error) : 0;
 }
 

@@ -31,8 +31,10 @@ uint64_t __shardy_now(void);
 // __shardy_idle lets some nanoseconds pass, in which no thread runs.
 void __shardy_idle(uint64_t nanoseconds);
 
-// These hooks are set while there is a timer, and once there is a second thread. A program without them does not link
-// their code. The first returns the nanoseconds until a handler will interrupt a sleep, or 0 if none will. The second lets
-// other threads run for some nanoseconds, or for one turn each.
-extern uint64_t (*__shardy_on_clock)(void);
-extern void (*__shardy_on_yield)(uint64_t nanoseconds);
+// This hook is set once there is a timer or a signal, so that other programs do not link their code. It runs the current thread's
+// handlers, and reports whether a signal has arrived for that thread.
+extern bool (*__shardy_on_clock)(void);
+
+// This hook is set once there is a timer or a second thread. It lets other threads run for some nanoseconds, or for one turn each,
+// and returns false if a handler has interrupted that.
+extern bool (*__shardy_on_yield)(uint64_t nanoseconds);

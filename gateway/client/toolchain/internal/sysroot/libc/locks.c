@@ -4,12 +4,17 @@
 
 typedef const struct timespec *deadline;
 
-// acquire waits until a resource is available, and returns 0 or ETIMEDOUT.
+// acquire waits until a resource is available, and returns 0 or ETIMEDOUT. As on Linux, a wait that can be cancelled can also
+// end with EINTR.
 static inline int acquire(const char *function, bool (*is_available)(void *), void *resource, struct queue *queue, deadline end,
                           int flags) {
+  if (is_available(resource)) return 0;
+  uint64_t until = __shardy_deadline(CLOCK_REALTIME, end); // This may run a handler, which may release the resource.
   for (; !is_available(resource); flags |= STARVED) {
     if (flags & CANCELLABLE) pthread_testcancel();
-    if (__shardy_wait(function, queue, __shardy_deadline(CLOCK_REALTIME, end), flags) == ETIMEDOUT) return ETIMEDOUT;
+    int result = __shardy_wait(function, queue, until, flags);
+    bool is_interrupted = result == EINTR && flags & CANCELLABLE && (end || !__shardy_current->restarts);
+    if (result == ETIMEDOUT || is_interrupted) return result;
   }
   return 0;
 }
@@ -182,9 +187,9 @@ static struct queue *waiters_of(void *counter) { return &((struct counter *)coun
 
 // take waits for a condition on a counter, and then adds to it.
 static int take(const char *function, bool (*holds)(void *), void *counter, int change, deadline end, int flags) {
-  if (acquire(function, holds, counter, waiters_of(counter), end, flags)) return ETIMEDOUT;
-  *(int *)counter += change;
-  return 0;
+  int error = acquire(function, holds, counter, waiters_of(counter), end, flags);
+  if (!error) *(int *)counter += change;
+  return error;
 }
 
 typedef pthread_rwlock_t rwlock;
@@ -203,7 +208,8 @@ WEAK int pthread_rwlock_unlock(rwlock *l) {
 
 WEAK int sem_timedwait(sem_t *s, deadline end) {
   pthread_testcancel();
-  return take("sem_wait", is_positive, s, -1, end, CANCELLABLE) ? fail_with(ETIMEDOUT) : 0;
+  int error = take("sem_wait", is_positive, s, -1, end, CANCELLABLE);
+  return error ? fail_with(error) : 0;
 }
 
 WEAK int sem_destroy(sem_t *s) { return 0; }
@@ -231,10 +237,13 @@ struct barrier {
   struct queue waiters;
 };
 
+// All barriers number their rounds with this counter, because a new barrier may take the place of one that a thread has yet to leave.
+static unsigned rounds;
+
 WEAK int pthread_barrier_destroy(pthread_barrier_t *b) { return 0; }
 
 WEAK int pthread_barrier_init(pthread_barrier_t *b, const pthread_barrierattr_t *attributes, unsigned size) {
-  *(struct barrier *)b = (struct barrier){.size = size};
+  *(struct barrier *)b = (struct barrier){.size = size, .round = ++rounds};
   return size ? 0 : EINVAL;
 }
 
@@ -244,11 +253,11 @@ WEAK int pthread_barrier_wait(pthread_barrier_t *barrier) {
   if (b->arrived < b->size) {
     // The last thread may destroy the barrier at once, so only an interrupted one reads it again.
     unsigned round = b->round;
-    while (__shardy_wait(__func__, &b->waiters, FOREVER, 0) == EINTR && b->round == round) continue;
+    while (__shardy_wait(__func__, &b->waiters, FOREVER, 0) && b->round == round) continue;
     return 0;
   }
   b->arrived = 0;
-  b->round++;
+  b->round = ++rounds;
   __shardy_wake(&b->waiters, true);
   return PTHREAD_BARRIER_SERIAL_THREAD;
 }

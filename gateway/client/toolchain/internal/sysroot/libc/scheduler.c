@@ -1,5 +1,5 @@
 // This file decides which thread runs. The ready ones take turns in their order of arrival. If none is ready, the clock
-// advances to the first deadline.
+// advances to the first deadline or timer.
 #include "scheduler.h"
 
 // A turn takes a millisecond on the job's clock.
@@ -11,9 +11,9 @@ void switch_stack(uint32_t stack, uint32_t entry, uint32_t fuel, uint32_t handle
 
 static struct __pthread main_thread = {.links[LIVE] = {&main_thread, &main_thread}};
 pthread_t __shardy_current = &main_thread;
-void (*__shardy_on_wake)(void);
+struct queue __shardy_live = {&main_thread};
+uint64_t (*__shardy_on_schedule)(void);
 
-static struct queue live = {&main_thread};
 static struct queue ready, timed; // The latter is in the order of the deadlines.
 
 // This is set with the second thread, so that other programs do not have the import.
@@ -65,10 +65,7 @@ void __shardy_end_wait(pthread_t t, int result) {
   t->deadline = 0;
   t->wait_flags = 0;
   t->wait_result = result;
-}
-
-void __shardy_interrupt(pthread_t t) {
-  if (t->queue != &ready) __shardy_end_wait(t, EINTR);
+  t->waits = false;
 }
 
 bool __shardy_wake(struct queue *queue, bool all) {
@@ -81,52 +78,59 @@ bool __shardy_wake(struct queue *queue, bool all) {
   return starved;
 }
 
-static void wake_due_threads(void) {
-  if (!timed.first) return;
-  uint64_t now = __shardy_now();
-  if (!ready.first && timed.first->deadline > now) {
-    __shardy_idle(timed.first->deadline - now);
-    now = timed.first->deadline;
-  }
+// wake_due_threads returns the next time at which it will wake one, or FOREVER.
+static uint64_t wake_due_threads(void) {
+  uint64_t now = timed.first ? __shardy_now() : 0;
   while (timed.first && timed.first->deadline <= now) __shardy_end_wait(timed.first, ETIMEDOUT);
+  uint64_t next = __shardy_on_schedule ? __shardy_on_schedule() : FOREVER;
+  return timed.first && timed.first->deadline < next ? timed.first->deadline : next;
 }
 
 static pthread_t take_next(const char *function) {
-  wake_due_threads();
+  for (uint64_t next = wake_due_threads(); !ready.first; next = wake_due_threads()) {
+    if (next == FOREVER) __shardy_fail(function, "deadlock: all threads wait for each other");
+    uint64_t now = __shardy_now();
+    if (next > now) __shardy_idle(next - now);
+  }
   pthread_t t = ready.first;
-  if (!t) __shardy_fail(function, "deadlock: all threads wait for each other");
   dequeue(t);
   return t;
 }
 
 int __shardy_wait(const char *function, struct queue *queue, uint64_t deadline, int flags) {
   pthread_t self = __shardy_current;
+  if (queue != &ready && __shardy_on_clock && __shardy_on_clock()) return EAGAIN;
   self->wait_flags = flags;
+  self->waits = queue != &ready;
   if (queue) enqueue(queue, self, flags & STARVED);
   if (deadline != FOREVER) set_deadline(self, deadline ?: 1);
   pthread_t next = take_next(function);
   if (next != self) transfer(next);
   int result = self->wait_result; // A handler may wait too.
-  if (__shardy_on_wake) __shardy_on_wake();
+  if (__shardy_on_clock) __shardy_on_clock();
   return result;
 }
 
 void __shardy_stop(void) {
-  unlink_from(&live, LIVE, __shardy_current);
-  __shardy_wait("pthread_exit", NULL, FOREVER, 0);
-  abort();
+  unlink_from(&__shardy_live, LIVE, __shardy_current);
+  __shardy_current->blocked = ~0ULL;
+  for (;;) __shardy_wait("pthread_exit", NULL, FOREVER, 0);
 }
 
-static void yield(uint64_t nanoseconds) {
+bool __shardy_yield(uint64_t nanoseconds) {
   if (!nanoseconds) {
     __shardy_wait(NULL, &ready, FOREVER, 0);
-    return;
+    return true;
   }
   uint64_t deadline;
   if (__builtin_add_overflow(__shardy_now(), nanoseconds, &deadline)) deadline = FOREVER;
-  do pthread_testcancel();
-  while (__shardy_wait("sleep", NULL, deadline, CANCELLABLE) == EINTR);
+  int result = EAGAIN;
+  while (result == EAGAIN) {
+    pthread_testcancel();
+    result = __shardy_wait("sleep", NULL, deadline, CANCELLABLE);
+  }
   pthread_testcancel();
+  return result != EINTR;
 }
 
 // end_turn interrupts the program's own code. Even if the same thread continues, it needs a transfer for its next turn.
@@ -160,11 +164,11 @@ __attribute__((noinline)) static void switch_to(pthread_t t) {
 }
 
 void __shardy_start(pthread_t t) {
-  insert(&live, LIVE, t, NULL);
+  insert(&__shardy_live, LIVE, t, NULL);
   enqueue(&ready, t, false);
   if (transfer) return;
   *(void (*volatile *)(pthread_t))&transfer = switch_to; // The compiler must not call it directly.
-  __shardy_on_yield = yield;
+  __shardy_on_yield = __shardy_yield;
   transfer(__shardy_current); // This begins the main thread's first turn.
 }
 

@@ -28,6 +28,7 @@ struct __pthread {
   struct queue *queue; // the one that it is in, if any
   uint64_t deadline;   // of its wait, or 0
   int wait_flags, wait_result;
+  bool waits; // It is neither running nor ready.
 
   uint32_t *stack; // the lowest address, or null for the main thread; the first word has the size of the saved calls
   void *stack_pointer;
@@ -37,6 +38,7 @@ struct __pthread {
   sigset_t blocked, pending;
   sigset_t awaited; // the signals that its call of sigwait takes
   unsigned handled; // the number of handlers that it has run
+  bool restarts;    // The last of them had SA_RESTART.
 
   void *(*function)(void *);
   void *value; // the argument, and later the result
@@ -52,8 +54,12 @@ struct __pthread {
 
 extern pthread_t __shardy_current;
 
-// This hook is set once a signal has been sent. It runs the current thread's handlers after a wait.
-extern void (*__shardy_on_wake)(void);
+// This is the ring of the threads that have not ended, in the order of their creation.
+extern struct queue __shardy_live;
+
+// This hook is set once there is a timer, and is called before a thread is chosen. It sends the signals that are due, but runs no
+// handler. It returns the time at which a timer will next interrupt a wait, or FOREVER.
+extern uint64_t (*__shardy_on_schedule)(void);
 
 // These are the flags of a wait.
 enum {
@@ -62,8 +68,8 @@ enum {
 };
 
 // __shardy_wait lets other threads run until this one is woken. The queue may be null. The result is 0, ETIMEDOUT,
-// ECANCELED or EINTR. After the last, the caller must test its condition again. If no thread can ever continue, the program
-// fails, and names the function.
+// ECANCELED, EINTR if a signal has ended the wait, or EAGAIN if one had arrived before. After the last two, the caller must test its
+// condition again. If no thread can ever continue, the program fails, and names the function.
 int __shardy_wait(const char *function, struct queue *queue, uint64_t deadline, int flags);
 
 // __shardy_wake makes the first or all threads of a queue ready, and reports whether a starved one is next.
@@ -77,8 +83,8 @@ static inline void release(struct queue *queue, bool all) {
 // __shardy_end_wait makes a thread ready, whatever it waits for. __shardy_wait then returns the result.
 void __shardy_end_wait(pthread_t thread, int result);
 
-// __shardy_interrupt ends another thread's wait with EINTR, if it waits.
-void __shardy_interrupt(pthread_t thread);
+// __shardy_yield is the value of __shardy_on_yield.
+bool __shardy_yield(uint64_t nanoseconds);
 
 // __shardy_start makes a new thread ready. Whenever a thread has no open calls, it begins in __shardy_run_thread.
 void __shardy_start(pthread_t thread);

@@ -26,13 +26,15 @@ WEAK int sigaddset(sigset_t *set, int n) { return valid(n) ? store(set, *set | b
 WEAK int sigdelset(sigset_t *set, int n) { return valid(n) ? store(set, *set & ~bit(n)) : fail_with(EINVAL); }
 WEAK int sigismember(const sigset_t *set, int n) { return valid(n) ? !!(*set & bit(n)) : fail_with(EINVAL); }
 
+static bool is_ignored(int number) {
+  if (actions[number].sa_handler != SIG_DFL) return actions[number].sa_handler == SIG_IGN;
+  return number == SIGCHLD || number == SIGCONT || number == SIGURG || number == SIGWINCH;
+}
+
 static void handle(int number) {
   struct sigaction action = actions[number];
-  if (action.sa_handler == SIG_IGN) return;
-  if (action.sa_handler == SIG_DFL) {
-    if (number == SIGCHLD || number == SIGCONT || number == SIGURG || number == SIGWINCH) return;
-    __shardy_fail("the program was ended by a signal", strsignal(number));
-  }
+  if (is_ignored(number)) return;
+  if (action.sa_handler == SIG_DFL) __shardy_fail("the program was ended by a signal", strsignal(number));
   pthread_t self = __shardy_current;
   sigset_t before = self->blocked;
   self->handled++;
@@ -41,6 +43,7 @@ static void handle(int number) {
   if (action.sa_flags & SA_SIGINFO) action.sa_sigaction(number, &(siginfo_t){.si_signo = number}, NULL);
   else action.sa_handler(number);
   self->blocked = before;
+  self->restarts = action.sa_flags & SA_RESTART;
 }
 
 // take removes one of the wanted signals from those that are pending for this thread. It returns 0 if there is none.
@@ -57,33 +60,43 @@ static void deliver(void) {
 
 static bool accepts(pthread_t t, int number) { return (~t->blocked | t->awaited) & bit(number); }
 
-// choose_thread prefers a thread that waits for the signal, and then this one. It returns null if all block it.
+// ends_wait reports whether a signal would end a thread's wait now.
+static bool ends_wait(pthread_t t, int number) {
+  return t->waits && accepts(t, number) && (t->awaited & bit(number) || !is_ignored(number));
+}
+
+// choose_thread returns the waiting thread that a signal for the process interrupts. Without one, the first thread that is able to
+// takes the signal. One that waits for it comes first. As on Linux, the main thread comes next, so no other is interrupted in its place.
 static pthread_t choose_thread(int number) {
-  pthread_t t = __shardy_current, chosen = NULL;
+  pthread_t first = __shardy_live.first, t = first, chosen = NULL;
+  bool is_for_main = !first->stack && accepts(first, number);
   do {
-    if (accepts(t, number) && (!chosen || t->queue == &listeners)) chosen = t;
+    if (ends_wait(t, number)) {
+      if (t->queue == &listeners) return t;
+      if (!chosen && (t == first || !is_for_main)) chosen = t;
+    }
     t = t->links[LIVE].next;
-  } while (t != __shardy_current);
+  } while (t != first);
   return chosen;
 }
 
-static uint64_t fire_timers(void);
+// post makes a signal pending for a thread, or for all if that is null. It runs no handler.
+static void post(pthread_t t, int number) {
+  *(t ? &t->pending : &undirected) |= bit(number);
+  if (!t) return;
+  bool is_fatal = actions[number].sa_handler == SIG_DFL && !((t->blocked | t->awaited) & bit(number));
+  if (is_fatal) handle(number);
+  if (ends_wait(t, number)) __shardy_end_wait(t, EINTR);
+}
+
+static bool receive(void);
 
 // send_signal returns 0 or EINVAL. Without a thread, it chooses one.
 static int send_signal(pthread_t t, int number) {
   if (!valid(number)) return number ? EINVAL : 0;
-  t = t ?: choose_thread(number);
-  *(t ? &t->pending : &undirected) |= bit(number);
-  __shardy_on_wake = deliver;
-  if (!t || !accepts(t, number)) return 0;
-  if (t == __shardy_current) {
-    deliver();
-  } else if (actions[number].sa_handler == SIG_DFL && !(t->awaited & bit(number))) {
-    handle(number);
-  } else {
-    __shardy_on_clock = fire_timers;
-    __shardy_interrupt(t);
-  }
+  __shardy_on_clock = receive;
+  post(t ?: choose_thread(number), number);
+  deliver();
   return 0;
 }
 
@@ -102,7 +115,7 @@ WEAK int sigaction(int number, const struct sigaction *action, struct sigaction 
 
 WEAK sighandler_t signal(int number, sighandler_t handler) {
   struct sigaction old;
-  return sigaction(number, &(struct sigaction){.sa_handler = handler}, &old) ? SIG_ERR : old.sa_handler;
+  return sigaction(number, &(struct sigaction){.sa_handler = handler, .sa_flags = SA_RESTART}, &old) ? SIG_ERR : old.sa_handler;
 }
 
 static void set_mask(sigset_t mask) {
@@ -136,17 +149,27 @@ struct __jmp_buf_tag *__shardy_restore_mask(jmp_buf buffer) {
 enum { TIMERS = 3 };
 static struct { uint64_t due, interval; } timers[TIMERS];
 
+// fire_timers is the value of __shardy_on_schedule. The timers of CPU time interrupt no wait.
 static uint64_t fire_timers(void) {
   static const int signals[TIMERS] = {SIGALRM, SIGVTALRM, SIGPROF};
-  uint64_t now = __shardy_now();
   for (int i = 0; i < TIMERS; i++) {
-    if (!timers[i].due || timers[i].due > now) continue;
+    if (!timers[i].due) continue;
+    uint64_t now = __shardy_now();
+    if (timers[i].due > now) continue;
     timers[i].due = timers[i].interval ? now + timers[i].interval : 0;
-    send_signal(NULL, signals[i]);
+    post(i == ITIMER_REAL ? choose_thread(SIGALRM) : NULL, signals[i]);
   }
+  return timers[ITIMER_REAL].due && choose_thread(SIGALRM) ? timers[ITIMER_REAL].due : FOREVER;
+}
+
+// receive is the value of __shardy_on_clock.
+static bool receive(void) {
+  pthread_t self = __shardy_current;
+  unsigned handled = self->handled;
+  sigset_t earlier = undirected;
+  fire_timers();
   deliver();
-  bool interrupts = actions[SIGALRM].sa_handler != SIG_IGN && !(__shardy_current->blocked & bit(SIGALRM));
-  return interrupts && timers[ITIMER_REAL].due > now ? timers[ITIMER_REAL].due - now : 0;
+  return self->handled != handled || undirected & ~earlier & self->awaited;
 }
 
 static uint64_t nanoseconds(struct timeval t) { return t.tv_sec * NANOSECONDS + t.tv_usec * 1000; }
@@ -163,15 +186,14 @@ WEAK int getitimer(int which, struct itimerval *value) {
 WEAK int setitimer(int which, const struct itimerval *value, struct itimerval *old) {
   if (getitimer(which, old ? old : &(struct itimerval){0})) return -1;
   uint64_t delay = nanoseconds(value->it_value);
-  static bool explained;
-  if (delay && !explained) {
-    explained = true;
-    __shardy_note("alarm", "a timer's signal arrives only when the program reads a clock or sleeps");
-    __shardy_on_clock = fire_timers;
+  if (delay && !__shardy_on_schedule) {
+    __shardy_note("alarm", "a timer's signal arrives only when a thread reads a clock, sleeps or waits");
+    __shardy_on_clock = receive;
+    __shardy_on_schedule = fire_timers;
+    __shardy_on_yield = __shardy_yield;
   }
   timers[which].due = delay ? __shardy_now() + delay : 0;
   timers[which].interval = nanoseconds(value->it_interval);
-  __shardy_wake(&listeners, true);
   return 0;
 }
 
@@ -183,12 +205,9 @@ WEAK unsigned alarm(unsigned seconds) {
 
 // await_signal returns when a signal may have arrived, or at a deadline.
 static void await_signal(const char *function, uint64_t deadline) {
-  uint64_t due = timers[ITIMER_REAL].due;
-  if (due && due < deadline && accepts(__shardy_current, SIGALRM)) deadline = due;
   if (deadline == FOREVER && !__shardy_on_yield) __shardy_fail(function, "no signal can arrive");
   pthread_testcancel();
   __shardy_wait(function, &listeners, deadline, CANCELLABLE);
-  fire_timers();
 }
 
 static int suspend(const char *function, sigset_t mask) {

@@ -56,7 +56,7 @@ void __shardy_run_thread(void) {
   if (must_end_at_once(self)) {
     run_cleanups(PTHREAD_CANCELED);
   } else if (!setjmp(self->exit)) {
-    if (__shardy_on_wake) __shardy_on_wake();
+    if (__shardy_on_clock) __shardy_on_clock();
     self->value = self->function(self->value);
   }
   self->cancel_state = PTHREAD_CANCEL_DISABLE;
