@@ -10,6 +10,7 @@ WEAK __attribute__((optnone, noinline)) int __main_void(void) {
   if (__wasi_args_sizes_get(&count, &size)) abort();
   char **arguments = __shardy_allocate((count + 1) * sizeof *arguments + size);
   if (__wasi_args_get((uint8_t **)arguments, (uint8_t *)(arguments + count + 1))) abort();
+  arguments[0] = getenv("SHARDY_PROGRAM_NAME") ?: arguments[0]; // Some programs choose their task by their name.
   program_invocation_name = arguments[0];
   program_invocation_short_name = arguments[0];
   return __main_argc_argv(count, arguments);
