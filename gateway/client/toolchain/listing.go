@@ -165,7 +165,7 @@ func usesErrno(listing string) bool {
 	for line := range strings.Lines(listing) {
 		if strings.HasPrefix(line, "define ") {
 			isOwn = !strings.Contains(line, " @_ZNSt") && !strings.Contains(line, " @_ZNKSt")
-		} else if isOwn && strings.Contains(line, " @errno") {
+		} else if isOwn && strings.Contains(line, "call ") && strings.Contains(line, " @__errno_location(") {
 			return true
 		}
 	}

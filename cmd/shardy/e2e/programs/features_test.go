@@ -61,6 +61,7 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			int main() { std::thread([] { volatile char v[n]; v[0] = 1; }).join(); }`, "SHARDY_THREAD_STACK"},
 		{"undefined.c", `int main() { return get(0); } extern int table[]; int get(i) long i; { return table[i]; }`, "undefined symbol: table"},
 		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
+		{"fork.c", `int main() { if (fork() == 0) puts("child"); else wait(0); }`, "wait: a job cannot start other processes"},
 		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
 		{"shift.c", "int main(int n, char **v) { return n > 1 << 40; }", "shift count >= width of type"},
 		{"host.c", "#include <gnu/libc-version.h>\nint main() {}", "host.c does not compile"},
@@ -171,6 +172,13 @@ func TestRunCompilesEveryStage(t *testing.T) {
 	got := output(t, dir, "", site.Binary, "--address", s.URL(),
 		"run", "square.c", "--then", "add.cpp", "--input", "input")
 	checkEqual(t, got, "42\n")
+}
+
+func TestProgramCanBeGivenAName(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{"p.c": "#include <stdio.h>\nint main(int n, char **words) { puts(words[0]); }"})
+	checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p.c"), "program\n")
+	checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p.c", "--env", "SHARDY_PROGRAM_NAME=countg"), "countg\n")
 }
 
 func TestCommonVariableHasItsLargestSize(t *testing.T) {

@@ -17,6 +17,12 @@ reveal_declarations() (
 	sed -i -E -e 's/defined\(_WASI_EMULATED_\w+\)/1/' -e 's/^#ifdef _WASI_EMULATED_\w+/#if 1/' \
 		-e 's/^#ifndef _WASI_EMULATED_\w+/#if 0/' ./*.h sys/*.h bits/*.h
 	sed -i 's/unsigned char sigset_t/unsigned long long sigset_t/' __typedef_sigset_t.h
+	sed -i -e 's/^extern .* int errno;/int *__errno_location(void) __attribute__((__const__));/' \
+		-e 's/define errno errno/define errno (*__errno_location())/' __errno.h
+	sed -i 's/typedef long sig_atomic_t/typedef int sig_atomic_t/' signal.h
+	# Many programs have code for networks that their calculations do not use. It must compile.
+	sed -i -e 's/sa_data\[0\]/sa_data[14]/' -e 's/ sin_addr;/& unsigned char sin_zero[8];/' -e 's/ sun_family;/& char sun_path[108];/' \
+		__struct_sockaddr{,_in,_un}.h
 	# sched.h declares these functions for its macros, in a form that contradicts string.h and stdlib.h in C++.
 	local borrowed='(memcpy|memcmp|memset|calloc|free) ?\('
 	sed -i -E -e "/^(void|int) \*?$borrowed/d" -e "s/\b$borrowed/__builtin_&/" sched.h

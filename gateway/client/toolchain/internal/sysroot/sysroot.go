@@ -23,7 +23,7 @@ import (
 	"runtime"
 )
 
-//go:embed *.sh *.awk sources.txt config_site.h additions all:include libc
+//go:embed *.sh *.awk sources.txt config_site.h all:additions all:include libc
 var inputs embed.FS
 
 // Downloader is the script debian.sh, for other builds from Debian's sources.

@@ -3,6 +3,8 @@
 #include <math.h>
 #include <stdio.h>
 
+extern int errno;
+
 static void report(double result) {
   putchar(errno == EDOM ? 'd' : errno == ERANGE ? 'r' : '-');
   errno = 0;

@@ -8,6 +8,7 @@
 #include <parallel/algorithm>
 #include <spawn.h>
 #include <stdio.h>
+#include <string>
 #include <syslog.h>
 #include <tr1/functional>
 #include <tr1/memory>
@@ -34,6 +35,9 @@ int main() {
   map[Key{7}].reset(new int(8));
   int values[] = {3, 1, 2};
   __gnu_parallel::sort(values, values + 3);
+  const unsigned char bytes[] = {200, 1, 7, 0};
+  std::basic_string<unsigned char> text(bytes);
+  printf("%zu %zu %d\n", text.size(), text.find(bytes + 1), text > text.substr(1));
   unsigned a, b, c, d, r[4];
   QUERY(1, r);
   printf("%d %d %d %s\n", *map[Key{7}], values[0], PATH_MAX, ngettext("one", "several", 2));

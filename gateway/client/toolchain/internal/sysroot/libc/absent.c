@@ -30,8 +30,23 @@ WEAK FILE *popen(const char *command, const char *mode) {
   return NULL;
 }
 
-WEAK pid_t fork(void) { return absent(__func__, no_processes); }
-WEAK pid_t vfork(void) { return absent(__func__, no_processes); }
+static bool has_tried_fork;
+
+WEAK pid_t fork(void) {
+  has_tried_fork = true;
+  return absent(__func__, no_processes);
+}
+
+// A program that waits for its child has not checked the result of fork, and would continue without the child's work.
+static pid_t await_child(int options) {
+  if (has_tried_fork && !(options & WNOHANG)) __shardy_fail("wait", no_processes);
+  return fail_with(ECHILD);
+}
+
+WEAK pid_t vfork(void) { return fork(); }
+WEAK pid_t wait(int *status) { return await_child(0); }
+WEAK pid_t waitpid(pid_t pid, int *status, int options) { return await_child(options); }
+WEAK pid_t wait4(pid_t pid, int *status, int options, struct rusage *usage) { return await_child(options); }
 WEAK int execl(const char *file, const char *argument, ...) { return absent(file, no_processes); }
 WEAK int execlp(const char *file, const char *argument, ...) { return absent(file, no_processes); }
 WEAK int execv(const char *file, char *const *arguments) { return absent(file, no_processes); }
@@ -61,9 +76,6 @@ WEAK int posix_spawnattr_setflags(posix_spawnattr_t *attributes, short flags) { 
 WEAK int pipe(int ends[2]) { return absent(__func__, "a job has no pipes"); }
 WEAK int mkfifo(const char *path, mode_t mode) { return absent(__func__, "a job has no pipes"); }
 WEAK int pclose(FILE *file) { return fail_with(ECHILD); }
-WEAK pid_t wait(int *status) { return fail_with(ECHILD); }
-WEAK pid_t waitpid(pid_t pid, int *status, int options) { return fail_with(ECHILD); }
-WEAK pid_t wait4(pid_t pid, int *status, int options, struct rusage *usage) { return fail_with(ECHILD); }
 WEAK int nice(int increment) { return fail_with(EPERM); }
 WEAK int shm_open(const char *name, int flags, mode_t mode) { return fail_with(ENOSYS); }
 WEAK int shm_unlink(const char *name) { return fail_with(ENOENT); }
