@@ -22,7 +22,7 @@ reveal_declarations() (
 	sed -i 's/typedef long sig_atomic_t/typedef int sig_atomic_t/' signal.h
 	# Many programs have code for networks that their calculations do not use. It must compile.
 	sed -i -e 's/sa_data\[0\]/sa_data[14]/' -e 's/ sin_addr;/& unsigned char sin_zero[8];/' -e 's/ sun_family;/& char sun_path[108];/' \
-		__struct_sockaddr{,_in,_un}.h
+		-e 's/__ss_data\[32\]/__ss_data[126]/' __struct_sockaddr{,_in,_un,_storage}.h
 	# sched.h declares these functions for its macros, in a form that contradicts string.h and stdlib.h in C++.
 	local borrowed='(memcpy|memcmp|memset|calloc|free) ?\('
 	sed -i -E -e "/^(void|int) \*?$borrowed/d" -e "s/\b$borrowed/__builtin_&/" sched.h

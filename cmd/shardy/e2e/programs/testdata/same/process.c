@@ -25,6 +25,7 @@ int main(void) {
   printf("%d %d %d\n", getpgrp() == getpgid(0), getloadavg((double[5]){0}, 5), !secure_getenv("ABSENT"));
   printf("%d %d %d\n", fchmod(fileno(tmpfile()), 0644), chmod("absent", 0644), fchmodat(AT_FDCWD, ".", 0700, 0));
   printf("%zu %zu %zu\n", sizeof(sig_atomic_t), sizeof (struct sockaddr_in){0}.sin_zero, sizeof (struct sockaddr_un){0}.sun_path);
+  printf("%zu\n", sizeof(struct sockaddr_storage));
   fflush(stdout);
   dprintf(dup3(1, 9, O_CLOEXEC), "%d %d\n", eaccess(".", R_OK), lchown("absent", -1, -1));
 }

@@ -63,6 +63,19 @@ static void *sleep_long(void *unused) {
   return NULL;
 }
 
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t condition = PTHREAD_COND_INITIALIZER;
+
+static void *notify_after_handler(void *unused) {
+  while (sem_wait(&handled)) continue;
+  usleep(1000);
+  pthread_mutex_lock(&mutex);
+  released = 1;
+  pthread_cond_signal(&condition);
+  pthread_mutex_unlock(&mutex);
+  return NULL;
+}
+
 static pthread_t start(void *(*function)(void *), long argument) {
   pthread_t t;
   pthread_create(&t, NULL, function, (void *)argument);
@@ -98,6 +111,14 @@ static void interrupt_waits(void) {
   for (t = start(sleep_long, 0); released; usleep(1000)) pthread_kill(t, SIGUSR1);
   pthread_join(t, NULL);
   while (!sem_trywait(&handled)) continue;
+
+  pthread_mutex_lock(&mutex);
+  t = start(notify_after_handler, 0);
+  setitimer(ITIMER_REAL, &soon, NULL);
+  pthread_cond_wait(&condition, &mutex);
+  printf("a handler does not end pthread_cond_wait: %d\n", released);
+  pthread_mutex_unlock(&mutex);
+  pthread_join(t, NULL);
 }
 
 int main(void) {

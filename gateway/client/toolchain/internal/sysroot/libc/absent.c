@@ -37,7 +37,7 @@ WEAK pid_t fork(void) {
   return absent(__func__, no_processes);
 }
 
-// A program that waits for its child has not checked the result of fork, and would continue without the child's work.
+// A program that waits for a child has probably not checked the result of fork, and would continue without the child's work.
 static pid_t await_child(int options) {
   if (has_tried_fork && !(options & WNOHANG)) __shardy_fail("wait", no_processes);
   return fail_with(ECHILD);

@@ -142,8 +142,13 @@ WEAK int pthread_mutex_unlock(pthread_mutex_t *mutex) {
   return 0;
 }
 
+// All conditions and barriers number their rounds with this counter, because a new one may take the place of one that a thread has
+// yet to leave.
+static unsigned rounds;
+
 struct condition {
   struct queue waiters;
+  unsigned round; // It changes with every wake-up.
   bool monotonic; // Its deadlines are those of CLOCK_MONOTONIC.
 };
 
@@ -153,6 +158,7 @@ WEAK int pthread_cond_init(pthread_cond_t *c, const pthread_condattr_t *attribut
 }
 
 static int signal_condition(pthread_cond_t *c, bool all) {
+  ((struct condition *)c)->round = ++rounds;
   __shardy_wake(&((struct condition *)c)->waiters, all);
   return 0;
 }
@@ -163,16 +169,21 @@ WEAK int pthread_cond_broadcast(pthread_cond_t *c) { return signal_condition(c, 
 WEAK int pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m) { return pthread_cond_timedwait(c, m, NULL); }
 
 // No other thread may run between the release of the mutex and the wait. One that was signalled is not cancelled here, so no
-// signal is lost.
+// signal is lost. As in glibc, a handler does not end the wait.
 WEAK int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, deadline end) {
   struct condition *c = (struct condition *)condition;
   struct mutex *m = (struct mutex *)mutex;
-  pthread_testcancel();
   uint64_t until = __shardy_deadline(c->monotonic ? CLOCK_MONOTONIC : CLOCK_REALTIME, end);
-  if (m->depth) m->depth--;
-  if (!m->depth) __shardy_wake(&m->waiters, false);
-  int result = __shardy_wait("pthread_cond_wait", &c->waiters, until, CANCELLABLE);
-  pthread_mutex_lock(mutex);
+  if (!c->round) c->round = ++rounds;
+  unsigned round = c->round;
+  int result;
+  do {
+    pthread_testcancel();
+    if (m->depth) m->depth--;
+    if (!m->depth) __shardy_wake(&m->waiters, false);
+    result = __shardy_wait("pthread_cond_wait", &c->waiters, until, CANCELLABLE);
+    pthread_mutex_lock(mutex);
+  } while ((result == EINTR || result == EAGAIN) && c->round == round);
   if (result == ECANCELED) pthread_testcancel();
   return result == ETIMEDOUT ? result : 0;
 }
@@ -236,9 +247,6 @@ struct barrier {
   unsigned size, arrived, round;
   struct queue waiters;
 };
-
-// All barriers number their rounds with this counter, because a new barrier may take the place of one that a thread has yet to leave.
-static unsigned rounds;
 
 WEAK int pthread_barrier_destroy(pthread_barrier_t *b) { return 0; }
 
