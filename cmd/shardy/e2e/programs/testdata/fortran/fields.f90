@@ -33,6 +33,8 @@ program fields
   read (unit, '(a80)') a(:2)
   read (unit, '(bz, i5 / f8.2 / 3l4)') j, r(1), l
   print *, a, j, r(1), l
+  read (words(1), '(a80)') a(1)
+  print *, a(1)
   print '(i2, $)', 1, 2, 3
   print *
 end program

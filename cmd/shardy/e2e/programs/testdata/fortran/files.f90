@@ -51,7 +51,21 @@ program files
   read (10, rec=2) line(:2)
   print *, line(:2)
   close (10, status='delete')
+
+  ! The modes of the previous file are forgotten, and a stream is changed in place.
+  open (10, file='a', decimal='comma', delim='quote')
+  open (10, file='b', access='stream', form='formatted', status='replace', sign='plus')
+  write (10, *) 1.5, 'a'
+  write (10, '(a)') 'abcdef', 'ghi'
+  write (10, '(a)', pos=22, advance='no') 'Y'
+  write (10, '(a)', pos=1, advance='no') 'X'
+  close (10)
   open (10, file='b')
+  do n = 1, 4
+    call show(10)
+  end do
+  close (10, status='delete')
+  open (10, file='a')
   close (10, status='delete')
 contains
   subroutine show(unit)

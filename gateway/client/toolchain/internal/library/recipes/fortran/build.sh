@@ -53,7 +53,8 @@ match_gfortran_input() (
 		-e "s/io.HandleRelativePosition(\*remaining);/while (io.NextInField(remaining, edit).value_or(',') != ',') {}/" edit-input.cpp
 	# The end of a short record ends the field. Its padding would count as zeros with BZ, and would displace the text with a wide A.
 	sed -i '/if (CheckForEndOfRecord(0)) { \/\/ do padding/,+2c if (CheckForEndOfRecord(0)) { *remaining = 0;' io-stmt.cpp
-	sed -i '/skipChars = remainingChars/s/remainingChars/std::clamp(RestOfRecord(io).size(), lengthChars, &)/' edit-input.cpp
+	sed -i '/skipChars = remainingChars/c remainingChars = TrimWidth(io, remainingChars, lengthChars);\
+		skipChars = std::clamp(RestOfRecord(io).size(), lengthChars, remainingChars) - lengthChars;' edit-input.cpp
 	# A stream's last line is read even if it has no newline.
 	sed -i 's/^ *connection.unterminatedRecord/& \&\& !afterReading \&\&\
 		!get_if<FormattedIoStatementState<Direction::Input>>()->GetEditDescriptorChars()/' io-stmt.cpp
@@ -84,15 +85,18 @@ match_gfortran_files() (
 			anyWriteSinceLastPositioning_ = beganReadingRecord_ = false; SetPosition(0, handler);' \
 		-e 's/if (newPath.get() && newPathLength > 0)/if (false)/' external-unit.cpp
 	sed -i -E -e '/^bool IODEF\(Set(Action|Recl)\)/,/^}/s/open->wasExtant\(\)/false/' \
-		-e 's/open->unit\(\).openRecl = n;/& open->hasRecl = true;/' io-api.cpp
-	sed -i '/bool wasExtant() const/a bool hasRecl{false};' io-stmt.h
-	sed -i '/existing unit was closed/a if (!hasRecl) unit().openRecl.reset();' io-stmt.cpp
+		-e 's/open->unit\(\).openRecl = n;/& open->hasRecl = true;/' \
+		-e 's/^ *io.mutableModes\(\)(\..*;)$/& if (auto *open{io.get_if<OpenStatementState>()}) open->givenModes\1/' io-api.cpp
+	sed -i '/bool wasExtant() const/a bool hasRecl{false}; MutableModes givenModes;' io-stmt.h
+	sed -i '/existing unit was closed/a unit().modes = givenModes; if (!hasRecl) unit().openRecl.reset();' io-stmt.cpp
 	# flang numbers appended records from just below the largest integer, which overflows. A stream can be written at its end.
 	sed -i -e 's|::max() - 2;|::max() / 2;|' \
 		-e '/^      direction_ = Direction::Output;/a if (access == Access::Stream) endfileRecordNumber.reset();' external-unit.cpp
-	# Closing a formatted stream ends its last line.
-	sed -i '/^void ExternalFileUnit::CloseUnit(/a\
-		if (access == Access::Stream \&\& leftTabLimit \&\& direction_ == Direction::Output) AdvanceRecord(handler);' external-unit.cpp
+	# Closing a formatted stream ends its last line. A write that does not advance keeps the rest of the stream.
+	sed -i '/^void ExternalFileUnit::CloseUnit(/a if (access == Access::Stream \&\& leftTabLimit \&\& direction_ == Direction::Output) {\
+		bool truncates{impliedEndfile_}; AdvanceRecord(handler); impliedEndfile_ = truncates; }' external-unit.cpp
+	sed -i -e '/A backwards POS= implies truncation/i leftTabLimit.reset();' \
+		-e '/^void ExternalFileUnit::Rewind(/a if (access == Access::Stream) leftTabLimit.reset();' unit.cpp
 	# BACKSPACE accepts a last line without a newline. With direct access, the last record may be short, and a missing one is an error.
 	sed -i -e '/SignalError(IostatMissingTerminator)/d' \
 		-e '/^bool ExternalFileUnit::BeginReadingRecord(/,/^}/{s/got >= need/got > recordOffsetInFrame_/

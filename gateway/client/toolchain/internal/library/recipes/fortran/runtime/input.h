@@ -15,6 +15,14 @@ inline std::string_view RestOfRecord(IoStatementState &io) {
   return {next, size};
 }
 
+// TrimWidth returns the width of a text field that is wider than its variable. gfortran does not count the final blanks of a string
+// that is read as a unit.
+inline std::size_t TrimWidth(IoStatementState &io, std::size_t width, std::size_t length) {
+  const ConnectionState &unit{io.GetConnectionState()};
+  bool isString{unit.internalIoCharKind == 1 && unit.endfileRecordNumber == 2};
+  return isString ? std::clamp(RestOfRecord(io).find_last_not_of(' ') + 1, length, width) : width;
+}
+
 inline bool EndsValue(const DataEdit &edit, char32_t ch) {
   if (ch == ',') return !(edit.modes.editingFlags & decimalComma);
   if (ch == '!' || ch == '&' || ch == '$') return edit.IsNamelist();
