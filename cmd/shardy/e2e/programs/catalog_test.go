@@ -158,7 +158,8 @@ func largerPrograms() []program {
 		{
 			name: "mrbayes", build: "./configure --without-readline --disable-avx --disable-fma && make -C src", binary: "src/mb",
 			prepare: `cp "$1"/examples/primates.nex .`, result: "primates.nex.t", env: withoutFMA,
-			input: "set seed=1 swapseed=1 autoclose=yes\nexecute primates.nex\nmcmc nruns=1 ngen=2000 samplefreq=100\nquit\n",
+			ignore: `\[ID: \d+\]`, // It comes from the clock.
+			input:  "set seed=1 swapseed=1 autoclose=yes\nexecute primates.nex\nmcmc nruns=1 ngen=2000 samplefreq=100\nquit\n",
 		},
 		{
 			// The lengths of the branches come from an iteration that amplifies the last bits of logarithms.
@@ -167,10 +168,10 @@ func largerPrograms() []program {
 			result: "RAxML_bestTree.a", ignore: `(:\d\.\d{4})\d*`, env: withoutFMA,
 		},
 		{
-			name: "autodocksuite", patched: true, build: "cd autodock && autoreconf -i && ./configure && make autodock4",
+			name: "autodocksuite", patched: true, build: "cd autodock && autoreconf -i && ./configure && make default_parameters.h autodock4",
 			binary:  "autodock/autodock4",
-			prepare: `cd "$1/autodock/Tests" && cp 1pgp.dpf 1pgp_lig.pdbqt 1pgp_rec.*.map 1pgp_rec.maps.fld ../AD4.1_bound.dat "$OLDPWD"`,
-			args:    "-p 1pgp.dpf -l a.dlg", result: "a.dlg", ignore: `(?m)^(DOCKED: .*\n)|.*\n`, memory: 1024, env: withoutFMA,
+			prepare: `cd "$1/autodock/Tests" && cp 1pgp_gals_10runs.dpf 1pgp_lig.pdbqt 1pgp_rec.*.map 1pgp_rec.maps.fld ../AD4.1_bound.dat "$OLDPWD"`,
+			args:    "-p 1pgp_gals_10runs.dpf -l a.dlg", result: "a.dlg", ignore: `(?m)^((?:ATOM|USER) .*\n)|.*\n`, memory: 1024, env: withoutFMA,
 		},
 	}
 }
