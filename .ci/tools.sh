@@ -91,13 +91,13 @@ install_basic() {
 
 install_linters() {
   program shellcheck
-  on_path from_go mvdan.cc/gofumpt@v0.10.0
+  on_path from_go mvdan.cc/gofumpt@v0.12.0
   on_path from_go honnef.co/go/tools/cmd/staticcheck@v0.8.2
   on_path from_npm typescript@7.1.2
 }
 
 install_apidiff() { on_path from_go golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f; }
-install_buf() { on_path from_npm @bufbuild/buf@1.75.0; }
+install_buf() { on_path from_npm @bufbuild/buf@1.76.0; }
 install_build_systems() {
   debian llvm-19 xz-utils bzip2 g++ flang-19 gfortran make cmake autoconf automake libtool ed patch pkg-config \
     zlib1g-dev lib{bz2,gmp,gsl,lzma,simde}-dev
@@ -106,7 +106,7 @@ install_chromium() { debian chromium fonts-liberation; }
 install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt llvm-19 make xz-utils; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }
 install_nginx() { program nginx nginx-light; }
-install_pebble() { on_path from_go github.com/letsencrypt/pebble/v2/cmd/...@v2.10.1; } # a certificate authority for tests
+install_pebble() { on_path from_go github.com/letsencrypt/pebble/v2/cmd/...@v2.10.3; } # a certificate authority for tests
 install_promtool() { on_path unpack_debian prometheus; }
 install_rust() { debian rustc libstd-rust-dev-wasm32 lld-14; }
 install_seaweedfs() { on_path from_conda seaweedfs=4.18; } # an S3 server

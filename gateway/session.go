@@ -125,8 +125,7 @@ func (s *session) finish() {
 
 // handleReadError ends the session after reading or the handshake has failed with err.
 func (s *session) handleReadError(err error) {
-	var rejected *rejection
-	if errors.As(err, &rejected) {
+	if rejected, ok := errors.AsType[*rejection](err); ok {
 		s.reject(rejected)
 		return
 	}

@@ -1,6 +1,6 @@
 module github.com/shardy-network/orchestrator/proto/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	connectrpc.com/connect/cmd/protoc-gen-connect-go
@@ -10,6 +10,6 @@ tool (
 
 require (
 	connectrpc.com/connect v1.21.1 // indirect
-	github.com/planetscale/vtprotobuf v0.6.0 // indirect
+	github.com/planetscale/vtprotobuf v0.6.1 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

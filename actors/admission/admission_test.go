@@ -90,8 +90,7 @@ func TestTiers(t *testing.T) {
 }
 
 func reason(err error) eventv1.RejectionReason {
-	var r *admission.Rejection
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*admission.Rejection](err); ok {
 		return r.Reason
 	}
 	return 0

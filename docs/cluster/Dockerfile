@@ -1,5 +1,5 @@
 # Build from the root of the repository: docker build -f docs/cluster/Dockerfile -t shardy .
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \

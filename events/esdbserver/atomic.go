@@ -135,8 +135,7 @@ func (s *Server) appendSession(ss *sessionStream) error {
 		}
 	}
 	got, err := a.append()
-	var conflict *events.Conflict
-	if errors.As(err, &conflict) {
+	if conflict, ok := errors.AsType[*events.Conflict](err); ok {
 		return detailedError(codes.FailedPrecondition, conflict.Error(),
 			"StreamRevisionConflictErrorDetails", &esdbv1.StreamRevisionConflict{
 				Stream: conflict.Stream, ExpectedRevision: conflict.Want.Number(), ActualRevision: conflict.Got.Number(),
@@ -192,8 +191,7 @@ func (s *Server) appendRecords(
 		}
 	}
 	got, err := a.append()
-	var conflict *events.Conflict
-	if errors.As(err, &conflict) {
+	if conflict, ok := errors.AsType[*events.Conflict](err); ok {
 		return nil, detailedError(codes.FailedPrecondition, conflict.Error(),
 			"AppendConsistencyViolationErrorDetails", &esdbv1.AppendConsistencyViolation{
 				Violations: []*esdbv1.ConsistencyViolation{{

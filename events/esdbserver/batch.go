@@ -264,8 +264,7 @@ func (b *batchCall) failure() error {
 // batchStatus converts an error into a status. BatchAppend clients identify the error by the type
 // of the status's detail.
 func (s *Server) batchStatus(ctx context.Context, t *batch, err error) *esdbv1.Status {
-	var conflict *events.Conflict
-	if errors.As(err, &conflict) {
+	if conflict, ok := errors.AsType[*events.Conflict](err); ok {
 		return withDetail(codes.FailedPrecondition, "WrongExpectedVersion", "WrongExpectedVersion", conflictDetail(conflict))
 	}
 	if errors.Is(err, events.ErrDeleted) {

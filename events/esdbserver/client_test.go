@@ -35,8 +35,7 @@ func put(t testing.TB, c *esdb.Client, stream string, want esdb.ExpectedRevision
 }
 
 func code(err error) esdb.ErrorCode {
-	var e *esdb.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*esdb.Error](err); ok {
 		return e.Code()
 	}
 	return -1

@@ -232,8 +232,7 @@ func (g *group) readMore(p *page) (more bool, changed <-chan struct{}, err error
 		return more, nil, err
 	}
 	changed, err = g.cursor.read(ctx, p)
-	var r *refusal
-	if errors.As(err, &r) {
+	if _, ok := errors.AsType[*refusal](err); ok {
 		return false, nil, nil // The stream has been tombstoned, so there will be no more events.
 	}
 	if err != nil {

@@ -378,8 +378,7 @@ func placesOf(got []events.Appended) []*esdbv1.LinkPlace {
 }
 
 func (k *logLink) refusal(a *linkAppend, err error) *esdbv1.LinkRefusal {
-	var conflict *events.Conflict
-	if errors.As(err, &conflict) {
+	if conflict, ok := errors.AsType[*events.Conflict](err); ok {
 		return &esdbv1.LinkRefusal{
 			Code: int32(codes.FailedPrecondition),
 			Text: conflict.Error(),

@@ -285,8 +285,7 @@ func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRan
 		if err != nil {
 			return err
 		}
-		for i := len(p.records) - 1; i >= 0; i-- {
-			e := p.records[i]
+		for _, e := range slices.Backward(p.records) {
 			if !w.contains(e) {
 				return nil
 			}

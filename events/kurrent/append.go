@@ -48,8 +48,7 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 	got, err := callLeader(ctx, l.writes, safeToRetry(want), func(cc *grpc.ClientConn) (events.Appended, error) {
 		return l.appendOnce(ctx, cc, stream, want, evs)
 	})
-	var noPos *noPositionError
-	if errors.As(err, &noPos) {
+	if noPos, ok := errors.AsType[*noPositionError](err); ok {
 		return l.locate(ctx, stream, noPos.rev, evs[len(evs)-1].ID)
 	}
 	if errors.Is(err, errConflictUnknownState) || want == events.Exists && errors.Is(err, events.ErrDeleted) {
@@ -114,8 +113,7 @@ func appendSingle(ctx context.Context, cc *grpc.ClientConn, stream string, want 
 	resp, err := s.CloseAndRecv()
 	if err != nil {
 		err = translateError(err, trailer, stream)
-		var wrong *wrongVersionError
-		if errors.As(err, &wrong) {
+		if wrong, ok := errors.AsType[*wrongVersionError](err); ok {
 			err = &events.Conflict{Stream: stream, Want: want, Got: wrong.got}
 		}
 		return events.Appended{}, err

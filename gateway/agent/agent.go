@@ -248,8 +248,7 @@ var errStopped = errors.New("agent: stopped")
 
 // isFinal reports whether a session's error is permanent, so that the agent must stop.
 func isFinal(err error) bool {
-	var rejected *RejectedError
-	if errors.As(err, &rejected) {
+	if rejected, ok := errors.AsType[*RejectedError](err); ok {
 		return rejected.Final()
 	}
 	code, ok := wire.CodeOf(err)

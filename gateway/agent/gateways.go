@@ -153,8 +153,7 @@ func baseURL(text string, requireTLS bool) (string, bool) {
 // shouldFailOver reports whether another gateway might succeed after a session, or a connection
 // attempt, failed with err.
 func shouldFailOver(err error, connected bool) bool {
-	var refused *socket.ErrRefused
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*socket.ErrRefused](err); ok {
 		return refused.Status != http.StatusTooManyRequests
 	}
 	code, typed := wire.CodeOf(err)

@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -186,8 +187,8 @@ func (er *entityReader) jobSpec(ctx context.Context, c *caller, id string) (*eve
 // jobUpdate returns the update for the last of the facts that changes the job's state, or nil if
 // none does. A submission yields no update.
 func jobUpdate(id string, facts []events.Fact) *operatorv1.JobUpdate {
-	for i := len(facts) - 1; i >= 0; i-- {
-		switch f := facts[i].(type) {
+	for _, fact := range slices.Backward(facts) {
+		switch f := fact.(type) {
 		case *eventv1.TaskVerified:
 			return &operatorv1.JobUpdate{Id: id, State: operatorv1.JobState_JOB_STATE_VERIFIED, Verdict: f}
 		case *eventv1.JobDeadLettered:

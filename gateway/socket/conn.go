@@ -400,8 +400,7 @@ var ErrCloseSent = websocket.ErrCloseSent
 // Broke reports whether an error from Next or Read means that the connection was lost, as opposed
 // to the peer closing it or violating the protocol.
 func Broke(err error) bool {
-	var end *websocket.CloseError
-	if errors.As(err, &end) {
+	if end, ok := errors.AsType[*websocket.CloseError](err); ok {
 		// The library uses this code for an unexpected end of the stream. It never appears in a
 		// frame.
 		return end.Code == websocket.CloseAbnormalClosure

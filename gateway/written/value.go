@@ -2,9 +2,8 @@ package written
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // A Kind is the type of a JSON value.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -88,8 +89,7 @@ func (c *Chain) openChanges() (err error) {
 func (c *Chain) loadBase(genesis view) (view, error) {
 	heights := c.snapshots.list()
 	var bad error
-	for i := len(heights) - 1; i >= 0; i-- {
-		h := heights[i]
+	for _, h := range slices.Backward(heights) {
 		if h+1 < c.segments.low() {
 			break // The blocks that follow this snapshot have been pruned.
 		}

@@ -182,8 +182,7 @@ func (c *conn) one(ctx context.Context, text string, args []any, scan func(row))
 
 // isCorrupt reports whether err indicates that the database is corrupt.
 func isCorrupt(err error) bool {
-	var d *corruptionError
-	if errors.As(err, &d) {
+	if _, ok := errors.AsType[*corruptionError](err); ok {
 		return true
 	}
 	var e *sqlite.Error

@@ -120,12 +120,12 @@ func (q *AttemptQuery) packedAttempts(ctx context.Context, c *conn, order byte, 
 		w.list, w.value = markWorker, string(q.Worker)
 	}
 	w.pick = func(j *packedJob, show func(int64, int)) {
-		for i := len(j.attempts) - 1; i >= 0; i-- {
+		for i, attempt := range slices.Backward(j.attempts) {
 			switch {
 			case w.byJob:
 				show(j.seq, i)
-			case bytes.Equal(q.Worker, j.attempts[i].worker):
-				show(j.attempts[i].seq, i)
+			case bytes.Equal(q.Worker, attempt.worker):
+				show(attempt.seq, i)
 			}
 		}
 	}

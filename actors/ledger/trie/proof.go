@@ -3,6 +3,7 @@ package trie
 import (
 	"crypto/sha256"
 	"errors"
+	"slices"
 
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -48,9 +49,9 @@ func Verify(root Hash, p *ledgerv1.TrieProof) (value []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for depth := len(p.Siblings) - 1; depth >= 0; depth-- {
+	for depth, s := range slices.Backward(p.Siblings) {
 		var sibling Hash
-		switch s := p.Siblings[depth]; len(s) {
+		switch len(s) {
 		case 0:
 		case sha256.Size:
 			sibling = Hash(s)

@@ -1,6 +1,10 @@
 package wgsl
 
-import "github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin/op"
+)
 
 // maxInlinedSize is the largest number of expressions in a function that is inlined at its call
 // sites. WebAssembly engines do not inline calls themselves.
@@ -86,9 +90,9 @@ func (c *code) call(f *function) {
 		return
 	}
 	c.inlinedParams = map[*variable]uint32{}
-	for i := len(f.parameters) - 1; i >= 0; i-- {
+	for i, parameter := range slices.Backward(f.parameters) {
 		at := c.scratch + scratchWords + 1 + uint32(i)
-		c.inlinedParams[f.parameters[i]] = at
+		c.inlinedParams[parameter] = at
 		c.set(at)
 	}
 	c.value(f.body[0].value)

@@ -108,13 +108,13 @@ func TestRefusals(t *testing.T) {
 		"fn f(x: u32) -> u32 { return f(x); }":                            "is undefined",
 		"fn f(x: u32) -> u32 { if (x > 1) { return 1; } }":                "end with a return",
 		"fn f(x: u32) -> u32 { return " + strings.Repeat("(", 200) + "x;": "nested too deeply",
-		doubled.String():                                                  "after its calls are inlined",
-		"override n: u32 = 4;":                                            "cannot be changed after validation",
-		"var<private> s: array<u32, 64>;":                                 "@binding(3)",
-		"enable f16;":                                                     noExtensions,
-		"struct S { x: u32 }":                                             "buffers must be arrays",
-		"/* /* */":                                                        "unterminated block comment",
-		"":                                                                "there is no entry point main",
+		doubled.String():                  "after its calls are inlined",
+		"override n: u32 = 4;":            "cannot be changed after validation",
+		"var<private> s: array<u32, 64>;": "@binding(3)",
+		"enable f16;":                     noExtensions,
+		"struct S { x: u32 }":             "buffers must be arrays",
+		"/* /* */":                        "unterminated block comment",
+		"":                                "there is no entry point main",
 	} {
 		refused(t, buffers+source, want)
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -178,8 +179,7 @@ var fileMark = regexp.MustCompile(`(?m)^-- (\S+) --\n`)
 func (s *script) unpack(text string) []string {
 	marks := fileMark.FindAllStringSubmatchIndex(text, -1)
 	end := len(text)
-	for i := len(marks) - 1; i >= 0; i-- {
-		m := marks[i]
+	for _, m := range slices.Backward(marks) {
 		s.write(text[m[2]:m[3]], []byte(text[m[1]:end]))
 		end = m[0]
 	}

@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -94,8 +95,8 @@ func (g *Group) Stop(grace time.Duration) {
 	procs := g.procs
 	g.procs = nil
 	g.mu.Unlock()
-	for i := len(procs) - 1; i >= 0; i-- {
-		procs[i].Signal(syscall.SIGTERM)
+	for _, proc := range slices.Backward(procs) {
+		proc.Signal(syscall.SIGTERM)
 	}
 	timer := time.NewTimer(grace)
 	defer timer.Stop()

@@ -106,15 +106,15 @@ func (s *Set) trimSharedData() {
 	budget := s.scheduler.Budget
 	free := budget.TotalMiB - min(s.scheduler.usedMiB, budget.TotalMiB)
 	for _, m := range s.members {
-		for i := len(m.idle) - 1; i >= 0; i-- {
-			kept := m.idle[i].SharedBytes()
+		for i, idle := range slices.Backward(m.idle) {
+			kept := idle.SharedBytes()
 			// An operator can always run one small task, and would otherwise load its data again for each.
 			isGuaranteed := m.operator.started == 0 && i == len(m.idle)-1 && TaskMiB(kept) <= budget.SmallMiB
 			if mebibytes(kept) <= free || isGuaranteed {
 				free -= min(mebibytes(kept), free)
 				continue
 			}
-			m.discard(m.idle[i])
+			m.discard(idle)
 			m.idle = slices.Delete(m.idle, i, i+1)
 		}
 	}

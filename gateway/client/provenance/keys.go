@@ -2,12 +2,11 @@ package provenance
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"reflect"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // maxKeys limits an object, because the decoder keeps its keys in memory to find duplicates.

@@ -3,6 +3,7 @@ package plan
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // forest is a tree ensemble in the form that c/trees.c reads. Several branches may lead to the same
@@ -123,9 +124,9 @@ func (f *forest) longestPaths() (total int) {
 		}
 		return heights[n/2]
 	}
-	for i := len(order) - 1; i >= 0; i-- {
-		next := f.branches[order[i]/2].next
-		heights[order[i]/2] = 1 + max(height(next[0]), height(next[1]))
+	for _, n := range slices.Backward(order) {
+		next := f.branches[n/2].next
+		heights[n/2] = 1 + max(height(next[0]), height(next[1]))
 	}
 	for _, root := range f.roots {
 		total += int(height(root))

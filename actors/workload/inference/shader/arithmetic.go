@@ -1,6 +1,9 @@
 package shader
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // A routine is a WGSL helper function for the generated kernel. Kernels cannot use floating point,
 // so a float32 is represented by its bits and IEEE 754 arithmetic is emulated with integers,
@@ -174,15 +177,15 @@ var routines = []routine{
 // withRoutines returns the definitions of the routines that text calls, directly or indirectly.
 func withRoutines(text string) string {
 	var all []string
-	for i := len(routines) - 1; i >= 0; i-- {
-		if r := routines[i]; calls(text, r.name) {
+	for _, r := range slices.Backward(routines) {
+		if calls(text, r.name) {
 			all = append(all, r.text)
 			text += r.text[strings.IndexByte(r.text, '{'):]
 		}
 	}
 	var out strings.Builder
-	for i := len(all) - 1; i >= 0; i-- {
-		out.WriteString(all[i] + "\n")
+	for _, definition := range slices.Backward(all) {
+		out.WriteString(definition + "\n")
 	}
 	return out.String()
 }

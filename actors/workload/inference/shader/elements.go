@@ -3,6 +3,7 @@ package shader
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sort"
 	"strings"
 
@@ -182,10 +183,10 @@ func (w *writer) copies(v *value) {
 	}
 	v.body = func() string {
 		var text strings.Builder
-		for i := len(parts) - 1; i >= 0; i-- {
-			p, value := parts[i], ""
-			if value = w.bits(parts[i].operand); v.bytes {
-				value = w.asInt(parts[i].operand)
+		for i, p := range slices.Backward(parts) {
+			value := w.bits(p.operand)
+			if v.bytes {
+				value = w.asInt(p.operand)
 			}
 			if p.name != "i" {
 				fmt.Fprintf(&text, "  let %s = i - %d;\n", p.name, p.from)

@@ -44,9 +44,9 @@ func (g Graph) Components() (components [][]uint32) {
 		order = reversed.appendPostorder(order, uint32(node), visited)
 	}
 	clear(visited)
-	for n := len(order) - 1; n >= 0; n-- {
-		if visited[order[n]] == 0 {
-			components = append(components, g.appendPostorder(nil, order[n], visited))
+	for _, node := range slices.Backward(order) {
+		if visited[node] == 0 {
+			components = append(components, g.appendPostorder(nil, node, visited))
 		}
 	}
 	return components

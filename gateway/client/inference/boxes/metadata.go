@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"image"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // Limits on metadata, which comes from the model's file.
