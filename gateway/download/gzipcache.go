@@ -145,7 +145,8 @@ func (c *GzipCache) compress(size int64, open func() (io.ReadCloser, error)) ([]
 	// A download that waits for its turn receives a few bytes at a time. The start of the stream has
 	// blocks so small that the worker can decode something from each portion, and sees no stall.
 	const block = TrickleBytes / 2
-	for range size / 256 / block {
+	// Each flush writes several bytes, so this loop reads only a small part of the blob.
+	for int64(out.Len()) < size/256 {
 		if _, err := io.CopyN(w, content, block); err != nil {
 			return nil, err
 		}
