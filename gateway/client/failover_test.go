@@ -36,6 +36,7 @@ func dialHandler(t *testing.T, h http.HandlerFunc, addresses ...string) *Client 
 	t.Cleanup(func() {
 		synctest.Wait()
 		server.Close()
+		time.Sleep(time.Minute) // net/http lingers on a connection whose request it has not read, and the bubble must outlast that.
 	})
 	c, err := New(Config{Addresses: addresses, Transport: &http.Transport{DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
 		if address == "down.invalid:80" {
