@@ -160,7 +160,8 @@ func writeCommand(page *strings.Builder, c *cobra.Command) {
 func describeFlag(f *pflag.Flag) (syntax, meaning string) {
 	var alone pflag.FlagSet
 	alone.AddFlag(f)
-	syntax, meaning, _ = strings.Cut(strings.TrimSpace(alone.FlagUsages()), "   ")
+	syntax, meaning, _ = strings.Cut(strings.TrimSpace(cmdline.WithoutBooleanValues(alone.FlagUsages())), "   ")
+	meaning = strings.TrimSpace(meaning)
 	if text := machineDefault(f); text != "" {
 		meaning = fmt.Sprintf("%s (default: %s)", f.Usage, text)
 	}

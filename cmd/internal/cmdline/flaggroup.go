@@ -116,9 +116,16 @@ func ShowGroupsInHelp(root *cobra.Command) {
 			return err
 		}
 		oneList := "\n" + strings.TrimSpace("Flags:\n"+c.LocalFlags().FlagUsages())
-		_, err := io.WriteString(out, strings.Replace(text.String(), oneList, "\n"+strings.TrimSpace(usage(c)), 1))
+		grouped := strings.Replace(text.String(), oneList, "\n"+strings.TrimSpace(usage(c)), 1)
+		_, err := io.WriteString(out, WithoutBooleanValues(grouped))
 		return err
 	})
+}
+
+// WithoutBooleanValues removes the optional value that pflag shows after each switch. The columns stay aligned.
+func WithoutBooleanValues(help string) string {
+	const values = "[=true|false]"
+	return strings.ReplaceAll(help, values, strings.Repeat(" ", len(values)))
 }
 
 func usage(c *cobra.Command) string {

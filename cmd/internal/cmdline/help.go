@@ -22,10 +22,11 @@ func WrapUsageErrors(c *cobra.Command) {
 	c.Flags().SortFlags, c.PersistentFlags().SortFlags = false, false // Commands define their most common flags first.
 	if check := c.Args; check != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
-			if err := check(c, args); err != nil {
-				return Usagef("%s", argumentError(c, args, err))
+			err := check(c, args)
+			if _, isExplained := errors.AsType[*ExitError](err); err == nil || isExplained {
+				return err
 			}
-			return nil
+			return Usagef("%s", argumentError(c, args, err))
 		}
 	}
 	if c.HasSubCommands() && c.Run == nil && c.RunE == nil {

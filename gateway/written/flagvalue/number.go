@@ -23,7 +23,6 @@ import (
 type numberValue struct{ pflag.Value }
 
 func (n numberValue) Set(text string) (err error) {
-	want := "a whole number, for example 100000 or 2e9"
 	plain := text
 	switch n.Type() {
 	case "duration":
@@ -32,18 +31,38 @@ func (n numberValue) Set(text string) (err error) {
 		}
 	case "float32", "float64":
 		plain, err = written.Fraction(text)
-		want = "a number, for example 0.5"
 	default:
 		plain, err = PlainWhole(text)
 	}
 	if err != nil {
 		return err
 	}
-	err = n.Value.Set(plain)
-	if numError, ok := errors.AsType[*strconv.NumError](err); ok && numError.Err == strconv.ErrSyntax {
+	if err := n.Value.Set(plain); err != nil {
+		return n.explain(text, plain, err)
+	}
+	return nil
+}
+
+// explain says why a flag has refused a number, because pflag's own error does not tell a wrong form from a wrong size.
+func (n numberValue) explain(text, plain string, err error) error {
+	kind := strings.TrimRight(n.Type(), "0123456789")
+	bits, _ := strconv.Atoi(strings.TrimPrefix(n.Type(), kind)) // The size of int and uint is 0.
+	want := "a whole number, for example 100000 or 2e9"
+	var cause error
+	switch kind {
+	case "int":
+		_, cause = strconv.ParseInt(plain, 0, bits)
+	case "uint":
+		_, cause = strconv.ParseUint(plain, 0, bits)
+	case "float":
+		_, cause = strconv.ParseFloat(plain, bits)
+		want = "a number, for example 0.5"
+	}
+	switch {
+	case errors.Is(cause, strconv.ErrSyntax):
 		return fmt.Errorf("%q: want %s", text, want)
-	} else if ok && numError.Err == strconv.ErrRange {
-		return fmt.Errorf("%q: %w", text, numError.Err)
+	case errors.Is(cause, strconv.ErrRange):
+		return fmt.Errorf("%q: %w", text, strconv.ErrRange)
 	}
 	return err
 }
