@@ -198,6 +198,7 @@ func (f frame) checkIntact() error {
 func appendCompressed(b, data []byte) []byte {
 	b = slices.Grow(b, s2.MaxEncodedLen(len(data)))
 	// The spare capacity suffices for any result, so Encode writes there and does not allocate.
+	//lint:ignore SA1019 S2 is part of the stored format.
 	encoded := s2.Encode(b[len(b):cap(b)], data)
 	return b[:len(b)+len(encoded)]
 }

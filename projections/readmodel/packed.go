@@ -181,6 +181,7 @@ func encodePackedRow(jobs []packedJob, raw []byte) (data, used []byte) {
 		jobs[i].fields(&c)
 	}
 	used = slices.Grow(c.bytes, s2.MaxEncodedLen(len(c.bytes)))
+	//lint:ignore SA1019 S2 is part of the stored format.
 	return s2.Encode(used[len(used):cap(used)], used), used
 }
 
