@@ -61,17 +61,30 @@ func parseBPE(c component) (model, error) {
 		if len(p) != 2 || len(p[1]) < len(o.Prefix) {
 			return nil, c.errorf("has the malformed merge %q", p)
 		}
-		var ids [3]int32
-		for i, token := range []string{p[0], p[1], p[0] + p[1][len(o.Prefix):]} {
-			id, ok := o.Vocab[token]
-			if !ok {
-				return nil, c.errorf("has a merge with the token %q, which is not in its vocabulary", token)
-			}
-			ids[i] = int32(id)
+		if err := m.setMerge(p[0], p[1], rank); err != nil {
+			return nil, c.errorf("%w", err)
 		}
-		m.merges[[2]int32(ids[:2])] = merge{int32(rank), ids[2]}
 	}
 	return m, nil
+}
+
+// setMerge adds or replaces the merge of two tokens. Its error lacks a subject.
+func (m *bpe) setMerge(left, right string, rank int) error {
+	var ids [3]int32
+	for i, token := range []string{left, right, left + right[len(m.Prefix):]} {
+		id, ok := m.vocab[token]
+		if !ok {
+			return fmt.Errorf("has a merge with the token %.100q, which is not in its vocabulary", token)
+		}
+		ids[i] = int32(id)
+	}
+	m.merges[[2]int32(ids[:2])] = merge{rank: int32(rank), id: ids[2]}
+	return nil
+}
+
+func (m *bpe) findMerge(left, right int32) (merge, bool) {
+	x, ok := m.merges[[2]int32{left, right}]
+	return x, ok
 }
 
 func (m *bpe) appendTokens(ids []int32, word string) ([]int32, error) {
@@ -79,7 +92,7 @@ func (m *bpe) appendTokens(ids []int32, word string) ([]int32, error) {
 		return append(ids, int32(id)), nil
 	}
 	symbols, err := m.characters(word)
-	return m.appendMerged(ids, symbols), err
+	return appendMerged(ids, symbols, m.findMerge), err
 }
 
 // characters returns the tokens of a word's characters.
@@ -114,9 +127,9 @@ func (m *bpe) characters(word string) (ids []int32, err error) {
 	return append(ids, unknown...), nil
 }
 
-// appendMerged applies the merges to symbols, in the order of rank and then from left to right,
-// and appends the result to ids.
-func (m *bpe) appendMerged(ids, symbols []int32) []int32 {
+// appendMerged applies the merges that find returns to symbols, in the order of rank and then from
+// left to right, and appends the result to ids.
+func appendMerged(ids, symbols []int32, find func(left, right int32) (merge, bool)) []int32 {
 	// The symbols form a doubly linked list. A symbol that was merged into its predecessor has the
 	// successor end.
 	end := len(symbols)
@@ -126,7 +139,7 @@ func (m *bpe) appendMerged(ids, symbols []int32) []int32 {
 	}
 	mergeAt := func(i int) (x merge, ok bool) {
 		if i >= 0 && next[i] < end {
-			x, ok = m.merges[[2]int32{symbols[i], symbols[next[i]]}]
+			x, ok = find(symbols[i], symbols[next[i]])
 		}
 		return x, ok
 	}

@@ -1,6 +1,7 @@
 // Package textmodel adapts a neural network to samples that are texts. It converts them to token IDs as a Hugging Face
 // tokenizer.json specifies (tokenize.go). It also recognises the model's inputs, appends the nodes that pool its
 // output, and encodes each text for the variant of the plan that fits its length.
+// [Vocabulary] builds a tokenizer from the same parts for a language model's GGUF file (gguf.go).
 //
 // Texts are padded on the right, to a length that depends on no other text.
 package textmodel

@@ -64,6 +64,11 @@ func parsePreTokenizers(c component, seesOriginal bool) (preTokenizer, error) {
 		step, err := parsePreTokenizer(raw, seesOriginal && i == 0)
 		steps, errs = append(steps, step), append(errs, err)
 	}
+	return sequence(steps...), errors.Join(errs...)
+}
+
+// sequence returns a pre-tokenizer in which each step divides the words of the previous one.
+func sequence(steps ...preTokenizer) preTokenizer {
 	return func(s string, first bool) ([]string, error) {
 		words := []string{s}
 		for _, step := range steps {
@@ -78,7 +83,7 @@ func parsePreTokenizers(c component, seesOriginal bool) (preTokenizer, error) {
 			words = next
 		}
 		return words, nil
-	}, errors.Join(errs...)
+	}
 }
 
 func splitLikeBERT(s string, _ bool) (words []string, _ error) {
@@ -140,8 +145,10 @@ type byteLevel struct {
 	TrimOffsets    bool `json:"trim_offsets"` // has no effect on the IDs
 }
 
+const gpt2Expression = `'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)|\s+`
+
 var gpt2Words = sync.OnceValue(func() *pattern {
-	return &pattern{expression: regexp2.MustCompile(`'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)|\s+`)}
+	return &pattern{expression: regexp2.MustCompile(gpt2Expression)}
 })
 
 func (p *byteLevel) apply(s string, _ bool) ([]string, error) {
@@ -157,13 +164,31 @@ func (p *byteLevel) apply(s string, _ bool) ([]string, error) {
 		words = isolated.split(s, spans)
 	}
 	for i, word := range words {
-		var out strings.Builder
-		for _, b := range []byte(word) {
-			out.WriteString(pretokenizer.BytesChar[b])
-		}
-		words[i] = out.String()
+		words[i] = toByteAlphabet(word)
 	}
 	return words, nil
+}
+
+// toByteAlphabet replaces each byte with the printable character that represents it.
+func toByteAlphabet(word string) string {
+	var out strings.Builder
+	for _, b := range []byte(word) {
+		out.WriteString(pretokenizer.BytesChar[b])
+	}
+	return out.String()
+}
+
+// fromByteAlphabet reverses [toByteAlphabet]. A character outside the alphabet stands for itself.
+func fromByteAlphabet(token string) string {
+	var out strings.Builder
+	for _, r := range token {
+		if b, ok := pretokenizer.CharBytes[string(r)]; ok {
+			out.WriteByte(b)
+		} else {
+			out.WriteRune(r)
+		}
+	}
+	return out.String()
 }
 
 // metaspace replaces spaces with a visible character that starts a word, as SentencePiece does.
