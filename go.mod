@@ -8,6 +8,7 @@ require (
 	filippo.io/age v1.4.0
 	github.com/EventStore/EventStore-Client-Go/v4 v4.2.0
 	github.com/RaduBerinde/btreemap v0.0.0-20260105202824-d3184786f603
+	github.com/ardanlabs/jinja v1.15.0
 	github.com/asynkron/protoactor-go v0.0.0-20240822202345-3c0e61ca19c9
 	github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager v0.6.13
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.8

@@ -73,6 +73,7 @@ var importers = map[string][]string{
 	"filippo.io/age":                    {"cmd/internal/storage/backup"},
 	"github.com/sugarme":                {"gateway/client/inference/internal/textmodel"},
 	"github.com/dlclark/regexp2":        {"gateway/client/inference/internal/textmodel"},
+	"github.com/ardanlabs/jinja":        {"gateway/client/inference/internal/chat"},
 	"gocloud.dev":                       {"events/blobs"},
 	"github.com/consensys/gnark-crypto": {"actors/verification/proof"},
 	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/leaderboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},
