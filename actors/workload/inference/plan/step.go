@@ -23,6 +23,8 @@ const (
 	stepIntegerProduct
 	stepWinograd
 	stepWiden
+	_ // The interpreter writes the products of a language model itself.
+	stepGenerate
 )
 
 // arg is an argument of a step: an integer, or an offset in a buffer or in the weights.

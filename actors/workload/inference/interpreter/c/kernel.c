@@ -1,6 +1,7 @@
 // This program executes the plan of a neural network (see actors/workload/inference/plan) for every sample on
 // standard input, and writes the results to standard output. A sample is the concatenation of all
 // inputs, and a result that of all outputs, as plan.Port describes. A plan without inputs runs once.
+// The plan of a language model has the single step GENERATE instead, which reads and writes for itself.
 #include "tensor.h"
 #include "functions.h"
 #include "temporary.h"
@@ -10,11 +11,14 @@
 #include "winograd.h"
 #include "elements.h"
 #include "widen.h"
+#include "project.h"
 
 // The size of a port is in words. The PIXELS bit in it marks an input of bytes, and the VARIABLE bit
 // an output that is described by the Tensor at its address.
 typedef struct { u32 at, size; } Port;
 enum { PIXELS = 1u << 31, VARIABLE = 1u << 30 };
+
+enum { SOFTMAX = 5, PROJECT = 14, GENERATE };
 
 #define STEP(code, type, f) case code: if (words != sizeof(type) / 4) __builtin_trap(); f((const type *)args); break;
 // step returns the number of following steps to skip.
@@ -24,7 +28,7 @@ static KERNEL u32 step(u32 code, u32 words, const u32 *args) {
   STEP(2, Multiply, multiply)
   STEP(3, Copy, copy)
   STEP(4, Combine, combine)
-  STEP(5, Softmax, softmax)
+  STEP(SOFTMAX, Softmax, softmax)
   STEP(6, Reduce, reduce)
   STEP(7, Pool, pool)
   STEP(8, Resample, resample)
@@ -33,6 +37,7 @@ static KERNEL u32 step(u32 code, u32 words, const u32 *args) {
   STEP(11, Whole, convolve_whole)
   STEP(12, Winograd, convolve_winograd)
   STEP(13, Widen, widen)
+  STEP(PROJECT, Project, project)
   default: __builtin_trap();
   }
   return 0;
@@ -63,6 +68,10 @@ static KERNEL void run_steps(const u32 *s, u32 count) {
   u8 *stack = __builtin_frame_address(0);
   ONCE while ((s = offer_steps(s, end, stack)) < end) s = compute_steps(s, end, stack);
 }
+
+#include "decoder.h"
+#include "sampling.h"
+#include "generate.h"
 
 // read_input reads one input of a sample. Bytes are read into the end of the input's buffer and
 // then expanded to float32 in place.
@@ -147,6 +156,8 @@ static int compute_sample(void) {
 __attribute__((export_name("_start"))) void start(void) {
   read_plan();
   check_plan();
+  u32 *first = (u32 *)(NUMBERS + VARIANTS->at);
+  if (!VARIANTS->inputs && !VARIANTS->outputs && VARIANTS->steps && first[0] == GENERATE) return generate((Decoder *)(first + 2));
   u32 sample = 0;
   do begin_sample(sample++);
   while (compute_sample());
