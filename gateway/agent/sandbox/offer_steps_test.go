@@ -15,7 +15,7 @@ const (
 )
 
 // stepCodes are the codes of the steps that have a native form.
-var stepCodes = []int{1, 2, 3, 4, 5, 6, 7, 11, 12, 13}
+var stepCodes = []int{1, 2, 3, 4, 5, 6, 7, 11, 12, 13, 14}
 
 // A stepMaker generates the words of a step. The shape and the addresses have separate sources, so that one shape can
 // be repeated elsewhere.
@@ -99,6 +99,11 @@ func (m *stepMaker) arguments(code int) []int {
 		in := 4 * m.upTo(18)
 		return slices.Concat(m.convolution(in, 4*m.upTo(max(1, 80/in)), 1, 0),
 			[]int{m.oneOf(2, 4), m.upTo(6)}, m.operands(2), []int{m.IntN(2)})
+	case 14: // Random bytes are often NaNs as float16, so TestDecoderIsTheSameWithNativeSteps has most of the narrow weights.
+		format := m.oneOf(0, 0, m.IntN(7))
+		terms := []int{m.upTo(70), m.upTo(3), 32, 32, 32, 256, 256}[format]
+		distances := []int{m.addresses.IntN(2000), m.addresses.IntN(2000)}
+		return slices.Concat([]int{format}, m.operands(3), []int{m.upTo(9), terms, m.upTo(2), m.upTo(2)}, distances)
 	}
 	return slices.Concat([]int{m.IntN(3)}, m.operands(2), []int{4 * m.upTo(12), m.IntN(256)})
 }

@@ -15,7 +15,7 @@ const (
 
 // knownCode is the hash of the interpreter's code, as admission links and meters it. Before it is changed, this package
 // must be brought in line with the interpreter, which the sandbox's FuzzNativeSteps checks.
-const knownCode = "570ec535c3c328632ffdd9f80c8e802af434cb53bbe60a974cd46131277df045"
+const knownCode = "989f96e2a44d0f52ea39a55818815ff03d8a28e614d641f6a17401dcb42f5b12"
 
 const maxCodeBytes = 1 << 20 // A larger module need not be hashed.
 

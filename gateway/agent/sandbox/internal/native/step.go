@@ -81,6 +81,7 @@ type step struct {
 	work            float64    // about the fuel that the module needs at least
 	rejected        bool
 	tensors
+	stride, distance int // in words: between the strips of a projection, and between its matrices
 
 	buffers [2][]float32
 	taps    []vector.Tap
@@ -168,6 +169,8 @@ func operationOf(words *shape) operation {
 		return arguments[winograd](words)
 	case 13:
 		return arguments[widen](words)
+	case 14:
+		return arguments[project](words)
 	}
 	return nil
 }

@@ -124,6 +124,54 @@ func foldMostAVX2(y *float32, x *float32, z *float32, n int)
 
 func largestAVX2(x *float32, n int) uint32
 
+func stripsnumbersF321AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF161AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripsnumbersF322AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF162AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripsnumbersF323AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF163AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripsnumbersF324AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF164AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+
+func stripsunpack4AVX2(y *float32, x *float32, z *float32, n int)
+
+func stripsunpack5AVX2(y *float32, x *float32, z *float32, n int)
+
+func stripsunpack6AVX2(y *float32, x *float32, z *float32, n int)
+
+func stripsscaleAVX2(y *float32, x *float32, z *float32, n int)
+
 func newAVX2() *Set {
 	s := &Set{Name: "AVX2", lanes: 8, rows: 6}
 	s.floatTile[1][1] = floatTile11AVX2
@@ -187,5 +235,29 @@ func newAVX2() *Set {
 	s.fold[Least] = foldLeastAVX2
 	s.fold[Most] = foldMostAVX2
 	s.largest = largestAVX2
+	s.strips.numbers[F32][1] = stripsnumbersF321AVX2
+	s.strips.numbers[F16][1] = stripsnumbersF161AVX2
+	s.strips.codes[WholeScales][1] = stripscodesWholeScales1AVX2
+	s.strips.codes[HalfScales][1] = stripscodesHalfScales1AVX2
+	s.strips.codes[WithOffsets][1] = stripscodesWithOffsets1AVX2
+	s.strips.numbers[F32][2] = stripsnumbersF322AVX2
+	s.strips.numbers[F16][2] = stripsnumbersF162AVX2
+	s.strips.codes[WholeScales][2] = stripscodesWholeScales2AVX2
+	s.strips.codes[HalfScales][2] = stripscodesHalfScales2AVX2
+	s.strips.codes[WithOffsets][2] = stripscodesWithOffsets2AVX2
+	s.strips.numbers[F32][3] = stripsnumbersF323AVX2
+	s.strips.numbers[F16][3] = stripsnumbersF163AVX2
+	s.strips.codes[WholeScales][3] = stripscodesWholeScales3AVX2
+	s.strips.codes[HalfScales][3] = stripscodesHalfScales3AVX2
+	s.strips.codes[WithOffsets][3] = stripscodesWithOffsets3AVX2
+	s.strips.numbers[F32][4] = stripsnumbersF324AVX2
+	s.strips.numbers[F16][4] = stripsnumbersF164AVX2
+	s.strips.codes[WholeScales][4] = stripscodesWholeScales4AVX2
+	s.strips.codes[HalfScales][4] = stripscodesHalfScales4AVX2
+	s.strips.codes[WithOffsets][4] = stripscodesWithOffsets4AVX2
+	s.strips.unpack[4] = stripsunpack4AVX2
+	s.strips.unpack[5] = stripsunpack5AVX2
+	s.strips.unpack[6] = stripsunpack6AVX2
+	s.strips.scale = stripsscaleAVX2
 	return s
 }

@@ -21,6 +21,7 @@ type Set struct {
 	largest                      func(x *float32, n int) uint32
 	depthwise                    func(y, x, w, bias *float32, taps *[2]uint32, count, channels, pixels, xs int)
 	lines                        [transformCount]func(y, x *float32, ys, xs, yl, xl, n, count int)
+	strips                       stripLoops
 
 	// Local variables would escape to the heap, because the loops are called indirectly.
 	scalars [4]float32

@@ -32,7 +32,7 @@ func (g *generator) isAVX512() bool { return g.lanes == 16 }
 
 // function writes a function, and stores it in a field of vector.Set, such as maps[Add].
 func (g *generator) function(field, signature string, body func()) {
-	name := strings.NewReplacer("[", "", "]", "").Replace(field) + g.set
+	name := strings.NewReplacer("[", "", "]", "", ".", "").Replace(field) + g.set
 	fmt.Fprintf(&g.table, "s.%s = %s\n", field, name)
 	g.Function(name)
 	g.Attributes(attr.NOSPLIT)

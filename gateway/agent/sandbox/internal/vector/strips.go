@@ -1,0 +1,138 @@
+package vector
+
+import "math"
+
+// A StripFormat is the encoding of a language model's weights, as in c/project.h of package interpreter.
+type StripFormat uint32
+
+// These are the formats.
+const (
+	F32 StripFormat = iota
+	F16
+	Q8
+	Q4
+	Q5
+	Q4K
+	Q6K
+)
+
+// These select the loop for quantised weights.
+const (
+	WholeScales = iota // one scale for each block of 32 terms
+	HalfScales         // two of them
+	WithOffsets        // one scale and one offset
+)
+
+const (
+	// StripColumns is the number of outputs whose weights are stored together.
+	StripColumns = 16
+
+	blockTerms      = 32
+	blockWords      = 18  // of quantised activations
+	superblockTerms = 256 // of Q4K and Q6K
+	stripRows       = 4   // the most rows of one loop
+	unpackedTerms   = 1024
+)
+
+// stripLoops has the loops for strips by their number of rows, and their temporary memory.
+type stripLoops struct {
+	numbers [F16 + 1][stripRows + 1]func(y, x, w *float32, ys, xs, terms int)
+	codes   [WithOffsets + 1][stripRows + 1]func(y, x, codes, scales, offsets *float32, ys, xs, blocks int)
+	unpack  [7]loop // by the bits of a code
+	scale   loop
+
+	unpacked        [unpackedTerms * StripColumns / 4]float32
+	scales, offsets [2 * unpackedTerms / blockTerms * StripColumns]float32
+}
+
+// quantized describes each quantised format. scaleBytes is what a strip has beside its codes, for every eight terms.
+var quantized = [...]struct{ bits, zero, scaleBytes, loop int }{
+	Q8:  {bits: 8, scaleBytes: 8},
+	Q4:  {bits: 4, zero: 8, scaleBytes: 8},
+	Q5:  {bits: 5, zero: 16, scaleBytes: 8},
+	Q4K: {bits: 4, scaleBytes: 10, loop: WithOffsets},
+	Q6K: {bits: 6, zero: 32, scaleBytes: 9, loop: HalfScales},
+}
+
+// Unit returns the number of which the terms must be a multiple.
+func (f StripFormat) Unit() int {
+	switch {
+	case f >= Q4K:
+		return superblockTerms
+	case f >= Q8:
+		return blockTerms
+	}
+	return 1
+}
+
+// StripWords returns the size of a strip.
+func (f StripFormat) StripWords(terms int) int {
+	switch f {
+	case F32:
+		return terms * StripColumns
+	case F16:
+		return terms * StripColumns / 2
+	}
+	return terms / 8 * (StripColumns*quantized[f].bits + quantized[f].scaleBytes) / 4
+}
+
+// InputWords returns the size of a row of activations.
+func (f StripFormat) InputWords(terms int) int {
+	if f < Q8 {
+		return terms
+	}
+	return terms / blockTerms * blockWords
+}
+
+// MultiplyStrip sets StripColumns outputs in each row of y. Those rows are ys words apart, and the rows of x are consecutive.
+func (s *Set) MultiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, terms int) {
+	xs := f.InputWords(terms)
+	first(y, span(rows, ys, StripColumns))
+	first(x, span(rows, xs, xs))
+	first(strip, f.StripWords(terms))
+	if f < Q8 {
+		for r := 0; r < rows; r += stripRows {
+			s.strips.numbers[f][min(stripRows, rows-r)](&y[r*ys], &x[r*xs], &strip[0], ys, xs, terms)
+		}
+		return
+	}
+	for r := range rows {
+		clear(y[r*ys:][:StripColumns])
+	}
+	for term := 0; term < terms; term += unpackedTerms {
+		n := min(unpackedTerms, terms-term)
+		codes := s.unpackStrip(f, strip, terms, term, n)
+		for r := 0; r < rows; r += stripRows {
+			s.strips.codes[quantized[f].loop][min(stripRows, rows-r)](
+				&y[r*ys], &x[r*xs+f.InputWords(term)], codes, &s.strips.scales[0], &s.strips.offsets[0], ys, xs, n/blockTerms)
+		}
+	}
+}
+
+// unpackStrip sets the scales and offsets for n terms, and returns their codes as bytes.
+func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) *float32 {
+	l := &s.strips
+	format := quantized[f]
+	rest := strip[terms*format.bits/2:]
+	switch f {
+	case Q4K:
+		for i := 0; i < n; i += superblockTerms {
+			at := term + i
+			l.scale(&l.scales[i/2], &rest[at/8], &rest[terms/4+at/32], superblockTerms/blockTerms)
+			l.scale(&l.offsets[i/2], &rest[(terms+at)/8], &rest[terms/4+(terms+at)/32], superblockTerms/blockTerms)
+		}
+	case Q6K:
+		for i := 0; i < n; i += superblockTerms {
+			l.scale(&l.scales[i], &rest[(term+i)/4], &rest[terms/4+(term+i)/32], 2*superblockTerms/blockTerms)
+		}
+	default:
+		s.Widen(Float16, l.scales[:n/2], rest[term/4:], 0)
+	}
+	packed := &strip[term*format.bits/2]
+	if f == Q8 {
+		return packed
+	}
+	s.scalars[0] = math.Float32frombits(uint32(format.zero) * 0x01010101)
+	l.unpack[format.bits](&l.unpacked[0], packed, &s.scalars[0], n/blockTerms)
+	return &l.unpacked[0]
+}
