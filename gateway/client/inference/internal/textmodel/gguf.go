@@ -11,9 +11,12 @@ import (
 
 // This file converts text to token IDs as the metadata of a GGUF file specifies.
 //
-// The IDs are those of llama.cpp, with two exceptions. A byte for which the vocabulary has no token is an error, whereas
-// llama.cpp drops it or aborts. If two special tokens overlap in a text, the first one is chosen, as in Hugging Face's
-// tokenizers, whereas llama.cpp chooses the longer one.
+// The IDs are those of llama.cpp, with these exceptions:
+//
+//   - A byte for which the vocabulary has no token is an error. llama.cpp drops it or aborts.
+//   - If two special tokens overlap in a text, the first one is chosen, as in Hugging Face's tokenizers. llama.cpp chooses
+//     the longer one.
+//   - The special tokens of Phi-3 absorb any white space, as in Hugging Face's tokenizers. llama.cpp considers only ASCII.
 
 // keyPrefix begins the keys of a tokenizer in the metadata.
 const keyPrefix = "tokenizer.ggml."
