@@ -2,6 +2,9 @@
 //
 // A prompt depends only on the template and its arguments. A template cannot read the clock, files or random numbers.
 //
+// The library is known to differ from Jinja2 in one way that a message can reveal: its filter trim keeps the control
+// characters U+001C to U+001F, which Python regards as white space.
+//
 // A template is untrusted. The library that interprets it limits neither time, memory nor recursion, and a goroutine cannot
 // be stopped from outside. Each template therefore runs in a child process of the same executable, which exits when it
 // exceeds a limit (child.go).

@@ -20,14 +20,14 @@ const childArgument = "chat-template-child"
 // of the conversation.
 const (
 	timeLimit      = 10 * time.Second
-	memoryLimit    = 256 << 20
+	memoryLimit    = 128 << 20
 	stackLimit     = 16 << 20
-	maxPromptBytes = 16 << 20
+	maxPromptBytes = 8 << 20
 	maxErrorRunes  = 500
 )
 
-// watchInterval is the time between two checks of the limits. A template can exceed memoryLimit by the amount that it
-// writes in this time.
+// watchInterval is the time between two checks of the limits. A check may also have to wait for one copy of a string or a
+// list, so the child can briefly use about four times memoryLimit.
 const watchInterval = 5 * time.Millisecond
 
 // The watchdog writes one of these messages to standard error before it ends the child.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"strings"
-	"unicode"
 
 	"github.com/ardanlabs/jinja"
 )
@@ -43,8 +42,6 @@ func (in *interpreter) render(c conversation) (string, error) {
 		"documents":             jinja.None(),
 		// This hides the library's function, which reads the clock. Llama 3.2 then uses a fixed date.
 		"strftime_now": jinja.Undefined(),
-		// The library looks up filters among the variables, under this prefix.
-		"__filter_trim": jinja.NewCallable("trim", trim),
 	}
 	if in.BOSToken != "" {
 		values["bos_token"] = jinja.NewString(in.BOSToken)
@@ -72,24 +69,4 @@ func messageList(messages []Message) jinja.Value {
 		list[i].AsDict().Set("content", jinja.NewString(m.Content))
 	}
 	return jinja.NewList(list)
-}
-
-// trim replaces the library's filter, which keeps the separators U+001C to U+001F. Python regards them as white space.
-func trim(args []jinja.Value, keywords map[string]jinja.Value) (jinja.Value, error) {
-	var text string
-	switch {
-	case args[0].IsString():
-		text = args[0].AsString()
-	case !args[0].IsUndefined():
-		text = args[0].String()
-	}
-	characters := keywords["chars"]
-	if len(args) > 1 {
-		characters = args[1]
-	}
-	if characters.IsString() {
-		return jinja.NewString(strings.Trim(text, characters.AsString())), nil
-	}
-	isSpace := func(r rune) bool { return unicode.IsSpace(r) || 0x1c <= r && r <= 0x1f }
-	return jinja.NewString(strings.TrimFunc(text, isSpace)), nil
 }
