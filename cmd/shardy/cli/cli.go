@@ -62,9 +62,9 @@ func newRoot(
 			root.AddCommand(c)
 		}
 	}
-	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), examplecmd.Command(a), workcmd.JobCommand(a),
-		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a), wasmcmd.WasmCommand(a),
-		wasmcmd.GPUCommand(a))
+	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), infercmd.GenerateCommand(a), examplecmd.Command(a),
+		workcmd.JobCommand(a), workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a),
+		wasmcmd.WasmCommand(a), wasmcmd.GPUCommand(a))
 	add(groupWork, wasmcmd.CompilerCommands(a)...)
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))

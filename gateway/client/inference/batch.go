@@ -48,7 +48,7 @@ func (w *workload) batch(f *submit.Request) (b submit.Batch, err error) {
 	for _, c := range w.chunks {
 		b.Sizes, b.Names = append(b.Sizes, w.size(c)), append(b.Names, w.name(c))
 		for i, x := range c.costs {
-			largest[i] = cost{in: max(largest[i].in, x.in), out: max(largest[i].out, x.out), fuel: max(largest[i].fuel, x.fuel)}
+			largest[i] = largest[i].max(x)
 		}
 	}
 	b.Load = func(i int) ([]byte, error) { return w.read(w.chunks[i]) }
@@ -65,13 +65,18 @@ func (w *workload) batch(f *submit.Request) (b submit.Batch, err error) {
 	if err != nil {
 		return b, err
 	}
+	setStages(&b, f, works)
+	return b, nil
+}
+
+// setStages gives the modules of the stages to b, and the limits of the first to f.
+func setStages(b *submit.Batch, f *submit.Request, works []submit.StageWork) {
 	first := works[0]
 	b.Module = first.Module
 	b.SharedData = first.Shared
 	f.Fuel = first.Fuel
 	f.Memory = first.Memory
 	b.LaterStages = works[1:]
-	return b, nil
 }
 
 func (w *workload) name(c chunk) string {

@@ -34,6 +34,10 @@ func (c cost) plus(d cost) cost {
 	return cost{in: c.in + d.in, out: c.out + d.out, fuel: c.fuel + d.fuel}
 }
 
+func (c cost) max(d cost) cost {
+	return cost{in: max(c.in, d.in), out: max(c.out, d.out), fuel: max(c.fuel, d.fuel)}
+}
+
 func (c cost) within(limit cost) bool {
 	return c.in <= limit.in && c.out <= limit.out && c.fuel <= limit.fuel
 }
@@ -126,13 +130,19 @@ func (c *capacity) fitToFleet(ws *submit.Workspace, n *Network, s *dataset.Sampl
 	if err != nil {
 		return err
 	}
+	return c.keepSizing(ws, n, f, "--chunk-samples", first, s.Count)
+}
+
+// keepSizing is fitToFleet for count samples, of which first is the first. sizeFlag is the flag that sets a fixed size.
+func (c *capacity) keepSizing(
+	ws *submit.Workspace, n *Network, f *submit.Request, sizeFlag string, first []byte, count int,
+) error {
 	start, err := n.readPlan(n.stages[0], 0, 1<<20) // This suffices to tell networks apart.
 	if err != nil {
 		return err
 	}
 	present := submit.Sizing{Halvings: submit.Halvings(c.status, c.targetFuel(n)), Workers: c.workers, Slow: c.slow}
-	kept := f.KeepSizing(ws, c.status, present, "--chunk-samples", start, first,
-		fmt.Append(nil, bits.Len(uint(s.Count))))
+	kept := f.KeepSizing(ws, c.status, present, sizeFlag, start, first, fmt.Append(nil, bits.Len(uint(count))))
 	c.halvings = kept.Halvings
 	c.workers = kept.Workers
 	c.slow = kept.Slow

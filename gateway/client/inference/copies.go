@@ -26,19 +26,28 @@ func (n *Network) fitToOrchestrator(ctx context.Context, api *submit.Remote, c c
 	if n.twoCopies || !slices.ContainsFunc(n.stages, func(s stage) bool { return s.isShared() }) {
 		return nil
 	}
+	twice, err := holdsPlanTwice(ctx, api, c)
+	if err != nil || !twice {
+		return err
+	}
+	return n.planTwoCopies()
+}
+
+// holdsPlanTwice reports whether the orchestrator's jobs need memory for two copies of a shared plan.
+func holdsPlanTwice(ctx context.Context, api *submit.Remote, c capacity) (bool, error) {
 	// Only an admission reveals the rewriter's version. A module keeps the version under which it was
 	// first admitted, so a low answer is confirmed with a module that no earlier process has seen.
 	for _, arg := range []string{c.status.GetVersion(), fmt.Sprint(c.status.GetStartedUs())} {
 		module, err := link.Bind([]byte(emptyProgram), link.Settings{Args: []string{arg}, Memory: minJobMemory})
 		if err != nil {
-			return err
+			return false, err
 		}
 		admitted, err := api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: module})
 		if err != nil || admitted.Rewriter >= oneCopyRewriter {
-			return err
+			return false, err
 		}
 	}
-	return n.planTwoCopies()
+	return true, nil
 }
 
 func (n *Network) planTwoCopies() error {

@@ -15,6 +15,9 @@
 // A [Runner] computes plans on this machine, in the sandbox that workers use and with the same results. It evaluates the
 // constant parts of a network for the planner, and finds the samples that make a chunk fail.
 //
+// [OpenLanguageModel] and [Generate] are the logic of "shardy generate". They use the same chunks, programs and runner for
+// a GGUF model, which has one stage. Package generation reads its prompts and writes its answers.
+//
 // Package dataset reads the samples and writes the results. Packages raster, textmodel and boxes handle images, texts and
 // detections, and package modelconfig reads the files that accompany a model.
 //

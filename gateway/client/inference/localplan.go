@@ -1,6 +1,7 @@
 package inference
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -31,6 +32,8 @@ type Runner struct {
 	Files *MappedFiles
 	// CacheDir, if not empty, keeps compiled code; see [sandbox.Config].
 	CacheDir string
+	// Fuel, if not 0, replaces the default limit of a run, which allows a few minutes.
+	Fuel uint64
 
 	box       *sandbox.Sandbox
 	programs  map[programKey][32]byte // names of the loaded programs
@@ -92,7 +95,7 @@ func (r *Runner) Run(ctx context.Context, p *plan.Plan, samples []byte) ([]byte,
 
 // task loads a program for the plan, and returns the task that computes the samples with it.
 func (r *Runner) task(ctx context.Context, p *plan.Plan, samples []byte) (task sandbox.Task, err error) {
-	task = sandbox.Task{Input: samples, FuelLimit: maxFuel, MaxOutput: maxPayload}
+	task = sandbox.Task{Input: samples, FuelLimit: cmp.Or(r.Fuel, maxFuel), MaxOutput: maxPayload}
 	data := int64(len(samples))
 	for _, out := range p.Outputs {
 		data += int64(out.Bytes())

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
@@ -106,6 +107,9 @@ func newNetwork(
 		requestedStages: o.Stages,
 		jobMemory:       cmp.Or(o.JobMiB<<20, DefaultJobMemory),
 		local:           Runner{Files: files, CacheDir: ws.Cache("compiled")},
+	}
+	if gguf.Is(data) {
+		return nil, submit.Refusedf("%s is a language model in GGUF format, not an ONNX network: run it with shardy generate", file)
 	}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, submit.Refusedf("%s: %w", file, err)

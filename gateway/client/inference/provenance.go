@@ -16,8 +16,15 @@ import (
 func (w *workload) record(
 	ctx context.Context, ws *submit.Workspace, api *submit.Remote, id string, writer *dataset.ResultWriter, f *Request,
 ) error {
-	c := w.capacity
-	f.Recorder.Choices = provenance.Choices{
+	f.Recorder.Choices = w.capacity.choices()
+	f.Recorder.Choices.TwoCopies = w.network.twoCopies
+	f.Recorder.Choices.Omitted = w.omitted
+	return f.Recorder.Finish(ctx, ws, api, id, w.converter(writer, f))
+}
+
+// choices returns the part of a provenance file from which a replay derives the same chunks.
+func (c capacity) choices() provenance.Choices {
+	return provenance.Choices{
 		Halvings:    c.halvings,
 		Workers:     uint32(c.workers),
 		Slow:        c.slow,
@@ -25,13 +32,10 @@ func (w *workload) record(
 		MaxOutput:   c.job.out,
 		MaxFuel:     c.job.fuel,
 		WorkerInput: c.workerInput,
-		TwoCopies:   w.network.twoCopies,
-		Omitted:     w.omitted,
 	}
-	return f.Recorder.Finish(ctx, ws, api, id, w.converter(writer, f))
 }
 
-// recordedCapacity is the inverse of record. The file has limits instead of the chunks' bounds, so that its author
+// recordedCapacity is the inverse of capacity.choices. The file has limits instead of the chunks' bounds, so that its author
 // cannot put most samples into one chunk among many.
 func recordedCapacity(c provenance.Choices) capacity {
 	return capacity{

@@ -40,4 +40,6 @@ type PipelineProgress interface {
 	WaitForOutput(ctx context.Context) (*operatorv1.Pipeline, error)
 	// Note shows a message beside the display. It may be called during Wait.
 	Note(text string)
+	// AddTokens counts tokens that a language model has computed, so that their rate is displayed. It may be called during Wait.
+	AddTokens(n uint64)
 }

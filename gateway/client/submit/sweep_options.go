@@ -109,8 +109,8 @@ func (f *Request) OutputIsDir() bool {
 	return f.outputOptions().ToDir()
 }
 
-// tableFormat returns the format of the table in the named file.
-func (s *SweepOptions) tableFormat(file string) (tasktable.Format, error) {
+// TableFormat returns the format of the table in the named file.
+func (s *SweepOptions) TableFormat(file string) (tasktable.Format, error) {
 	misleading := []string{".json", ".xlsx", ".xls", ".ods", ".parquet", ".npy", ".gz", ".zst", ".bz2", ".xz"}
 	format := tasktable.FormatOf("." + s.Format)
 	switch {

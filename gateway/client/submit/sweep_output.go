@@ -54,7 +54,7 @@ func newSweepOutput(ws *Workspace, f *Request, tasks, sent tasktable.Tasks) (o *
 	default:
 		o.table.Directory = filepath.Base(o.dir)
 	}
-	o.table.Format, err = f.Sweep.tableFormat(f.Output)
+	o.table.Format, err = f.Sweep.TableFormat(f.Output)
 	if err != nil {
 		return nil, err
 	}

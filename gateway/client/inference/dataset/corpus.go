@@ -59,19 +59,33 @@ func OpenCorpus(name string, stdin io.Reader, o TableOptions) (*Corpus, error) {
 	return c, nil
 }
 
-func (c *Corpus) open(o TableOptions) (err error) {
+// decode sets the text of the corpus and its start, and returns its first bytes.
+func (c *Corpus) decode() (head []byte, err error) {
+	if c.in, err = decodeCorpus(c.original); err != nil {
+		return nil, err
+	}
+	head, err = c.in.head()
+	if bytes.HasPrefix(head, []byte(byteOrderMark)) {
+		c.start.offset = int64(len(byteOrderMark))
+	}
+	return head, err
+}
+
+// checkLineEnds refuses a file whose lines would be read as one.
+func (c *Corpus) checkLineEnds(head []byte) error {
+	if bytes.Count(head, []byte("\r")) > 1 && !bytes.Contains(head, []byte("\n")) {
+		return inputErrorf("the lines of %s end in carriage returns: save it with line feeds", c.in.name)
+	}
+	return nil
+}
+
+func (c *Corpus) open(o TableOptions) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	if c.in, err = decodeCorpus(c.original); err != nil {
-		return err
-	}
-	head, err := c.in.head()
+	head, err := c.decode()
 	if err != nil {
 		return err
-	}
-	if bytes.HasPrefix(head, []byte(byteOrderMark)) {
-		c.start.offset = int64(len(byteOrderMark))
 	}
 	extension := filepath.Ext(strings.TrimSuffix(strings.ToLower(c.in.name), ".gz"))
 	hasColumns := len(o.Columns) > 0 || o.IDColumn != "" || o.Header != ""
@@ -82,9 +96,10 @@ func (c *Corpus) open(o TableOptions) (err error) {
 		c.openDocuments(o)
 	case extension == ".csv" || extension == ".tsv" || hasColumns:
 		return c.openTable(extension == ".tsv", o)
-	case bytes.Count(head, []byte("\r")) > 1 && !bytes.Contains(head, []byte("\n")):
-		return inputErrorf("the lines of %s end in carriage returns: save it with line feeds", c.in.name)
 	default:
+		if err := c.checkLineEnds(head); err != nil {
+			return err
+		}
 		c.readFrom = c.readLines
 		if line, _, _ := bytes.Cut(head[c.start.offset:], []byte("\n")); bytes.HasPrefix(line, []byte("{")) && json.Valid(line) {
 			c.Notes = append(c.Notes, c.in.name+" begins with a JSON object, but each whole line is read as a text: name the field of texts with --columns")
@@ -110,7 +125,7 @@ func decodeCorpus(in *inputFile) (*inputFile, error) {
 	case bytes.Count(head, []byte{0}) <= len(head)/8: // UTF-16 without a byte-order mark has more
 		return in, nil
 	}
-	return nil, inputErrorf("%s is not text in UTF-8, or in UTF-16 with a byte-order mark, which --tokenizer requires", in.name)
+	return nil, inputErrorf("%s is not text in UTF-8, or in UTF-16 with a byte-order mark, as a file of texts must be", in.name)
 }
 
 // Scan calls f with every text or pair, in order. It skips up to maxFailures that cannot be read or for which f returns

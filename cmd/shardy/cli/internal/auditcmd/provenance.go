@@ -37,8 +37,9 @@ It exits with 1 if it finds a difference, with 3 if a file is missing, and with 
 
 // replays has the commands that a provenance file can describe.
 var replays = map[string]func(context.Context, *core.App, *submit.Replay) error{
-	"run":   workcmd.ReplayRun,
-	"infer": infercmd.Replay,
+	"run":      workcmd.ReplayRun,
+	"infer":    infercmd.Replay,
+	"generate": infercmd.ReplayGenerate,
 }
 
 type flags struct {

@@ -1,2 +1,2 @@
-// Package infercmd implements the infer command. It has the flags and prints the results of package inference.
+// Package infercmd implements the infer and generate commands. It has the flags and prints the results of package inference.
 package infercmd

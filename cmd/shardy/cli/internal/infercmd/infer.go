@@ -23,7 +23,7 @@ func Command(a *core.App) *cobra.Command {
 		Long: "Run a neural network in ONNX format. With --input, the workers compute every sample, and the results are verified\n" +
 			"bit for bit. Without --input, describe the network and list everything that keeps it from being computed.\n\n" +
 			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz), rows of a CSV file,\n" +
-			"or texts with --tokenizer.",
+			"or texts with --tokenizer. For a language model in GGUF format, use shardy generate.",
 		Example: "  shardy infer mobilenet.onnx\n" +
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
 			"  shardy infer yolo.onnx --input photos/ --boxes -o boxes.jsonl\n" +
@@ -58,13 +58,7 @@ func execute(ctx context.Context, a *core.App, model string, f *inference.Reques
 	if a.JSON && f.ToStdout() {
 		return core.Usagef("--json requires an output file: use --output FILE")
 	}
-	f.Connect = func() (*submit.Remote, error) {
-		api, err := a.Dial()
-		if err != nil {
-			return nil, err
-		}
-		return workcmd.Remote(a, api), nil
-	}
+	f.Connect = connector(a)
 	result, err := inference.Infer(ctx, a.Workspace(), n, f)
 	if err != nil || f.Replay != nil {
 		return err
@@ -74,6 +68,17 @@ func execute(ctx context.Context, a *core.App, model string, f *inference.Reques
 	}
 	a.Logf("%s computed and verified", phrase.Count(result.Samples, "sample"))
 	return nil
+}
+
+// connector returns the function that connects to the orchestrator.
+func connector(a *core.App) func() (*submit.Remote, error) {
+	return func() (*submit.Remote, error) {
+		api, err := a.Dial()
+		if err != nil {
+			return nil, err
+		}
+		return workcmd.Remote(a, api), nil
+	}
 }
 
 // describe prints a description of the network. It returns an error unless that is known to be computable.

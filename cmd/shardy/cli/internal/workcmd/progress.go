@@ -53,6 +53,12 @@ func (d pipelineDisplay) WaitForOutput(ctx context.Context) (*operatorv1.Pipelin
 
 func (d pipelineDisplay) Note(text string) { d.bar.note(text) }
 
+func (d pipelineDisplay) AddTokens(n uint64) {
+	d.bar.mu.Lock()
+	defer d.bar.mu.Unlock()
+	d.bar.tokens += n
+}
+
 // progress displays the progress of a pipeline. On a terminal it redraws one line; otherwise it
 // prints a line periodically.
 type progress struct {
@@ -65,6 +71,7 @@ type progress struct {
 	mu         sync.Mutex
 	estimate   string // the cost of the pipeline's bound, as it was last printed
 	warning    string // the warning about unsaved work, once it has been printed
+	tokens     uint64 // computed by a language model so far
 	last       *operatorv1.Pipeline
 	first      *operatorv1.Pipeline // first update of the current stage, the baseline of the time estimate
 	firstAt    time.Time            // arrival time of the update stored in first
@@ -128,6 +135,9 @@ func (p *progress) text() string {
 		full = int(uint64(s.Settled) * width / uint64(s.Chunks))
 	}
 	estimate := segmentProgress(s) + refereeProgress(s)
+	if p.tokens > 0 {
+		estimate = fmt.Sprintf(", %.0f tokens/s%s", float64(p.tokens)/time.Since(p.begin).Seconds(), estimate)
+	}
 	if s.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && s.Settled > p.first.Settled && !s.MoreChunks {
 		estimate += estimateText(time.Since(p.firstAt), uint64(s.Settled-p.first.Settled), uint64(s.Chunks-min(s.Settled, s.Chunks)))
 	}
