@@ -35,7 +35,8 @@ type Decoder struct {
 	weights  weights
 	before   []arg // the arguments before the addresses of the buffers
 	layers   []arg
-	products int64 // the weights that every position is multiplied with, apart from those of the logits
+
+	layerFuel, logitFuel int64 // for the products of one position
 }
 
 // NewDecoder plans the model in a file. pieces has the text of each token, and endTokens those that end a text.
@@ -95,10 +96,12 @@ func (b *decoderBuilder) addModel(pieces []string, endTokens []int32) {
 	}
 	logits := embedding
 	if b.unused["output.weight"] != nil {
+		b.layerFuel = 0
 		logits = b.matrix("output", s.width, b.Vocabulary)
 	}
 	b.before = slices.Concat(b.before, embedding, logits)
-	b.products = 0
+	b.logitFuel = b.layerFuel
+	b.layerFuel = 0
 }
 
 func (b *decoderBuilder) addLayer(prefix string) {
@@ -179,7 +182,7 @@ func (b *decoderBuilder) optionalVector(name string, n int) arg {
 func (b *decoderBuilder) matrix(name string, terms, columns int) []arg {
 	t := b.take(name+".weight", terms, columns)
 	strips := stripsOf(t)
-	b.products += int64(terms) * int64(strips.units*stripColumns)
+	b.layerFuel += int64(terms) * int64(strips.units*stripColumns) * stripFormats[t.Type].fuel
 	return []arg{word(stripFormats[t.Type].code), b.add(strips), word(terms), word(strips.units), b.optionalVector(name+".bias", columns)}
 }
 
@@ -242,11 +245,10 @@ func (d *Decoder) Plan(cacheBytes int64) (*Plan, error) {
 	return p, nil
 }
 
-// These bound the fuel of a text that is computed alone, in the most expensive format.
+// These bound the fuel of a text that is computed alone.
 const (
-	fuelPerWeight    = 5
 	fuelPerElement   = 200 // of the vectors between the products
-	fuelPerLogit     = 100
+	fuelPerLogit     = 150
 	fuelPerCandidate = 2000 // if top-k or top-p has to sort the whole vocabulary
 	fuelPerPosition  = 100_000
 )
@@ -257,12 +259,12 @@ func (d *Decoder) Fuel(r *interpreter.Request) uint64 {
 	positions := min(r.Positions(), 1<<24) // No more fit into a job's memory.
 	elements := s.layers * (s.width + s.hidden + s.heads*s.headSize)
 	attended := s.layers * s.heads * (s.headSize + align(s.headSize) + stripColumns) * (positions/2 + stripColumns)
-	perPosition := fuelPerWeight*(d.products+int64(attended)) + int64(fuelPerElement*elements) + fuelPerPosition
-	perLogit := fuelPerWeight*s.width + fuelPerLogit
+	perPosition := d.layerFuel + stripFormats[gguf.F16].fuel*int64(attended) + int64(fuelPerElement*elements) + fuelPerPosition
+	perLogit := fuelPerLogit
 	if r.Temperature > 0 && (r.TopK > 0 || r.TopP < 1) {
 		perLogit += fuelPerCandidate
 	}
-	return repeatFuel(positions, perPosition) + repeatFuel(r.Scored+r.MaxTokens, int64(perLogit*align(d.Vocabulary)))
+	return repeatFuel(positions, perPosition) + repeatFuel(r.Scored+r.MaxTokens, d.logitFuel+int64(perLogit*align(d.Vocabulary)))
 }
 
 // repeatFuel is a product that saturates far below an overflow.

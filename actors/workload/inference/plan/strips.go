@@ -25,19 +25,20 @@ const (
 
 // A stripFormat describes the strips of one type.
 type stripFormat struct {
-	code          int // as in c/project.h
-	bits          int // of a code; 0 if the type is not quantised
-	factors, mins int // in a block
+	code          int   // as in c/project.h
+	bits          int   // of a code; 0 if the type is not quantised
+	factors, mins int   // in a block
+	fuel          int64 // at most, for unpacking a weight and multiplying it once
 }
 
 var stripFormats = map[gguf.Type]stripFormat{
-	gguf.F32: {code: 0},
-	gguf.F16: {code: 1},
-	gguf.Q80: {code: 2, bits: 8},
-	gguf.Q40: {code: 3, bits: 4},
-	gguf.Q50: {code: 4, bits: 5},
-	gguf.Q4K: {code: 5, bits: 4, factors: 8, mins: 8},
-	gguf.Q6K: {code: 6, bits: 6, factors: 16},
+	gguf.F32: {code: 0, fuel: 4},
+	gguf.F16: {code: 1, fuel: 16},
+	gguf.Q80: {code: 2, bits: 8, fuel: 3},
+	gguf.Q40: {code: 3, bits: 4, fuel: 3},
+	gguf.Q50: {code: 4, bits: 5, fuel: 4},
+	gguf.Q4K: {code: 5, bits: 4, factors: 8, mins: 8, fuel: 4},
+	gguf.Q6K: {code: 6, bits: 6, factors: 16, fuel: 5},
 }
 
 // A stripLayout has the offsets in bytes of a quantised strip's parts.
