@@ -5,11 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/chat"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/textmodel"
+	"github.com/shardy-network/orchestrator/gateway/client/submit"
+)
+
+// A chat template is refused once it has failed maxSlowFailures times, each after more than slowFailure.
+const (
+	maxSlowFailures = 3
+	slowFailure     = 2 * time.Second
 )
 
 // A Model is a language model with its tokenizer and chat template. It is not safe for concurrent use.
@@ -23,6 +31,7 @@ type Model struct {
 	templateSource string
 	template       *chat.Template // nil until it is needed
 	templateErr    error
+	slowFailures   []error // of the template
 }
 
 // NewModel reads a GGUF file. The weights of its decoder refer to data. The caller must close the model.
@@ -85,7 +94,21 @@ func (m *Model) render(ctx context.Context, messages []chat.Message, variables m
 	if err := m.openTemplate(); err != nil {
 		return "", err
 	}
-	return m.template.Render(ctx, messages, variables)
+	begin := time.Now()
+	prompt, err := m.template.Render(ctx, messages, variables)
+	if err != nil && time.Since(begin) > slowFailure {
+		m.slowFailures = append(m.slowFailures, err)
+	}
+	return prompt, err
+}
+
+// checkTemplateSpeed refuses a template that keeps running into its time limit. It could otherwise take that long for
+// every row.
+func (m *Model) checkTemplateSpeed() error {
+	if len(m.slowFailures) < maxSlowFailures {
+		return nil
+	}
+	return submit.Refusedf("%s: %w", m.Name, m.slowFailures[0])
 }
 
 // encode returns the tokens of a prompt. If the model's texts begin with a special token, the prompt has it once,

@@ -1,7 +1,6 @@
 package generation
 
 import (
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -55,7 +54,10 @@ func (s *Rows) Write(out io.Writer, isTerminal bool, next func() ([]interpreter.
 			row.Failure = overflowCause
 			results = nil
 		}
-		summary.add(s.unit(), row, results)
+		if row.Failure != "" && summary.FailedRows == 0 {
+			summary.FirstFailure = s.describeFailure(row)
+		}
+		summary.add(row, results)
 		if err := w.write(row, results); err != nil {
 			return summary, err
 		}
@@ -71,12 +73,9 @@ func (s *Rows) newWriter(out io.Writer, isTerminal bool) (rowWriter, error) {
 	return s.newTableWriter(out, isTerminal)
 }
 
-func (s *Summary) add(unit string, row *Row, results []interpreter.Result) {
+func (s *Summary) add(row *Row, results []interpreter.Result) {
 	if row.Failure != "" {
 		s.FailedRows++
-		if s.FailedRows == 1 {
-			s.FirstFailure = fmt.Sprintf("%s %d: %s", unit, row.Number, row.Failure)
-		}
 	}
 	for i, result := range results {
 		s.PromptTokens += int64(len(row.Requests[i].Tokens))

@@ -1,12 +1,14 @@
 package generation
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -142,10 +144,19 @@ func (s *Rows) unit() string {
 	return "line"
 }
 
+// describeFailure returns the place of a failed row and the cause, which may already begin with the place.
+func (s *Rows) describeFailure(row *Row) string {
+	place := fmt.Sprint(s.unit(), " ", row.Number)
+	if strings.HasPrefix(row.Failure, place+" ") {
+		return row.Failure
+	}
+	return place + ": " + row.Failure
+}
+
 // add appends a row, which has failed if cause is not nil or if its requests exceed a limit. seed is that of its first
 // request, or nil for the default. The error ends the run.
 func (r *reader) add(ctx context.Context, row *Row, seed *uint64, cause error) error {
-	if err := context.Cause(ctx); err != nil {
+	if err := cmp.Or(context.Cause(ctx), r.model.checkTemplateSpeed()); err != nil {
 		return err
 	}
 	var size Size
@@ -178,11 +189,10 @@ func (r *reader) fail(row *Row, cause error) error {
 		r.unsupported++
 	}
 	if r.unsupported > int(r.options.MaxFailures) {
-		return submit.Refusedf("%s, %s %d: %s (--max-failures N lets up to N such requests fail alone)",
-			r.inputName(), r.unit(), row.Number, row.Failure)
+		return submit.Refusedf("%s, %s (--max-failures N lets up to N such requests fail alone)", r.inputName(), r.describeFailure(row))
 	}
 	if r.Count-len(r.Valid) < maxNotedFailures {
-		r.ws.AddNotes(fmt.Sprintf("%s %d fails: %s", r.unit(), row.Number, row.Failure))
+		r.ws.AddNotes("failed: " + r.describeFailure(row))
 	}
 	return nil
 }

@@ -52,6 +52,10 @@ func (r *reader) readTable(ctx context.Context) error {
 	if !p.isChat && r.model.HasTemplate() {
 		r.ws.AddNotes("the prompts are continued as plain text; --chat would apply the model's chat template")
 	}
+	hasEscape := func(text string) bool { return strings.Contains(text, `\n`) }
+	if slices.ContainsFunc(slices.Concat(p.sources, r.options.Stop), hasEscape) {
+		r.ws.Warn(`\n in a flag is a backslash and a letter: for a line break, let the shell insert one, as in $'\n'`)
+	}
 	t := &tableReader{reader: r, prompter: p, used: p.placeholders()}
 	if r.options.SeedColumn != "" {
 		t.used = append(t.used, r.options.SeedColumn)
@@ -82,6 +86,9 @@ func (t *tableReader) setColumns(names []string) error {
 		}
 	}
 	if err := t.prompter.parse(names); err != nil {
+		if len(names) == 0 { // The error would suggest the flags of a sweep.
+			return submit.Usagef("the prompt has a placeholder, which needs --input: double the braces for the text itself")
+		}
 		return submit.Usagef("%w", err)
 	}
 	if t.kind != promptInput && len(t.prompter.placeholders()) == 0 {
@@ -91,11 +98,12 @@ func (t *tableReader) setColumns(names []string) error {
 	if t.request.IsGiven("keep-columns") {
 		t.columns = t.options.KeepColumns
 	}
-	header := t.header()
-	for i, name := range header {
-		if slices.Contains(header[:i], name) {
+	seen := map[string]bool{}
+	for _, name := range t.header() {
+		if seen[name] {
 			return submit.Usagef("the results would have two columns %q: rename that of the input, or leave it out of --keep-columns", name)
 		}
+		seen[name] = true
 	}
 	return nil
 }
