@@ -11,7 +11,7 @@ packages_of() {
     cmd | cmd/shardy/e2e/single) owner=deploy ;;
     cmd/shardy) owner=manual ;;
     actors/workload/inference/* | gateway/agent/gpu | cmd/shardy/cli | gateway/client/inference | gateway/client/inference/dataset) owner=models ;;
-    cmd/shardy/e2e/models) owner=models ;;
+    cmd/shardy/e2e/models | gateway/client/inference/internal/decodertest) owner=models ;;
     cmd/shardy/e2e/windows) owner=platforms ;;
     cmd/shardy/e2e/engines) owner=engines ;;
     cmd/shardy/e2e/programs) owner=programs ;;

@@ -105,6 +105,7 @@ install_build_systems() {
 install_chromium() { debian chromium fonts-liberation; }
 install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt llvm-19 make xz-utils; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }
+install_llama() { on_path from_conda 'llama.cpp=9222=*cpu*'; } # the reference for language models
 install_nginx() { program nginx nginx-light; }
 install_pebble() { on_path from_go github.com/letsencrypt/pebble/v2/cmd/...@v2.10.3; } # a certificate authority for tests
 install_promtool() { on_path unpack_debian prometheus; }

@@ -8,9 +8,11 @@
 //	                              |
 //	                              +--> listing --shader--> WGSL kernel, for quantised models on GPUs
 //
+// A language model comes from a GGUF file instead. Its plan describes its layers, and the interpreter runs them for each token.
+//
 // The subpackages are these:
 //
-//   - Package onnx parses the file, and leaves the weights undecoded until they are needed.
+//   - Package onnx parses the file, and leaves the weights undecoded until they are needed. Package gguf does the same.
 //   - Package plan lowers each ONNX operator to steps over one memory, for samples of a fixed size. It divides a model
 //     that does not fit into one job into stages.
 //   - Package interpreter has the C program that executes plans.
