@@ -11,11 +11,11 @@ import (
 //
 // A strip of F32 or F16 has the 16 weights of each term. A quantised strip has these parts:
 //
-//  1. A tile of 512 codes for every 32 terms, ordered by pair of terms, column and term. Codes of 8 bits are bytes. Otherwise,
+//  1. For Q4_K and Q6_K, 16 signed bytes for each factor. Q4_K then has the same for its negated minimums.
+//  2. 16 float16 numbers for the scale of each block. Q4_K then has the same for the scales of its minimums.
+//  3. A tile of 512 codes for every 32 terms, ordered by pair of terms, column and term. Codes of 8 bits are bytes. Otherwise,
 //     256 bytes have the low four bits of code i in their low half, and those of code 256+i in their high half. For each further
 //     bit, 64 bytes follow, in which bit b of byte i belongs to code 64b+i.
-//  2. For Q4_K and Q6_K, 16 signed bytes for each factor. Q4_K then has the same for its negated minimums.
-//  3. 16 float16 numbers for the scale of each block. Q4_K then has the same for the scales of its minimums.
 const (
 	stripColumns = 16
 	tileTerms    = 32
@@ -42,17 +42,17 @@ var stripFormats = map[gguf.Type]stripFormat{
 }
 
 // A stripLayout has the offsets in bytes of a quantised strip's parts.
-type stripLayout struct{ factors, mins, scales, minScales, end int }
+type stripLayout struct{ mins, scales, minScales, tiles, end int }
 
 func (f stripFormat) layout(terms, blocks int) (l stripLayout) {
-	l.factors = terms / tileTerms * f.bits * planeBytes
-	l.mins = l.factors + blocks*f.factors*stripColumns
+	l.mins = blocks*f.factors*stripColumns
 	l.scales = l.mins + blocks*f.mins*stripColumns
 	l.minScales = l.scales + blocks*2*stripColumns
-	l.end = l.minScales
+	l.tiles = l.minScales
 	if f.mins > 0 {
-		l.end += blocks * 2 * stripColumns
+		l.tiles += blocks * 2 * stripColumns
 	}
+	l.end = l.tiles + terms/tileTerms*f.bits*planeBytes
 	return l
 }
 
@@ -92,10 +92,10 @@ func (f stripFormat) putBlocks(strip []byte, column int, t gguf.Type, row []byte
 	for n := range blocks {
 		b.Decode(t, row[n*blockBytes:])
 		for term := 0; term < blockTerms; term += tileTerms {
-			f.putCodes(strip[(n*blockTerms+term)/tileTerms*f.bits*planeBytes:], column, b.Codes[term:][:tileTerms])
+			f.putCodes(strip[at.tiles+(n*blockTerms+term)/tileTerms*f.bits*planeBytes:], column, b.Codes[term:][:tileTerms])
 		}
 		for i, factor := range b.Factors[:f.factors] {
-			strip[at.factors+(n*f.factors+i)*stripColumns+column] = byte(factor)
+			strip[(n*f.factors+i)*stripColumns+column] = byte(factor)
 		}
 		for i, minimum := range b.Mins[:f.mins] {
 			strip[at.mins+(n*f.mins+i)*stripColumns+column] = byte(-minimum)

@@ -28,10 +28,11 @@ static inline int is_quantized(u32 format) { return format >= AS_Q8; }
 static inline u32 code_bits(u32 format) { return format == AS_Q8 ? 8 : format == AS_Q5 ? 5 : format == AS_Q6K ? 6 : 4; }
 static inline u32 terms_per_scale(u32 format) { return format == AS_Q6K ? 16 : BLOCK; }
 
+static inline u64 scale_bytes(u32 format, u64 terms) { return terms + (format == AS_Q4K ? terms / 4 : format == AS_Q6K ? terms / 8 : 0); }
+
 static inline u64 strip_words(u32 format, u64 terms) {
   if (!is_quantized(format)) return terms * (format == AS_F32 ? STRIP : STRIP / 2);
-  u64 scale_bytes = format == AS_Q4K ? terms + terms / 4 : format == AS_Q6K ? terms + terms / 8 : terms;
-  return (terms * 2 * code_bits(format) + scale_bytes) / 4;
+  return (scale_bytes(format, terms) + terms * 2 * code_bits(format)) / 4;
 }
 
 static KERNEL void unpack_halves(f32 *y, const u8 *x, u32 n) {
@@ -61,19 +62,19 @@ static KERNEL void unpack(u32 format, const u8 *strip, u32 terms, u32 first, u32
   if (format == AS_F16) return unpack_halves(UNPACKED->numbers[0], strip + 2 * STRIP * first, STRIP * n);
 
   u8 *codes = (u8 *)UNPACKED->codes;
-  const u8 *packed = strip + 2 * code_bits(format) * first, *rest = strip + 2 * code_bits(format) * terms;
+  const u8 *packed = strip + scale_bytes(format, terms) + 2 * code_bits(format) * first;
   if (format == AS_Q8) __builtin_memcpy(codes, packed, STRIP * n);
   else if (format == AS_Q5) unpack_tiles(codes, packed, n / BLOCK, 5, 16);
   else if (format == AS_Q6K) unpack_tiles(codes, packed, n / BLOCK, 6, 32);
   else unpack_tiles(codes, packed, n / BLOCK, 4, format == AS_Q4 ? 8 : 0);
 
   if (format == AS_Q6K) {
-    unpack_scales(UNPACKED->scales[0], rest + first, rest + terms + first / 8, PIECE / 16);
+    unpack_scales(UNPACKED->scales[0], strip + first, strip + terms + first / 8, PIECE / 16);
   } else if (format == AS_Q4K) {
-    unpack_scales(UNPACKED->scales[0], rest + first / 2, rest + terms + first / 8, PIECE / BLOCK);
-    unpack_scales(UNPACKED->offsets[0], rest + (terms + first) / 2, rest + terms + (terms + first) / 8, PIECE / BLOCK);
+    unpack_scales(UNPACKED->scales[0], strip + first / 2, strip + terms + first / 8, PIECE / BLOCK);
+    unpack_scales(UNPACKED->offsets[0], strip + (terms + first) / 2, strip + terms + (terms + first) / 8, PIECE / BLOCK);
   } else {
-    unpack_halves(UNPACKED->scales[0], rest + first, n / BLOCK * STRIP);
+    unpack_halves(UNPACKED->scales[0], strip + first, n / BLOCK * STRIP);
   }
 }
 

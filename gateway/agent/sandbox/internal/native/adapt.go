@@ -15,7 +15,7 @@ const (
 
 // knownCode is the hash of the interpreter's code, as admission links and meters it. Before it is changed, this package
 // must be brought in line with the interpreter, which the sandbox's FuzzNativeSteps checks.
-const knownCode = "989f96e2a44d0f52ea39a55818815ff03d8a28e614d641f6a17401dcb42f5b12"
+const knownCode = "1bfbc2cb6f05e04cebee4486b6f805c90226ddb0d3ac90c9ed2079315fc2b2be"
 
 const maxCodeBytes = 1 << 20 // A larger module need not be hashed.
 

@@ -45,7 +45,7 @@ type stripLoops struct {
 	scales, offsets [2 * unpackedTerms / blockTerms * StripColumns]float32
 }
 
-// quantized describes each quantised format. scaleBytes is what a strip has beside its codes, for every eight terms.
+// quantized describes each quantised format. scaleBytes is what a strip has before its codes, for every eight terms.
 var quantized = [...]struct{ bits, zero, scaleBytes, loop int }{
 	Q8:  {bits: 8, scaleBytes: 8},
 	Q4:  {bits: 4, zero: 8, scaleBytes: 8},
@@ -113,22 +113,21 @@ func (s *Set) MultiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, term
 func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) *float32 {
 	l := &s.strips
 	format := quantized[f]
-	rest := strip[terms*format.bits/2:]
 	switch f {
 	case Q4K:
 		for i := 0; i < n; i += superblockTerms {
 			at := term + i
-			l.scale(&l.scales[i/2], &rest[at/8], &rest[terms/4+at/32], superblockTerms/blockTerms)
-			l.scale(&l.offsets[i/2], &rest[(terms+at)/8], &rest[terms/4+(terms+at)/32], superblockTerms/blockTerms)
+			l.scale(&l.scales[i/2], &strip[at/8], &strip[terms/4+at/32], superblockTerms/blockTerms)
+			l.scale(&l.offsets[i/2], &strip[(terms+at)/8], &strip[terms/4+(terms+at)/32], superblockTerms/blockTerms)
 		}
 	case Q6K:
 		for i := 0; i < n; i += superblockTerms {
-			l.scale(&l.scales[i], &rest[(term+i)/4], &rest[terms/4+(term+i)/32], 2*superblockTerms/blockTerms)
+			l.scale(&l.scales[i], &strip[(term+i)/4], &strip[terms/4+(term+i)/32], 2*superblockTerms/blockTerms)
 		}
 	default:
-		s.Widen(Float16, l.scales[:n/2], rest[term/4:], 0)
+		s.Widen(Float16, l.scales[:n/2], strip[term/4:], 0)
 	}
-	packed := &strip[term*format.bits/2]
+	packed := &strip[terms/blockTerms*format.scaleBytes+term*format.bits/2]
 	if f == Q8 {
 		return packed
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -62,6 +63,7 @@ func (j *job) fuelOf(requests ...request) uint64 {
 }
 
 func TestFuelIsEstimatedFromAbove(t *testing.T) {
+	soaktest.SkipShort(t)
 	shapes := []gguftest.Shape{smallShape, {Width: 8, Hidden: 8, Heads: 2, Layers: 1, Vocabulary: 20000}}
 	for _, kind := range allTypes {
 		shapes = append(shapes, gguftest.Shape{Type: kind, Layers: 1})
@@ -75,7 +77,6 @@ func TestFuelIsEstimatedFromAbove(t *testing.T) {
 			{Tokens: make([]int32, 400), Scored: 1},
 		} {
 			used, estimate := j.fuelOf(r), m.Fuel(&r)
-			t.Log(shape.Type, shape.Width, r.MaxTokens, float64(used)/float64(estimate))
 			if used > estimate || used < estimate/20 {
 				t.Errorf("%+v uses %d fuel for %d positions, but the estimate is %d", shape, used, r.Positions(), estimate)
 			}
