@@ -28,6 +28,11 @@ func (g *generator) cut() (err error) {
 		if size.InputBytes > c.job.in || size.OutputBytes > c.job.out {
 			return g.rowTooLarge(i)
 		}
+		if size.Fuel > c.job.fuel && !g.request.IsGiven("fuel") {
+			name, err := g.rows.Name(i, 1)
+			return cmp.Or(err, submit.Refusedf("%s may need %d fuel, but the policy's max_fuel is %d: divide the row, or set --fuel to try it",
+				name, size.Fuel, c.job.fuel))
+		}
 	}
 	costOf := func(i int) []cost {
 		size := g.rows.Sizes[i]

@@ -100,7 +100,7 @@ func (m *LanguageModel) plan(cacheBytes int64) error {
 
 func (m *LanguageModel) limits() generation.Limits {
 	jobMemory := m.network.jobMemory
-	return generation.Limits{CacheBytes: int64(jobMemory - m.baseMemory), JobBytes: int64(jobMemory)}
+	return generation.Limits{CacheBytes: int64(jobMemory - m.baseMemory), JobBytes: int64(jobMemory), MaxJobBytes: maxJobMemory, Fuel: defaultCapacity.job.fuel}
 }
 
 // planFor plans the model with a cache for as many of the rows' texts as a job can compute together. The cache is part of

@@ -55,7 +55,7 @@ func newDecoder(f *gguf.File, pieces []string, endTokens []int32) *Decoder {
 	}
 	for _, t := range f.Tensors {
 		if _, ok := stripFormats[t.Type]; !ok {
-			fail("the tensor %q has the type %v, but only %s are supported", t.Name, t.Type, gguf.Supported)
+			fail("the tensor %q has the type %v, but only %s are supported: try the model's file for Q8_0 or Q4_K_M", t.Name, t.Type, gguf.Supported)
 		}
 		b.unused[t.Name] = t
 		b.Parameters += int64(t.Elements())

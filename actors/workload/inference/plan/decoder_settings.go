@@ -114,6 +114,10 @@ func readDecoderSettings(f *gguf.File) (s decoderSettings) {
 	s.readRotation(r)
 	// A window changes nothing until a text exceeds it.
 	s.context = min(s.context, cmp.Or(setting(r, r.Int, "attention.sliding_window", 0), s.context))
+	const usualLayout = "Meta AI original pth"
+	if layout := setting(r, r.String, "tensor_data_layout", usualLayout); layout != usualLayout {
+		fail("the layout %.50q of its tensors is not supported", layout)
+	}
 	setting(r, r.Int, "vocab_size", 0) // The tensors and the tokenizer must agree on it.
 	for _, key := range f.Keys() {
 		if strings.HasPrefix(key, r.prefix) && !r.isRead[key] {

@@ -45,7 +45,7 @@ var stripFormats = map[gguf.Type]stripFormat{
 type stripLayout struct{ mins, scales, minScales, tiles, end int }
 
 func (f stripFormat) layout(terms, blocks int) (l stripLayout) {
-	l.mins = blocks*f.factors*stripColumns
+	l.mins = blocks * f.factors * stripColumns
 	l.scales = l.mins + blocks*f.mins*stripColumns
 	l.minScales = l.scales + blocks*2*stripColumns
 	l.tiles = l.minScales

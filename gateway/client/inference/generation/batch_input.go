@@ -346,6 +346,11 @@ func readMessages(list []jsontext.Value) (messages []chat.Message, err error) {
 		var content jsontext.Value
 		fields.take("role", "a string", &m.Role)
 		fields.take("content", "a JSON value", &content)
+		kind := "text"
+		fields.take("type", "a string", &kind) // lm-evaluation-harness adds this field.
+		if kind != "text" {
+			return nil, unsupportedf("the type %.40q of %s is not supported: want text", kind, subject)
+		}
 		if err := fields.check(subject); err != nil {
 			return nil, err
 		}

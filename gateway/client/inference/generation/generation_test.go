@@ -57,7 +57,7 @@ func (c command) read(t *testing.T, m *Model) (*Rows, error) {
 	if err := c.options.Validate(f); err != nil {
 		return nil, err
 	}
-	rows, err := Read(t.Context(), new(submit.Workspace), m, &c.options, f, Limits{CacheBytes: 1 << 30})
+	rows, err := Read(t.Context(), new(submit.Workspace), m, &c.options, f, Limits{CacheBytes: 1 << 30, Fuel: 2e10})
 	if err == nil {
 		t.Cleanup(func() { _ = rows.Close() }) // That cannot affect the test.
 	}
@@ -205,6 +205,22 @@ func TestOnlyADefaultLimitIsLowered(t *testing.T) {
 	c.given = "max-tokens"
 	c.options.MaxTokens = testContext - 2
 	checkContains(t, c.output(t, m, nil), "failed: the prompt has 3 tokens and the answer up to 98, but the model's context holds 100")
+}
+
+func TestFieldWithAnUnusualNameMustExist(t *testing.T) {
+	c := command{file: "a.jsonl", content: `{"why?":"a"}` + "\n{}\n", given: "prompt", options: Options{Prompt: "{why?}"}}
+	if rows, _ := c.requests(t, newTestModel(t)); rows.Count != 2 || len(rows.Valid) != 1 {
+		t.Errorf("of %d rows, %v are valid", rows.Count, rows.Valid)
+	}
+}
+
+func TestRowThatExceedsAJobsFuelFailsAlone(t *testing.T) {
+	const line = `{"custom_id":"%d","url":"/v1/chat/completions","body":{"n":%[1]d,"messages":[{"role":"user","content":"a","type":"text"}]}}`
+	m := newTestModel(t)
+	rows, _ := command{file: "a.jsonl", content: fmt.Sprintf(line+"\n", 1) + fmt.Sprintf(line, 128)}.requests(t, m)
+	if rows.Count != 2 || len(rows.Valid) != 1 || rows.Valid[0] != 0 {
+		t.Errorf("of %d rows, %v are valid", rows.Count, rows.Valid)
+	}
 }
 
 func TestChoices(t *testing.T) {

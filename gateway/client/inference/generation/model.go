@@ -133,13 +133,8 @@ func (m *Model) decode(tokens []int32) string {
 	return text.String()
 }
 
-// piece returns the bytes that a token adds to a text. A model may have more tokens than its tokenizer.
-func (m *Model) piece(id int32) string {
-	if int(id) >= len(m.pieces) {
-		return ""
-	}
-	return m.pieces[id]
-}
+// piece returns the bytes that a token adds to a text.
+func (m *Model) piece(id int32) string { return m.pieces[id] }
 
 // tokenName returns the spelling of a token in the vocabulary, or "" if that has no such token.
 func (m *Model) tokenName(id int32) string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -55,7 +56,17 @@ func newPrompter(m *Model, o *Options, f *submit.Request) (p *prompter, err erro
 	return p, err
 }
 
-// placeholders returns the columns that the flags use.
+// usedColumns returns the columns that the parsed templates use.
+func (p *prompter) usedColumns() (names []string) {
+	for i, name := range p.columns {
+		if slices.ContainsFunc(p.templates, func(t sweep.Template) bool { return t.Uses(i) }) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// placeholders returns the texts in the flags that look like the names of columns.
 func (p *prompter) placeholders() (names []string) {
 	for _, source := range p.sources {
 		names = append(names, sweep.Placeholders(source)...)

@@ -58,8 +58,10 @@ type Size struct {
 
 // Limits bound the requests that [Read] accepts, in addition to the model's context.
 type Limits struct {
-	CacheBytes int64 // the working memory that a job has for texts
-	JobBytes   int64 // all memory of a job, for messages
+	CacheBytes int64  // the working memory that a job has for texts
+	Fuel       uint64 // the most that any job can have
+
+	JobBytes, MaxJobBytes int64 // all memory of a job, and the most that it can be given, for messages
 }
 
 // Rows is the checked input of a run. After [Read], only Requests may be called concurrently.
@@ -212,7 +214,7 @@ func (r *reader) check(row *Row) (size Size, err error) {
 		size.InputBytes += uint64(q.InputBytes())
 		size.OutputBytes += uint64(q.OutputBytes())
 		size.FixedOutputBytes += uint64(withoutAnswer.OutputBytes())
-		size.Fuel += r.model.Fuel(q)
+		size.Fuel += min(r.model.Fuel(q), 1<<50) // The sum must not overflow.
 		size.PromptTokens += uint64(len(q.Tokens))
 		size.MaxTokens += uint64(q.MaxTokens)
 	}
@@ -220,6 +222,9 @@ func (r *reader) check(row *Row) (size Size, err error) {
 		return size, fmt.Errorf("its prompts take %s and its results up to %s, but the limits are %s and %s: divide it into several requests",
 			submit.FormatBytes(size.InputBytes), submit.FormatBytes(size.OutputBytes),
 			submit.FormatBytes(MaxInputBytes), submit.FormatBytes(MaxOutputBytes))
+	}
+	if size.Fuel > r.limits.Fuel {
+		return size, fmt.Errorf("it may need %d fuel, but a job has at most %d: divide it into several requests", size.Fuel, r.limits.Fuel)
 	}
 	return size, nil
 }
@@ -234,8 +239,12 @@ func (r *reader) checkLength(q *interpreter.Request) error {
 	}
 	if missing := r.model.CacheBytes(q.Positions()) - r.limits.CacheBytes; missing > 0 {
 		const mebibyte = 1 << 20
-		return fmt.Errorf("the prompt has %s and the answer up to %d, which do not fit in a job's memory: shorten one of them, or set --memory %d",
-			phrase.Count(len(q.Tokens), "token"), q.MaxTokens, (r.limits.JobBytes+missing+mebibyte-1)/mebibyte)
+		remedy := "shorten one of them"
+		if needs := r.limits.JobBytes + missing; needs <= r.limits.MaxJobBytes {
+			remedy += fmt.Sprintf(", or set --memory %d", (needs+mebibyte-1)/mebibyte)
+		}
+		return fmt.Errorf("the prompt has %s and the answer up to %d, which do not fit in a job's memory: %s",
+			phrase.Count(len(q.Tokens), "token"), q.MaxTokens, remedy)
 	}
 	return nil
 }

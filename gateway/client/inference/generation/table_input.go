@@ -91,7 +91,8 @@ func (t *tableReader) setColumns(names []string) error {
 		}
 		return submit.Usagef("%w", err)
 	}
-	if t.kind != promptInput && len(t.prompter.placeholders()) == 0 {
+	t.used = append(t.used, t.prompter.usedColumns()...) // A column's name need not look like one.
+	if t.kind != promptInput && len(t.prompter.usedColumns()) == 0 {
 		return submit.Usagef("--prompt uses no column, so all rows would have the same prompt: add one, such as {%s}", names[0])
 	}
 	t.columns = names

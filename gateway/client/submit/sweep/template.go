@@ -68,6 +68,9 @@ func ParseTemplate(text string, names []string) (t Template, err error) {
 	return t, nil
 }
 
+// Uses reports whether the template has a placeholder for the name with that index.
+func (t Template) Uses(index int) bool { return slices.Contains(t.params, index) }
+
 func isPlaceholder(text string, names []string) bool {
 	simplify := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, " ", "")) }
 	simple := simplify(text)

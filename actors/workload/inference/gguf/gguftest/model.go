@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"math"
 	"math/rand/v2"
 
@@ -95,8 +96,8 @@ func vocabulary(size int) map[string]any {
 type weightWriter struct {
 	*File
 	kind   gguf.Type
-	source *rand.ChaCha8
-	random *rand.Rand // draws from source
+	source io.Reader
+	random interface{ Float32() float32 } // draws from source
 }
 
 func (w weightWriter) layer(prefix string, s Shape) {
