@@ -14,7 +14,8 @@ import (
 )
 
 // togetherFactor limits how far a chunk exceeds the usual fuel in order to have texts that its job computes together.
-const togetherFactor = 16
+// With native kernels, the largest such chunk takes about a minute.
+const togetherFactor = 128
 
 // canaryRequest is the input on which the orchestrator tries the program. Any prompt of the user's could take minutes.
 var canaryRequest = interpreter.Request{Tokens: []int32{0}, MaxTokens: 1, TopP: 1}
