@@ -28,6 +28,11 @@ plugins:
     types:
       - shardy.esdb.v1.BatchAppendRequest
       - shardy.esdb.v1.BatchAppendResponse
+      - shardy.esdb.v1.Status
+      - shardy.esdb.v1.Position
+      - shardy.esdb.v1.StreamIdentifier
+      - shardy.esdb.v1.UUID
+      - shardy.esdb.v1.Empty
     opt:
       - paths=source_relative
       - features=marshal_strict+size+unmarshal
