@@ -7,16 +7,23 @@ the template fails.
 import functools
 import json
 import sys
+from typing import Any, NoReturn
 
 import jinja2
 import jinja2.sandbox
 
 
-def raise_exception(message):
+def raise_exception(message: str) -> NoReturn:
     raise jinja2.TemplateError(message)
 
 
-def to_json(value, ensure_ascii=False, indent=None, separators=None, sort_keys=False):
+def to_json(
+    value: Any,
+    ensure_ascii: bool = False,
+    indent: int | None = None,
+    separators: tuple[str, str] | None = None,
+    sort_keys: bool = False,
+) -> str:
     return json.dumps(value, ensure_ascii=ensure_ascii, indent=indent, separators=separators, sort_keys=sort_keys)
 
 
@@ -28,7 +35,7 @@ environment.globals["raise_exception"] = raise_exception
 compile_template = functools.cache(environment.from_string)
 
 
-def render(case):
+def render(case: dict[str, Any]) -> Any:
     variables = {"bos_token": "<s>", "eos_token": "</s>", "tools": None, "documents": None} | (case["Variables"] or {})
     messages = [{"role": m["Role"], "content": m["Content"]} for m in case["Messages"]]
     try:
