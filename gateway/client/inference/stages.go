@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -192,6 +193,7 @@ func (n *Network) computeLocally(ctx context.Context, data []byte) ([]byte, erro
 		count /= 2
 		plans, err = n.whole.Split(count)
 	}
+	debug.FreeOSMemory() // The planner's garbage is as large as the sandbox.
 	defer n.local.Close()
 	for _, p := range plans {
 		data, err = n.local.Run(ctx, p, data)
