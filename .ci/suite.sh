@@ -39,5 +39,9 @@ for library in modernc.org/sqlite/lib github.com/tetratelabs/wazero/internal/eng
 done
 
 # race_tests runs the race detector on the packages that belong to this suite. Without GORACE, each of the hundreds of
-# commands that the tests start would sleep for a second before it exits.
-race_tests() { race_packages_of "$suite" | GORACE=atexit_sleep_ms=20 xargs go test "${race_flags[@]}" -timeout 30m; }
+# commands that the tests start would sleep for a second before it exits. Without GOEXPERIMENT, the libraries above would
+# allocate memory without telling the detector, which would then report races with that memory's previous owner.
+race_tests() {
+  race_packages_of "$suite" |
+    GOEXPERIMENT=nosizespecializedmalloc GORACE=atexit_sleep_ms=20 xargs go test "${race_flags[@]}" -timeout 30m
+}
