@@ -18,6 +18,10 @@ const target = "--target=wasm64-wasi"
 // maxProgramBytes limits the size of a linked program that is read back.
 const maxProgramBytes = 1 << 30
 
+// maxDeferredListingBytes limits the files whose code the linker generates. LLVM needs quadratic time for the huge functions of
+// generated sources, and a build would spend it again in each link.
+const maxDeferredListingBytes = 32 << 20
+
 var commonFlags = []string{
 	target, "-msimd128", "-mnontrapping-fptoint", "-msign-ext",
 	"-fwasm-exceptions", "-mllvm", "-wasm-enable-sjlj",
@@ -151,6 +155,9 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 	}
 	if isUnoptimised(r.flags) {
 		args = append(args, "-O1")
+	}
+	if len(listing) > maxDeferredListingBytes {
+		args = append(args, "-fno-lto")
 	}
 	t.In = strings.NewReader(adaptListing(listing))
 	return t.run(ctx, "clang", append(args, "-Wno-override-module", "-x", "ir", "-")...)

@@ -15,9 +15,16 @@ import (
 // fortranSection is a custom section that marks an object as Fortran.
 const fortranSection = "shardy.fortran"
 
+// mainProgram is the function of a main program.
+const mainProgram = "@_QQmain"
+
 var (
 	errExtendedReal = errors.New("real(10) is not available: use real(16), or selected_real_kind")
-	errWideInteger  = errors.New("a derived type cannot have a component of integer(16), which WebAssembly aligns differently")
+	errHalfReal     = errors.New("real(2) and real(3) are not available: flang chooses them for selected_real_kind(3) or less, " +
+		"and for the first of real_kinds, where gfortran has real(4); ask for 6 digits")
+	errPaddedLiteral = errors.New("a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest " +
+		"of its first line with blanks: write it as two literals, joined with //")
+	errWideInteger = errors.New("a derived type cannot have a component of integer(16), which WebAssembly aligns differently")
 )
 
 // renamedFunctions replaces functions of the C library. The linker reports those with a message as their name, and only if the
@@ -68,6 +75,9 @@ func adaptFortran(listing string, o fortranOptions) (string, error) {
 	if slices.Contains(o.flang, "-fdefault-integer-8") {
 		listing = refuseStoringExtensions(narrowedMain.Replace(listing))
 	}
+	if hasPaddedLiteral(listing, o) {
+		return "", errPaddedLiteral
+	}
 	e := fortranEditor{
 		listingEditor: newListingEditor(listing, "fortran"), fortranOptions: o,
 		procedures: map[string]signature{}, paths: map[string]string{}, aliases: newAliasTags(listing),
@@ -91,15 +101,30 @@ func adaptFortran(listing string, o fortranOptions) (string, error) {
 		}
 		lines = lines[end:]
 	}
+	// As with gfortran, the main program's -std=legacy lets all files write after the end of a file; see statement.cpp of the recipe.
+	if _, isMain := e.procedures[mainProgram]; isMain && o.isLegacy {
+		fmt.Fprintln(&e.added, "@__shardy_fortran_is_legacy = hidden global i8 1")
+	}
 	const afterOtherSections = 9
 	return adaptListing(withAgreeingCalls(e.finish())) + e.aliases.added.String() + customSection(afterOtherSections, fortranSection, " "), nil
 }
+
+// hasPaddedLiteral reports whether flang has taken an unlimited line of fixed form for one of a million columns.
+func hasPaddedLiteral(listing string, o fortranOptions) bool {
+	isUnlimited := slices.Contains(o.flang, "-ffixed-line-length=none") || slices.Contains(o.flang, "-ffixed-line-length=0")
+	return isUnlimited && strings.Contains(listing, strings.Repeat(" ", 900_000))
+}
+
+// halfType matches an instruction with a real number of 2 bytes. The name of a variable follows % or @.
+var halfType = regexp.MustCompile(`^  (.*[ ({])?(half|bfloat)\b`)
 
 func checkFortranTypes(line string) error {
 	code, _, _ := strings.Cut(line, `"`)
 	switch {
 	case strings.Contains(code, "x86_fp80") && !strings.Contains(code, " = external "):
 		return errExtendedReal
+	case (strings.Contains(code, "half") || strings.Contains(code, "bfloat")) && halfType.MatchString(code):
+		return errHalfReal
 	case strings.Contains(code, " = type ") && strings.Contains(code, " i128"):
 		return errWideInteger
 	}
@@ -239,7 +264,7 @@ func (e *fortranEditor) placeLocal(line, name, kind string) {
 	switch isNumber := !strings.ContainsAny(kind, "[{%"); {
 	case isNumber && !isLarge:
 		e.emit("store %s zeroinitializer, ptr %s", kind, name)
-	case e.zeroLocals, e.current.name == "@_QQmain" && !isLarge: // The variables of the main program are static in gfortran.
+	case e.zeroLocals, e.current.name == mainProgram && !isLarge: // The variables of the main program are static in gfortran.
 		e.declare("void @llvm.memset.p0.i8.i64(ptr, i8, i64, i1)") // LLVM corrects the name, which the listing may have declared.
 		e.emit("call void @llvm.memset.p0.i8.i64(ptr %s, i8 0, i64 %d, i1 false)", name, size)
 	}

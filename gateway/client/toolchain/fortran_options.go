@@ -17,7 +17,7 @@ var (
 		-f(no-)?backslash -fno-automatic -fdefault-(real|double|integer)-8 -fconvert=.* -f(no-)?underscoring -fopenmp`)
 
 	// These options permit what flang accepts anyway, ask for warnings or debugging aids, or only affect the speed.
-	isHarmlessFortranOption = words(`-std=.* -W.* -pedantic(-errors)? -v -pipe -c -S -M(M?D|P) -ffree-line-length-(\d+|none)
+	isHarmlessFortranOption = words(`-W.* -pedantic(-errors)? -v -pipe -c -S -M(M?D|P) -ffree-line-length-(\d+|none)
 		-fallow-(argument-mismatch|invalid-boz|leading-underscore) -f(no-)?(range-check|backtrace|dump-core|realloc-lhs)
 		-f(dollar-ok|cray-pointer|all-intrinsics|d-lines-as-comments|dec-(structure|static|intrinsic-ints|math|include))
 		-f(no-second-underscore|pad-source|no-f2c|align-commons|sign-zero|recursive|record-marker=4)
@@ -55,6 +55,7 @@ type fortranOptions struct {
 	optimisation  string   // the option of clang
 	maxStackBytes uint64
 	zeroLocals    bool
+	isLegacy      bool     // The last -std is "legacy".
 	ignored       []string // the options of which the user is warned
 }
 
@@ -107,6 +108,8 @@ func (o *fortranOptions) add(option, value string) error {
 		o.optimisation = "-O3"
 	case isOptimisation(option):
 		o.optimisation = option
+	case strings.HasPrefix(option, "-std="):
+		o.isLegacy = option == "-std=legacy"
 	case isZeroingOption(option):
 		o.zeroLocals = true
 	case isLimit:

@@ -18,7 +18,8 @@ import (
 // toolchainVersion returns text that changes with everything that `shardy build` contributes to a program.
 func toolchainVersion(t testing.TB) string {
 	return output(t, "", "", site.Binary, "cc", "-print-sysroot") + output(t, "", "", site.Binary, "cc", "--version") +
-		output(t, "../../../../gateway/client/toolchain", "", "sh", "-c", "ls *.go ../../../actors/workload/wasm/memory64/*.go | grep -v _test | xargs sha256sum")
+		output(t, "../../../../gateway/client/toolchain", "", "sh", "-c",
+			"find *.go internal/library/recipes ../../../actors/workload/wasm/memory64/*.go -type f | grep -v test | sort | xargs sha256sum")
 }
 
 // findArchive returns the file of a package with its sources, which are called "orig", or with the additions of "debian".

@@ -176,6 +176,18 @@ func TestGfortransOptionsKeepTheirMeaning(t *testing.T) {
 		end`}, "gfortran -finit-local-zero -frecursive -o p p.f90", "")
 }
 
+// Old programs append to a file by reading until its end.
+func TestLegacyProgramWritesAfterTheEndOfAFile(t *testing.T) {
+	needTools(t)
+	files := map[string]string{"p.f90": `open (1, status='scratch')
+		read (1, *, end=10)
+		10 write (1, *, iostat=ios) 1
+		print *, ios
+		end`}
+	checkBuildsAgree(t, files, "gfortran -std=legacy -o p p.f90", "")
+	checkBuildsAgree(t, files, "gfortran -std=legacy -std=gnu -o p p.f90", "")
+}
+
 func TestDefaultIntegersCanHaveEightBytes(t *testing.T) {
 	needTools(t)
 	checkBuildsAgree(t, map[string]string{"p.f90": `integer :: v(4), iargc
@@ -211,13 +223,14 @@ func TestFortranIncludesTheFileOfALibrary(t *testing.T) {
 func TestFortranFailuresNameTheirCause(t *testing.T) {
 	needTools(t)
 	for name, c := range map[string]struct{ source, want string }{
-		"stop":     {"stop 3", "code 3"},
+		"stop":     {"stop 3", "STOP 3"},
 		"error":    {"error stop 'no convergence'", "no convergence"},
-		"input":    {"read *, i", "input.f90:1): End of file"},
+		"input":    {"read *, i", "file input.f90 (unit = 5, file = 'stdin')"},
 		"file":     {"open (1, file='absent', status='old')", "No such file"},
 		"memory":   {"real, allocatable :: x(:)\nallocate (x(100000000))\nprint *, x(1)", "raise --memory"},
 		"system":   {"call system('sort a')", "a job cannot start other processes"},
 		"extended": {"real(10) x\nread *, x\nprint *, x * x", "real(10) is not available"},
+		"half":     {"real(selected_real_kind(3)) x\nread *, x\nprint *, x * x", "ask for 6 digits"},
 		"flags":    {"use ieee_exceptions\nlogical l\ncall ieee_get_flag(ieee_overflow, l)\nprint *, l", "ieee_get_flag is not available"},
 		"rounding": {"use ieee_arithmetic\ncall ieee_set_rounding_mode(ieee_up)", "ieee_set_rounding_mode is not available"},
 		"wrapped": {
@@ -239,6 +252,15 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 				t.Errorf("exit status %d, want a failure with %q:\n%s", r.Code, c.want, r.ErrOut)
 			}
 		})
+	}
+}
+
+func TestContinuedLiteralIsNotPaddedSilently(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{"p.f": "      PRINT *, 'ABC\n     +DEF'\n      END\n"})
+	out, err := command(t, dir, "", site.Binary, "fortran", "-ffixed-line-length-none", "p.f").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "joined with //") {
+		t.Errorf("got %v: %s", err, out)
 	}
 }
 

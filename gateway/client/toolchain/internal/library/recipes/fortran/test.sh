@@ -1,6 +1,23 @@
-# shellcheck shell=bash
-# The runtime's own tests need a build of LLVM, so fortran_test.go of the suite compares programs with gfortran's instead. This
-# checks that a program in C can use the library.
+# shellcheck shell=bash disable=SC2154
+# This runs those of gfortran's own tests for some kinds of input and output that need no option and are meant to succeed.
+# flang's tests need a build of LLVM, so fortran_test.go of the suite compares further programs with gfortran's.
+# shellcheck disable=SC1091
+. "$here/gcc.sh"
+tests=gcc/testsuite/gfortran.dg
+unpack_gcc "$tests"/{arrayio,dtio,inquire,list_read,namelist,streamio}_'[0-9]*'
+rm "$tests/list_read_9.f90" # It calls fputc, which is not offered.
+rm "$tests/dtio_14.f90"     # flang's scanner changes the case of the literal in .ne.4_"Text".
+count=0
+for test in "$tests"/*; do
+	if ! grep -qE 'dg-do +run' "$test" || grep -qE 'dg-(additional-)?options|dg-shouldfail' "$test"; then continue; fi
+	echo "$test"
+	gfortran -o test.wasm "$test"
+	job test.wasm --output-files -o result.tar
+	count=$((count + 1))
+done
+((count > 100))
+
+# A program in C can use the library.
 cat >test.c <<'END'
 int lnblnk_(const char *, long);
 int main(void) { return lnblnk_("two  ", 5) != 3; }
