@@ -29,20 +29,25 @@ func compiledJob(t *testing.T, source, level string) resumetest.Job {
 func TestThreadsAndRecursionIgnoreEnginesAndSegments(t *testing.T) {
 	// The emulator would take minutes to compile the C++ library.
 	engines := slices.DeleteFunc(newFleet(t), func(e engine) bool { return e.name == emulated }).engines(t)
+	// A program does not stop at a return, so a stop can wait until all open calls have returned. A saved call costs 200 units
+	// and one for each instruction and variable of its function, and then runs at most all of those instructions. The recursive
+	// functions of these programs have fewer than 200.
+	const returnFuel = 200 + 2*200
 	for _, c := range []struct {
 		file, level string
 		segments    uint64
+		depth       uint64 // the most open calls, if there is a deep recursion
 	}{
 		{file: "testdata/race.c", level: "-O0", segments: 10},
 		{file: "testdata/race.c", level: "-O2", segments: 40},
-		{file: "testdata/recursion.c", level: "-O2", segments: 20},
-		{file: "../programs/testdata/same/deep.cpp", level: "-O2", segments: 5},
+		{file: "testdata/recursion.c", level: "-O2", segments: 20, depth: 100_000},
+		{file: "../programs/testdata/same/deep.cpp", level: "-O2", segments: 5, depth: 62_500},
 		{file: "../programs/testdata/same/pool.cpp", level: "-O0", segments: 5},
 	} {
 		t.Run(filepath.Base(c.file)+c.level, func(t *testing.T) {
 			chain := compiledJob(t, c.file, c.level).Compare(t, c.segments, engines...)
-			// Returns have no checks, so a stop can wait for the end of one recursion.
-			if chain.Status != sandbox.OK || chain.Stops == 0 || chain.Delay > chain.FuelUsed/10 {
+			t.Log(chain)
+			if chain.Status != sandbox.OK || chain.Stops == 0 || chain.Delay > chain.FuelUsed/100+c.depth*returnFuel {
 				t.Errorf("%v: %s", chain, chain.Errors)
 			}
 		})
