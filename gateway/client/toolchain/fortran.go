@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -49,6 +50,9 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 	case r.goal == text:
 		return t.runFlang(ctx, append(args, "-fsyntax-only", "-x", "f95-cpp-input", source.word))
 	}
+	if err := t.refusePaddedLiterals(ctx, args, source); err != nil {
+		return err
+	}
 	listing, err := t.readFlang(ctx, append(args, "-emit-llvm"), source)
 	if err != nil {
 		return err
@@ -77,6 +81,25 @@ func (t Toolchain) readFlang(ctx context.Context, args []string, source input) (
 	t.Out = &listing
 	err := t.runFlang(ctx, append(args, "-o", "-", "-x", "f95-cpp-input", source.word))
 	return listing.String(), err
+}
+
+// flang takes an unlimited line of fixed form for one of a million columns, and fills it with blanks if a literal continues on the
+// next line. gfortran adds none. Its preprocessor shows those blanks as thousands of such lines.
+var paddedLiteral = strings.Repeat("     &"+strings.Repeat(" ", 66)+"&\n", 1000)
+
+func (t Toolchain) refusePaddedLiterals(ctx context.Context, args []string, source input) error {
+	if !slices.Contains(args, "-ffixed-line-length=none") && !slices.Contains(args, "-ffixed-line-length=0") {
+		return nil
+	}
+	if source.word == "-" { // It could not be read again.
+		return errors.New("-ffixed-line-length-none needs a source file instead of standard input")
+	}
+	text, err := t.readFlang(ctx, append(args, "-w", "-E"), source)
+	if strings.Contains(text, paddedLiteral) {
+		return fmt.Errorf("%s: a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest of "+
+			"its first line with blanks: write it as two literals, joined with //", source.word)
+	}
+	return err
 }
 
 // C returns a structure with one number as that number, but flang passes an address as for any other. The listing does not tell

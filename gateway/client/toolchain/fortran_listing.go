@@ -20,10 +20,8 @@ const mainProgram = "@_QQmain"
 
 var (
 	errExtendedReal = errors.New("real(10) is not available: use real(16), or selected_real_kind")
-	errHalfReal     = errors.New("real(2) and real(3) are not available: flang chooses them for selected_real_kind(3) or less, " +
-		"and for the first of real_kinds, where gfortran has real(4); ask for 6 digits")
-	errPaddedLiteral = errors.New("a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest " +
-		"of its first line with blanks: write it as two literals, joined with //")
+	errHalfReal     = errors.New("real(2) and real(3) are not available: flang chooses them for real_kinds(1), and for selected_real_kind " +
+		"with fewer than 4 digits or with only a range, where gfortran has real(4); ask for 6 digits")
 	errWideInteger = errors.New("a derived type cannot have a component of integer(16), which WebAssembly aligns differently")
 )
 
@@ -75,9 +73,6 @@ func adaptFortran(listing string, o fortranOptions) (string, error) {
 	if slices.Contains(o.flang, "-fdefault-integer-8") {
 		listing = refuseStoringExtensions(narrowedMain.Replace(listing))
 	}
-	if hasPaddedLiteral(listing, o) {
-		return "", errPaddedLiteral
-	}
 	e := fortranEditor{
 		listingEditor: newListingEditor(listing, "fortran"), fortranOptions: o,
 		procedures: map[string]signature{}, paths: map[string]string{}, aliases: newAliasTags(listing),
@@ -107,12 +102,6 @@ func adaptFortran(listing string, o fortranOptions) (string, error) {
 	}
 	const afterOtherSections = 9
 	return adaptListing(withAgreeingCalls(e.finish())) + e.aliases.added.String() + customSection(afterOtherSections, fortranSection, " "), nil
-}
-
-// hasPaddedLiteral reports whether flang has taken an unlimited line of fixed form for one of a million columns.
-func hasPaddedLiteral(listing string, o fortranOptions) bool {
-	isUnlimited := slices.Contains(o.flang, "-ffixed-line-length=none") || slices.Contains(o.flang, "-ffixed-line-length=0")
-	return isUnlimited && strings.Contains(listing, strings.Repeat(" ", 900_000))
 }
 
 // halfType matches an instruction with a real number of 2 bytes. The name of a variable follows % or @.

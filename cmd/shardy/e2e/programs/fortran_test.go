@@ -176,6 +176,12 @@ func TestGfortransOptionsKeepTheirMeaning(t *testing.T) {
 		end`}, "gfortran -finit-local-zero -frecursive -o p p.f90", "")
 }
 
+func TestStandardOutputKeepsItsOrderUnderAnotherUnit(t *testing.T) {
+	needTools(t)
+	source := "open (9, file='/dev/stdout')\nwrite (9, *) 1\nprint *, 2\nwrite (9, *) 3\nend"
+	checkBuildsAgree(t, map[string]string{"p.f90": source}, "gfortran -o p p.f90", "")
+}
+
 // Old programs append to a file by reading until its end.
 func TestLegacyProgramWritesAfterTheEndOfAFile(t *testing.T) {
 	needTools(t)
@@ -230,6 +236,7 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 		"memory":   {"real, allocatable :: x(:)\nallocate (x(100000000))\nprint *, x(1)", "raise --memory"},
 		"system":   {"call system('sort a')", "a job cannot start other processes"},
 		"extended": {"real(10) x\nread *, x\nprint *, x * x", "real(10) is not available"},
+		"pause":    {"pause 'singular matrix'", "singular matrix: a job cannot be resumed"},
 		"half":     {"real(selected_real_kind(3)) x\nread *, x\nprint *, x * x", "ask for 6 digits"},
 		"flags":    {"use ieee_exceptions\nlogical l\ncall ieee_get_flag(ieee_overflow, l)\nprint *, l", "ieee_get_flag is not available"},
 		"rounding": {"use ieee_arithmetic\ncall ieee_set_rounding_mode(ieee_up)", "ieee_set_rounding_mode is not available"},
@@ -257,7 +264,11 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 
 func TestContinuedLiteralIsNotPaddedSilently(t *testing.T) {
 	needTools(t)
-	dir := writeFiles(t, map[string]string{"p.f": "      PRINT *, 'ABC\n     +DEF'\n      END\n"})
+	dir := writeFiles(t, map[string]string{
+		"p.f":      "      CHARACTER*9 S\n      DATA S /'ABC\n     +DEF'/\n      END\n",
+		"blanks.f": "      CHARACTER*1000000 S\n      DATA S /' '/\n      END\n",
+	})
+	output(t, dir, "", site.Binary, "fortran", "-ffixed-line-length-none", "-c", "blanks.f")
 	out, err := command(t, dir, "", site.Binary, "fortran", "-ffixed-line-length-none", "p.f").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "joined with //") {
 		t.Errorf("got %v: %s", err, out)

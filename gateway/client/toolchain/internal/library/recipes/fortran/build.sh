@@ -31,7 +31,8 @@ configure_libgfortran() (
 	sed -i -E 's/^#define gfc_(strto(f|d|ld)) strto.*/__typeof(\1) shardy_\1;\n#define gfc_\1 shardy_\1/' libgfortran.h
 	sed -i -e '/^#include <errno.h>/a int shardy_linux_errno(int);' -e 's/? errno : family/? shardy_linux_errno(errno) : family/' runtime/error.c
 	# The standard output has no buffer of its own, so it keeps its order with that of C, and is complete if the program traps.
-	sed -i 's/^  if (S_ISREG (statbuf.st_mode)$/& \&\& fd != STDOUT_FILENO \&\& fd != STDERR_FILENO/' io/unix.c
+	sed -i -e '/^#include <errno.h>/a bool shardy_is_standard_output(const struct stat *);' \
+		-e 's/^  if (S_ISREG (statbuf.st_mode)$/& \&\& !shardy_is_standard_output(\&statbuf)/' io/unix.c
 )
 
 adapt_flang() (
@@ -71,7 +72,7 @@ compile() {
 	local cxx="$flags -std=c++17 -fno-rtti -fno-exceptions"
 	echo '#define HAVE_STRERROR_R 1' >flang/runtime/config.h
 	archive gfortran "-D_GNU_SOURCE -Ilibgfortran -Ilibgfortran/io" libgfortran/io/!(transfer128).c libgfortran/intrinsics/string_intrinsics.c \
-		libgfortran/runtime/{compile_options,environ,error,main,memory,pause,stop,string}.c
+		libgfortran/runtime/{compile_options,environ,error,main,memory,stop,string}.c
 	compiler=c++ archive gfortran "$cxx -Ilibgfortran" flang/runtime/shardy-io/*.cpp libgfortran/system.cpp
 	archive gfortran "$flags" flang/runtime/{,shardy/}*.c
 	compiler=c++ archive gfortran "$cxx" flang/lib/Decimal/*.cpp flang/runtime/shardy/*.cpp \

@@ -1,9 +1,9 @@
 // This file ends a program as gfortran does. libgfortran closes the files when it exits.
 #include "flang/Runtime/stop.h"
 #include "terminator.h"
-#include <cstdint>
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 
 extern "C" {
 
@@ -11,8 +11,7 @@ extern "C" {
 [[noreturn]] void _gfortran_stop_string(const char *text, std::size_t length, bool quiet);
 [[noreturn]] void _gfortran_error_stop_numeric(int code, bool quiet);
 [[noreturn]] void _gfortran_error_stop_string(const char *text, std::size_t length, bool quiet);
-void _gfortran_pause_numeric(std::int64_t code);
-void _gfortran_pause_string(const char *text, std::size_t length);
+[[noreturn]] void __shardy_fail(const char *subject, const char *text);
 
 void RTNAME(StopStatement)(int code, bool isError, bool quiet) {
   if (isError) _gfortran_error_stop_numeric(code, quiet);
@@ -24,9 +23,13 @@ void RTNAME(StopStatementText)(const char *text, std::size_t length, bool isErro
   _gfortran_stop_string(text, length, quiet);
 }
 
-void RTNAME(PauseStatement)() { _gfortran_pause_string(nullptr, 0); }
-void RTNAME(PauseStatementInt)(int code) { _gfortran_pause_numeric(code); }
-void RTNAME(PauseStatementText)(const char *text, std::size_t length) { _gfortran_pause_string(text, length); }
+// Without an answer, gfortran's PAUSE ends the program successfully. Programs use it for errors, which a job must not hide.
+void RTNAME(PauseStatementText)(const char *text, std::size_t length) {
+  __shardy_fail(strndup(text, length), "a job cannot be resumed after PAUSE; remove the statement if the program may continue");
+}
+
+void RTNAME(PauseStatement)() { RTNAME(PauseStatementText)("PAUSE", sizeof "PAUSE"); }
+void RTNAME(PauseStatementInt)(int) { RTNAME(PauseStatement)(); }
 
 void RTNAME(FailImageStatement)() { std::exit(EXIT_FAILURE); }
 void RTNAME(ProgramEndStatement)() { std::exit(EXIT_SUCCESS); }

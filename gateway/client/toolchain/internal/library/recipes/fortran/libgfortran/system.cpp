@@ -2,6 +2,9 @@
 #include "flang/Decimal/decimal.h"
 #include <cerrno>
 #include <cstring>
+#include <initializer_list>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "for_cxx.h"
 
@@ -26,6 +29,7 @@ template <typename Real, int precision> static Real Parse(const char *text, char
   *end = const_cast<char *>(next);
   Real value;
   std::memcpy(&value, &bits, sizeof value);
+  if (next == text) return 0;
   return value;
 }
 
@@ -34,6 +38,15 @@ extern "C" {
 float shardy_strtof(const char *text, char **end) { return Parse<float, FLT_MANT_DIG>(text, end); }
 double shardy_strtod(const char *text, char **end) { return Parse<double, DBL_MANT_DIG>(text, end); }
 long double shardy_strtold(const char *text, char **end) { return Parse<long double, LDBL_MANT_DIG>(text, end); }
+
+// shardy_is_standard_output reports whether a file is the standard output or error, which a program may have opened by its name.
+bool shardy_is_standard_output(const struct stat *file) {
+  for (int descriptor : {STDOUT_FILENO, STDERR_FILENO}) {
+    struct stat standard;
+    if (fstat(descriptor, &standard) == 0 && standard.st_dev == file->st_dev && standard.st_ino == file->st_ino) return true;
+  }
+  return false;
+}
 
 // IOSTAT= gives the number of an error of the system, and programs compare it with that of Linux.
 int shardy_linux_errno(int error) {
