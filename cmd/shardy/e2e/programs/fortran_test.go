@@ -236,7 +236,7 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 		"memory":   {"real, allocatable :: x(:)\nallocate (x(100000000))\nprint *, x(1)", "raise --memory"},
 		"system":   {"call system('sort a')", "a job cannot start other processes"},
 		"extended": {"real(10) x\nread *, x\nprint *, x * x", "real(10) is not available"},
-		"pause":    {"pause 'singular matrix'", "singular matrix: a job cannot be resumed"},
+		"pause":    {"pause 'singular matrix'", "PAUSE: a job cannot be resumed"},
 		"half":     {"real(selected_real_kind(3)) x\nread *, x\nprint *, x * x", "ask for 6 digits"},
 		"flags":    {"use ieee_exceptions\nlogical l\ncall ieee_get_flag(ieee_overflow, l)\nprint *, l", "ieee_get_flag is not available"},
 		"rounding": {"use ieee_arithmetic\ncall ieee_set_rounding_mode(ieee_up)", "ieee_set_rounding_mode is not available"},

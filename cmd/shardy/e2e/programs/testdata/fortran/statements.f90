@@ -33,6 +33,7 @@ program statements
   call conditions
   call numbers
   call inquiries
+  call permissions
 contains
   subroutine groups
     type(place) :: places
@@ -120,5 +121,12 @@ contains
     read (12, rec=2) next
     print *, next
     close (12, status='delete')
+  end subroutine
+
+  subroutine permissions
+    integer :: access
+    open (13, file='present')
+    print *, access('present  ', 'rw'), access('present', ' '), access('absent', 'r'), access('present', '?')
+    close (13, status='delete')
   end subroutine
 end program

@@ -42,8 +42,9 @@ adapt_flang() (
 	rm {buffer,connection,descriptor-io,edit-{in,out}put,{ex,in}ternal-unit,file,format,io-*,iostat,namelist,pseudo-unit,stop,unit*}.cpp
 	sed -i 's/setsid()/-1/' execute.cpp # It follows a fork, which fails.
 	sed -i 's/^  std::int64_t strLen{StringLength(buf)};/FillWithSpaces(cwd); &/' command.cpp # getcwd would keep the rest of its variable.
-	# A program may have procedures of its own with these names. statement.cpp has a flush whose argument is optional.
-	sed -i -e '/^void FORTRAN_PROCEDURE_NAME(flush)/,/^}/d' -e 's/^[a-z].* FORTRAN_PROCEDURE_NAME/__attribute__((weak)) &/' extensions.cpp
+	# A program may have procedures of its own with these names. statement.cpp has a flush whose argument is optional, and
+	# extensions.c an access with the right order of parameters.
+	sed -i -E -e '/^[a-z].* FORTRAN_PROCEDURE_NAME\((flush|access)\)/,/^}/d' -e 's/^[a-z].* FORTRAN_PROCEDURE_NAME/__attribute__((weak)) &/' extensions.cpp
 )
 
 # The runtime also copies each section that is passed to an array without a descriptor, and copies it back.

@@ -7,6 +7,7 @@ tests=gcc/testsuite/gfortran.dg
 unpack_gcc "$tests"/{arrayio,dtio,inquire,list_read,namelist,streamio}_'[0-9]*'
 rm "$tests/list_read_9.f90" # It calls fputc, which is not offered.
 rm "$tests/dtio_14.f90"     # flang's scanner changes the case of the literal in .ne.4_"Text".
+rm "$tests/dtio_15.f90"     # It expects gfortran's value of iostat_inquire_internal_unit instead of the constant's.
 count=0
 for test in "$tests"/*; do
 	if ! grep -qE 'dg-do +run' "$test" || grep -qE 'dg-(additional-)?options|dg-shouldfail' "$test"; then continue; fi

@@ -3,7 +3,6 @@
 #include "terminator.h"
 #include <cstdio>
 #include <cstdlib>
-#include <cstring>
 
 extern "C" {
 
@@ -24,12 +23,8 @@ void RTNAME(StopStatementText)(const char *text, std::size_t length, bool isErro
 }
 
 // Without an answer, gfortran's PAUSE ends the program successfully. Programs use it for errors, which a job must not hide.
-void RTNAME(PauseStatementText)(const char *text, std::size_t length) {
-  __shardy_fail(strndup(text, length), "a job cannot be resumed after PAUSE; remove the statement if the program may continue");
-}
-
-void RTNAME(PauseStatement)() { RTNAME(PauseStatementText)("PAUSE", sizeof "PAUSE"); }
-void RTNAME(PauseStatementInt)(int) { RTNAME(PauseStatement)(); }
+// flang 19 calls this function for every form of the statement.
+void RTNAME(PauseStatement)() { __shardy_fail("PAUSE", "a job cannot be resumed; remove the statement if the program may continue"); }
 
 void RTNAME(FailImageStatement)() { std::exit(EXIT_FAILURE); }
 void RTNAME(ProgramEndStatement)() { std::exit(EXIT_SUCCESS); }

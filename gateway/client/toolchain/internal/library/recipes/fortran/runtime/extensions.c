@@ -1,5 +1,6 @@
 // This file has the usual intrinsics of gfortran that flang takes for external procedures. A program may define them itself.
 // The address of an omitted argument is null, and the lengths of strings follow the other arguments.
+#include <ctype.h>
 #include <errno.h>
 #include <math.h>
 #include <stdint.h>
@@ -7,6 +8,8 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+int shardy_linux_errno(int);
 
 #define WEAK __attribute__((weak))
 
@@ -84,7 +87,7 @@ static struct string_and_status arguments(char *text, int *status, size_t length
 
 static int with_path(int (*call)(const char *), struct string_and_status a) {
   char *path = strndup(a.text, trimmed_length(a.text, a.length));
-  int result = call(path) ? errno : 0;
+  int result = call(path) ? shardy_linux_errno(errno) : 0;
   free(path);
   if (a.status) *a.status = result;
   return result;
@@ -92,6 +95,20 @@ static int with_path(int (*call)(const char *), struct string_and_status a) {
 
 WEAK int unlink_(char *path, int *status, size_t length) { return with_path(unlink, arguments(path, status, length)); }
 WEAK int chdir_(char *path, int *status, size_t length) { return with_path(chdir, arguments(path, status, length)); }
+
+WEAK int access_(const char *name, const char *mode, size_t name_length, size_t mode_length) {
+  int wanted = F_OK;
+  for (size_t i = 0; i < mode_length; i++) {
+    if (!strchr(" rwxRWX", mode[i])) return -1;
+    if (tolower(mode[i]) == 'r') wanted |= R_OK;
+    if (tolower(mode[i]) == 'w') wanted |= W_OK;
+    if (tolower(mode[i]) == 'x') wanted |= X_OK;
+  }
+  char *path = strndup(name, trimmed_length(name, name_length));
+  int result = access(path, wanted) ? shardy_linux_errno(errno) : 0;
+  free(path);
+  return result;
+}
 
 WEAK int hostnm_(char *name, int *status, size_t length) {
   struct string_and_status a = arguments(name, status, length);
