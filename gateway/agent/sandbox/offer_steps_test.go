@@ -14,8 +14,11 @@ const (
 	planWords   = planWorkAt + planRegions*regionWords + 16
 )
 
+// projectCode is the step of a language model's products.
+const projectCode = 14
+
 // stepCodes are the codes of the steps that have a native form.
-var stepCodes = []int{1, 2, 3, 4, 5, 6, 7, 11, 12, 13, 14}
+var stepCodes = []int{1, 2, 3, 4, 5, 6, 7, 11, 12, 13, projectCode}
 
 // A stepMaker generates the words of a step. The shape and the addresses have separate sources, so that one shape can
 // be repeated elsewhere.
@@ -99,11 +102,11 @@ func (m *stepMaker) arguments(code int) []int {
 		in := 4 * m.upTo(18)
 		return slices.Concat(m.convolution(in, 4*m.upTo(max(1, 80/in)), 1, 0),
 			[]int{m.oneOf(2, 4), m.upTo(6)}, m.operands(2), []int{m.IntN(2)})
-	case 14: // Random bytes are often NaNs as float16, so TestDecoderIsTheSameWithNativeSteps has most of the narrow weights.
-		format := m.oneOf(0, 0, m.IntN(7))
-		terms := []int{m.upTo(70), m.upTo(3), 32, 32, 32, 256, 256}[format]
-		distances := []int{m.addresses.IntN(2000), m.addresses.IntN(2000)}
-		return slices.Concat([]int{format}, m.operands(3), []int{m.upTo(9), terms, m.upTo(2), m.upTo(2)}, distances)
+	case projectCode:
+		format := m.oneOf(2, m.IntN(7), m.IntN(7)) // Q8 has a further loop for one row.
+		terms := []int{m.upTo(70), m.upTo(70), 32 * m.upTo(3), 32 * m.upTo(3), 32 * m.upTo(3), 256, 256}[format]
+		distances := []int{m.addresses.IntN(1500), m.addresses.IntN(2000)}
+		return slices.Concat([]int{format}, m.operands(3), []int{m.oneOf(1, m.upTo(9)), terms, m.upTo(9), m.upTo(2)}, distances)
 	}
 	return slices.Concat([]int{m.IntN(3)}, m.operands(2), []int{4 * m.upTo(12), m.IntN(256)})
 }
@@ -135,5 +138,16 @@ func fillTensors(words []uint32, random *rand.Rand) {
 	}
 	for range len(words) >> random.IntN(24) {
 		words[random.IntN(len(words))] = unusual[random.IntN(len(unusual))]
+	}
+}
+
+// limitHalves makes both halves of most words finite as float16. Otherwise nearly every product with narrow weights would have a
+// NaN, and would be left to the module.
+func limitHalves(words []uint32, random *rand.Rand) {
+	const highestBitsOfExponents = 0x40004000
+	if random.IntN(8) > 0 {
+		for i := range words {
+			words[i] &^= highestBitsOfExponents
+		}
 	}
 }

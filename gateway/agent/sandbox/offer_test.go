@@ -113,7 +113,8 @@ func (c *comparison) run(t *testing.T, plan []uint32, fuel uint64, damage func(m
 // try runs a random step with three placements. A non-zero mode changes one argument, or the state around the plan.
 func (c *comparison) try(t *testing.T, seed uint64, mode, argument uint8, value uint32) {
 	random := rand.New(rand.NewPCG(seed, 1))
-	plan := testPlan(stepCodes[seed%uint64(len(stepCodes))], seed, random, func(step int, arguments []int) {
+	code := stepCodes[seed%uint64(len(stepCodes))]
+	plan := testPlan(code, seed, random, func(step int, arguments []int) {
 		chosen := &arguments[int(argument)%len(arguments)]
 		switch {
 		case mode == 1, mode == 2 && step > 0:
@@ -123,6 +124,9 @@ func (c *comparison) try(t *testing.T, seed uint64, mode, argument uint8, value 
 		}
 	})
 	fillTensors(plan[planWorkAt:], random)
+	if code == projectCode {
+		limitHalves(plan[planWorkAt:], random)
+	}
 	// A plan can have left anything in the stack, in the constants and in the temporary memory.
 	damage := func(m memory) {
 		source := rand.NewChaCha8([32]byte{byte(value)})

@@ -32,10 +32,7 @@ func (o *project) compute(s *step) bool {
 	for i := range count {
 		x := s.x[i*(len(s.x)/count):]
 		y := s.y[i*(len(s.y)/count):]
-		for strip := range strips {
-			weights := s.kernels[i*s.distance+strip*s.stride:]
-			s.set.MultiplyStrip(format, y[strip*vector.StripColumns:], x, weights, strips*vector.StripColumns, rows, int(o.terms))
-		}
+		s.set.MultiplyStrips(format, y, x, s.kernels[i*s.distance:], s.stride, strips, rows, int(o.terms))
 	}
 	return !s.hasNaN(s.y)
 }

@@ -128,41 +128,43 @@ func stripsnumbersF321AVX2(y *float32, x *float32, w *float32, ys int, xs int, t
 
 func stripsnumbersF161AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF322AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF162AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF323AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF163AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF324AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF164AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+
+func stripsstreamsAVX2(y *float32, x *float32, strip *float32, ys int, stride int, blocks int)
 
 func stripsunpack4AVX2(y *float32, x *float32, z *float32, n int)
 
@@ -255,6 +257,7 @@ func newAVX2() *Set {
 	s.strips.codes[WholeScales][4] = stripscodesWholeScales4AVX2
 	s.strips.codes[HalfScales][4] = stripscodesHalfScales4AVX2
 	s.strips.codes[WithOffsets][4] = stripscodesWithOffsets4AVX2
+	s.strips.streams = stripsstreamsAVX2
 	s.strips.unpack[4] = stripsunpack4AVX2
 	s.strips.unpack[5] = stripsunpack5AVX2
 	s.strips.unpack[6] = stripsunpack6AVX2

@@ -3699,7 +3699,7 @@ TEXT ·stripsnumbersF321AVX2(SB), NOSPLIT, $0-48
 	XORQ         BX, BX
 
 term155:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VMOVUPS      (AX), Y2
 	VMOVUPS      32(AX), Y3
 	VBROADCASTSS (CX)(BX*4), Y4
@@ -3730,7 +3730,7 @@ TEXT ·stripsnumbersF161AVX2(SB), NOSPLIT, $0-48
 	XORQ         BX, BX
 
 term156:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VCVTPH2PS    (AX), Y2
 	VCVTPH2PS    16(AX), Y3
 	VBROADCASTSS (CX)(BX*4), Y4
@@ -3749,27 +3749,29 @@ term156:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWholeScales1AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWholeScales1AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	MOVQ y+0(FP), SI
-	MOVQ ys+40(FP), DI
-	MOVQ blocks+56(FP), DI
+	MOVQ ys+48(FP), DI
+	MOVQ blocks+64(FP), DI
+	MOVQ next+40(FP), R8
 
 block157:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R8)
+	PREFETCHT0   1088(R8)
+	PREFETCHT0   1152(R8)
+	PREFETCHT0   1216(R8)
+	PREFETCHT0   1280(R8)
+	PREFETCHT0   1344(R8)
+	PREFETCHT0   1408(R8)
+	PREFETCHT0   1472(R8)
+	ADDQ         step+72(FP), R8
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -3900,27 +3902,29 @@ block157:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesHalfScales1AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesHalfScales1AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	MOVQ y+0(FP), SI
-	MOVQ ys+40(FP), DI
-	MOVQ blocks+56(FP), DI
+	MOVQ ys+48(FP), DI
+	MOVQ blocks+64(FP), DI
+	MOVQ next+40(FP), R8
 
 block158:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R8)
+	PREFETCHT0   1088(R8)
+	PREFETCHT0   1152(R8)
+	PREFETCHT0   1216(R8)
+	PREFETCHT0   1280(R8)
+	PREFETCHT0   1344(R8)
+	PREFETCHT0   1408(R8)
+	PREFETCHT0   1472(R8)
+	ADDQ         step+72(FP), R8
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -4061,27 +4065,29 @@ block158:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWithOffsets1AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWithOffsets1AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	MOVQ y+0(FP), SI
-	MOVQ ys+40(FP), DI
-	MOVQ blocks+56(FP), DI
+	MOVQ ys+48(FP), DI
+	MOVQ blocks+64(FP), DI
+	MOVQ next+40(FP), R8
 
 block159:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R8)
+	PREFETCHT0   1088(R8)
+	PREFETCHT0   1152(R8)
+	PREFETCHT0   1216(R8)
+	PREFETCHT0   1280(R8)
+	PREFETCHT0   1344(R8)
+	PREFETCHT0   1408(R8)
+	PREFETCHT0   1472(R8)
+	ADDQ         step+72(FP), R8
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -4233,7 +4239,7 @@ TEXT ·stripsnumbersF322AVX2(SB), NOSPLIT, $0-48
 	XORQ         SI, SI
 
 term160:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VMOVUPS      (AX), Y4
 	VMOVUPS      32(AX), Y5
 	VBROADCASTSS (CX)(SI*4), Y6
@@ -4275,7 +4281,7 @@ TEXT ·stripsnumbersF162AVX2(SB), NOSPLIT, $0-48
 	XORQ         SI, SI
 
 term161:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VCVTPH2PS    (AX), Y4
 	VCVTPH2PS    16(AX), Y5
 	VBROADCASTSS (CX)(SI*4), Y6
@@ -4302,29 +4308,31 @@ term161:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWholeScales2AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWholeScales2AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), SI
 	MOVQ y+0(FP), DI
-	MOVQ ys+40(FP), R8
+	MOVQ ys+48(FP), R8
 	LEAQ (DI)(R8*4), R8
-	MOVQ blocks+56(FP), R9
+	MOVQ blocks+64(FP), R9
+	MOVQ next+40(FP), R10
 
 block162:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R10)
+	PREFETCHT0   1088(R10)
+	PREFETCHT0   1152(R10)
+	PREFETCHT0   1216(R10)
+	PREFETCHT0   1280(R10)
+	PREFETCHT0   1344(R10)
+	PREFETCHT0   1408(R10)
+	PREFETCHT0   1472(R10)
+	ADDQ         step+72(FP), R10
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -4545,29 +4553,31 @@ block162:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesHalfScales2AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesHalfScales2AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), SI
 	MOVQ y+0(FP), DI
-	MOVQ ys+40(FP), R8
+	MOVQ ys+48(FP), R8
 	LEAQ (DI)(R8*4), R8
-	MOVQ blocks+56(FP), R9
+	MOVQ blocks+64(FP), R9
+	MOVQ next+40(FP), R10
 
 block163:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R10)
+	PREFETCHT0   1088(R10)
+	PREFETCHT0   1152(R10)
+	PREFETCHT0   1216(R10)
+	PREFETCHT0   1280(R10)
+	PREFETCHT0   1344(R10)
+	PREFETCHT0   1408(R10)
+	PREFETCHT0   1472(R10)
+	ADDQ         step+72(FP), R10
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -4807,29 +4817,31 @@ block163:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWithOffsets2AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWithOffsets2AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), SI
 	MOVQ y+0(FP), DI
-	MOVQ ys+40(FP), R8
+	MOVQ ys+48(FP), R8
 	LEAQ (DI)(R8*4), R8
-	MOVQ blocks+56(FP), R9
+	MOVQ blocks+64(FP), R9
+	MOVQ next+40(FP), R10
 
 block164:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R10)
+	PREFETCHT0   1088(R10)
+	PREFETCHT0   1152(R10)
+	PREFETCHT0   1216(R10)
+	PREFETCHT0   1280(R10)
+	PREFETCHT0   1344(R10)
+	PREFETCHT0   1408(R10)
+	PREFETCHT0   1472(R10)
+	ADDQ         step+72(FP), R10
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -5080,7 +5092,7 @@ TEXT ·stripsnumbersF323AVX2(SB), NOSPLIT, $0-48
 	XORQ         DI, DI
 
 term165:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VMOVUPS      (AX), Y6
 	VMOVUPS      32(AX), Y7
 	VBROADCASTSS (CX)(DI*4), Y8
@@ -5133,7 +5145,7 @@ TEXT ·stripsnumbersF163AVX2(SB), NOSPLIT, $0-48
 	XORQ         DI, DI
 
 term166:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VCVTPH2PS    (AX), Y6
 	VCVTPH2PS    16(AX), Y7
 	VBROADCASTSS (CX)(DI*4), Y8
@@ -5168,31 +5180,33 @@ term166:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWholeScales3AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWholeScales3AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), DI
 	LEAQ (DI)(SI*4), SI
 	MOVQ y+0(FP), R8
-	MOVQ ys+40(FP), R9
+	MOVQ ys+48(FP), R9
 	LEAQ (R8)(R9*4), R10
 	LEAQ (R10)(R9*4), R9
-	MOVQ blocks+56(FP), R11
+	MOVQ blocks+64(FP), R11
+	MOVQ next+40(FP), R12
 
 block167:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R12)
+	PREFETCHT0   1088(R12)
+	PREFETCHT0   1152(R12)
+	PREFETCHT0   1216(R12)
+	PREFETCHT0   1280(R12)
+	PREFETCHT0   1344(R12)
+	PREFETCHT0   1408(R12)
+	PREFETCHT0   1472(R12)
+	ADDQ         step+72(FP), R12
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -5503,31 +5517,33 @@ block167:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesHalfScales3AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesHalfScales3AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), DI
 	LEAQ (DI)(SI*4), SI
 	MOVQ y+0(FP), R8
-	MOVQ ys+40(FP), R9
+	MOVQ ys+48(FP), R9
 	LEAQ (R8)(R9*4), R10
 	LEAQ (R10)(R9*4), R9
-	MOVQ blocks+56(FP), R11
+	MOVQ blocks+64(FP), R11
+	MOVQ next+40(FP), R12
 
 block168:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R12)
+	PREFETCHT0   1088(R12)
+	PREFETCHT0   1152(R12)
+	PREFETCHT0   1216(R12)
+	PREFETCHT0   1280(R12)
+	PREFETCHT0   1344(R12)
+	PREFETCHT0   1408(R12)
+	PREFETCHT0   1472(R12)
+	ADDQ         step+72(FP), R12
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -5866,31 +5882,33 @@ block168:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWithOffsets3AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWithOffsets3AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), DI
 	LEAQ (DI)(SI*4), SI
 	MOVQ y+0(FP), R8
-	MOVQ ys+40(FP), R9
+	MOVQ ys+48(FP), R9
 	LEAQ (R8)(R9*4), R10
 	LEAQ (R10)(R9*4), R9
-	MOVQ blocks+56(FP), R11
+	MOVQ blocks+64(FP), R11
+	MOVQ next+40(FP), R12
 
 block169:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R12)
+	PREFETCHT0   1088(R12)
+	PREFETCHT0   1152(R12)
+	PREFETCHT0   1216(R12)
+	PREFETCHT0   1280(R12)
+	PREFETCHT0   1344(R12)
+	PREFETCHT0   1408(R12)
+	PREFETCHT0   1472(R12)
+	ADDQ         step+72(FP), R12
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -6240,7 +6258,7 @@ TEXT ·stripsnumbersF324AVX2(SB), NOSPLIT, $0-48
 	XORQ         R8, R8
 
 term170:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VMOVUPS      (AX), Y8
 	VMOVUPS      32(AX), Y9
 	VBROADCASTSS (CX)(R8*4), Y10
@@ -6304,7 +6322,7 @@ TEXT ·stripsnumbersF164AVX2(SB), NOSPLIT, $0-48
 	XORQ         R8, R8
 
 term171:
-	PREFETCHT0   2048(AX)
+	PREFETCHT0   1024(AX)
 	VCVTPH2PS    (AX), Y8
 	VCVTPH2PS    16(AX), Y9
 	VBROADCASTSS (CX)(R8*4), Y10
@@ -6347,33 +6365,35 @@ term171:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWholeScales4AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWholeScales4AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), DI
 	LEAQ (DI)(SI*4), R8
 	LEAQ (R8)(SI*4), SI
 	MOVQ y+0(FP), R9
-	MOVQ ys+40(FP), R10
+	MOVQ ys+48(FP), R10
 	LEAQ (R9)(R10*4), R11
 	LEAQ (R11)(R10*4), R12
 	LEAQ (R12)(R10*4), R10
-	MOVQ blocks+56(FP), R13
+	MOVQ blocks+64(FP), R13
+	MOVQ next+40(FP), R14
 
 block172:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R14)
+	PREFETCHT0   1088(R14)
+	PREFETCHT0   1152(R14)
+	PREFETCHT0   1216(R14)
+	PREFETCHT0   1280(R14)
+	PREFETCHT0   1344(R14)
+	PREFETCHT0   1408(R14)
+	PREFETCHT0   1472(R14)
+	ADDQ         step+72(FP), R14
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -6774,33 +6794,35 @@ block172:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesHalfScales4AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesHalfScales4AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), DI
 	LEAQ (DI)(SI*4), R8
 	LEAQ (R8)(SI*4), SI
 	MOVQ y+0(FP), R9
-	MOVQ ys+40(FP), R10
+	MOVQ ys+48(FP), R10
 	LEAQ (R9)(R10*4), R11
 	LEAQ (R11)(R10*4), R12
 	LEAQ (R12)(R10*4), R10
-	MOVQ blocks+56(FP), R13
+	MOVQ blocks+64(FP), R13
+	MOVQ next+40(FP), R14
 
 block173:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R14)
+	PREFETCHT0   1088(R14)
+	PREFETCHT0   1152(R14)
+	PREFETCHT0   1216(R14)
+	PREFETCHT0   1280(R14)
+	PREFETCHT0   1344(R14)
+	PREFETCHT0   1408(R14)
+	PREFETCHT0   1472(R14)
+	ADDQ         step+72(FP), R14
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -7238,33 +7260,35 @@ block173:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, ys int, xs int, blocks int)
+// func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
-TEXT ·stripscodesWithOffsets4AVX2(SB), NOSPLIT, $0-64
+TEXT ·stripscodesWithOffsets4AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
 	MOVQ scales+24(FP), CX
 	MOVQ offsets+32(FP), DX
 	MOVQ x+8(FP), BX
-	MOVQ xs+48(FP), SI
+	MOVQ xs+56(FP), SI
 	LEAQ (BX)(SI*4), DI
 	LEAQ (DI)(SI*4), R8
 	LEAQ (R8)(SI*4), SI
 	MOVQ y+0(FP), R9
-	MOVQ ys+40(FP), R10
+	MOVQ ys+48(FP), R10
 	LEAQ (R9)(R10*4), R11
 	LEAQ (R11)(R10*4), R12
 	LEAQ (R12)(R10*4), R10
-	MOVQ blocks+56(FP), R13
+	MOVQ blocks+64(FP), R13
+	MOVQ next+40(FP), R14
 
 block174:
-	PREFETCHT0   2048(AX)
-	PREFETCHT0   2112(AX)
-	PREFETCHT0   2176(AX)
-	PREFETCHT0   2240(AX)
-	PREFETCHT0   2304(AX)
-	PREFETCHT0   2368(AX)
-	PREFETCHT0   2432(AX)
-	PREFETCHT0   2496(AX)
+	PREFETCHT0   1024(R14)
+	PREFETCHT0   1088(R14)
+	PREFETCHT0   1152(R14)
+	PREFETCHT0   1216(R14)
+	PREFETCHT0   1280(R14)
+	PREFETCHT0   1344(R14)
+	PREFETCHT0   1408(R14)
+	PREFETCHT0   1472(R14)
+	ADDQ         step+72(FP), R14
 	VPMOVSXBW    (AX), Y0
 	VPMOVSXBW    16(AX), Y1
 	VBROADCASTSS 8(BX), Y2
@@ -7689,8 +7713,485 @@ block174:
 	VZEROUPPER
 	RET
 
+// func stripsstreamsAVX2(y *float32, x *float32, strip *float32, ys int, stride int, blocks int)
+// Requires: AVX, AVX2, F16C
+TEXT ·stripsstreamsAVX2(SB), NOSPLIT, $0-48
+	MOVQ   x+8(FP), AX
+	MOVQ   blocks+40(FP), CX
+	MOVQ   y+0(FP), DX
+	MOVQ   ys+24(FP), BX
+	LEAQ   (DX)(BX*4), SI
+	LEAQ   (SI)(BX*4), DI
+	LEAQ   (DI)(BX*4), BX
+	MOVQ   strip+16(FP), R8
+	MOVQ   stride+32(FP), R9
+	LEAQ   (R8)(R9*4), R10
+	LEAQ   (R10)(R9*4), R11
+	LEAQ   (R11)(R9*4), R9
+	IMUL3Q $0x08, CX, R12
+	LEAQ   (R8)(R12*4), R13
+	LEAQ   (R10)(R12*4), R14
+	LEAQ   (R11)(R12*4), R15
+	LEAQ   (R9)(R12*4), R12
+
+block175:
+	VPMOVSXBW    (R13), Y0
+	VPMOVSXBW    16(R13), Y1
+	VBROADCASTSS 8(AX), Y2
+	VPMADDWD     Y2, Y0, Y0
+	VPMADDWD     Y2, Y1, Y1
+	VPMOVSXBW    (R14), Y3
+	VPMOVSXBW    16(R14), Y4
+	VPMADDWD     Y2, Y3, Y3
+	VPMADDWD     Y2, Y4, Y4
+	VPMOVSXBW    (R15), Y5
+	VPMOVSXBW    16(R15), Y6
+	VPMADDWD     Y2, Y5, Y5
+	VPMADDWD     Y2, Y6, Y6
+	VPMOVSXBW    (R12), Y7
+	VPMOVSXBW    16(R12), Y8
+	VPMADDWD     Y2, Y7, Y7
+	VPMADDWD     Y2, Y8, Y2
+	VPMOVSXBW    32(R13), Y8
+	VPMOVSXBW    48(R13), Y9
+	VBROADCASTSS 12(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    32(R14), Y8
+	VPMOVSXBW    48(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    32(R15), Y8
+	VPMOVSXBW    48(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    32(R12), Y8
+	VPMOVSXBW    48(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    64(R13), Y8
+	VPMOVSXBW    80(R13), Y9
+	VBROADCASTSS 16(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    64(R14), Y8
+	VPMOVSXBW    80(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    64(R15), Y8
+	VPMOVSXBW    80(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    64(R12), Y8
+	VPMOVSXBW    80(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    96(R13), Y8
+	VPMOVSXBW    112(R13), Y9
+	VBROADCASTSS 20(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    96(R14), Y8
+	VPMOVSXBW    112(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    96(R15), Y8
+	VPMOVSXBW    112(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    96(R12), Y8
+	VPMOVSXBW    112(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    128(R13), Y8
+	VPMOVSXBW    144(R13), Y9
+	VBROADCASTSS 24(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    128(R14), Y8
+	VPMOVSXBW    144(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    128(R15), Y8
+	VPMOVSXBW    144(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    128(R12), Y8
+	VPMOVSXBW    144(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    160(R13), Y8
+	VPMOVSXBW    176(R13), Y9
+	VBROADCASTSS 28(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    160(R14), Y8
+	VPMOVSXBW    176(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    160(R15), Y8
+	VPMOVSXBW    176(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    160(R12), Y8
+	VPMOVSXBW    176(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    192(R13), Y8
+	VPMOVSXBW    208(R13), Y9
+	VBROADCASTSS 32(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    192(R14), Y8
+	VPMOVSXBW    208(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    192(R15), Y8
+	VPMOVSXBW    208(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    192(R12), Y8
+	VPMOVSXBW    208(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    224(R13), Y8
+	VPMOVSXBW    240(R13), Y9
+	VBROADCASTSS 36(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    224(R14), Y8
+	VPMOVSXBW    240(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    224(R15), Y8
+	VPMOVSXBW    240(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    224(R12), Y8
+	VPMOVSXBW    240(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    256(R13), Y8
+	VPMOVSXBW    272(R13), Y9
+	VBROADCASTSS 40(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    256(R14), Y8
+	VPMOVSXBW    272(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    256(R15), Y8
+	VPMOVSXBW    272(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    256(R12), Y8
+	VPMOVSXBW    272(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    288(R13), Y8
+	VPMOVSXBW    304(R13), Y9
+	VBROADCASTSS 44(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    288(R14), Y8
+	VPMOVSXBW    304(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    288(R15), Y8
+	VPMOVSXBW    304(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    288(R12), Y8
+	VPMOVSXBW    304(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    320(R13), Y8
+	VPMOVSXBW    336(R13), Y9
+	VBROADCASTSS 48(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    320(R14), Y8
+	VPMOVSXBW    336(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    320(R15), Y8
+	VPMOVSXBW    336(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    320(R12), Y8
+	VPMOVSXBW    336(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    352(R13), Y8
+	VPMOVSXBW    368(R13), Y9
+	VBROADCASTSS 52(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    352(R14), Y8
+	VPMOVSXBW    368(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    352(R15), Y8
+	VPMOVSXBW    368(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    352(R12), Y8
+	VPMOVSXBW    368(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    384(R13), Y8
+	VPMOVSXBW    400(R13), Y9
+	VBROADCASTSS 56(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    384(R14), Y8
+	VPMOVSXBW    400(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    384(R15), Y8
+	VPMOVSXBW    400(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    384(R12), Y8
+	VPMOVSXBW    400(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    416(R13), Y8
+	VPMOVSXBW    432(R13), Y9
+	VBROADCASTSS 60(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    416(R14), Y8
+	VPMOVSXBW    432(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    416(R15), Y8
+	VPMOVSXBW    432(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    416(R12), Y8
+	VPMOVSXBW    432(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    448(R13), Y8
+	VPMOVSXBW    464(R13), Y9
+	VBROADCASTSS 64(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    448(R14), Y8
+	VPMOVSXBW    464(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    448(R15), Y8
+	VPMOVSXBW    464(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    448(R12), Y8
+	VPMOVSXBW    464(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VPMOVSXBW    480(R13), Y8
+	VPMOVSXBW    496(R13), Y9
+	VBROADCASTSS 68(AX), Y10
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y0, Y0
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y1, Y1
+	VPMOVSXBW    480(R14), Y8
+	VPMOVSXBW    496(R14), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y3, Y3
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y4, Y4
+	VPMOVSXBW    480(R15), Y8
+	VPMOVSXBW    496(R15), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y5, Y5
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y6, Y6
+	VPMOVSXBW    480(R12), Y8
+	VPMOVSXBW    496(R12), Y9
+	VPMADDWD     Y10, Y8, Y8
+	VPADDD       Y8, Y7, Y7
+	VPMADDWD     Y10, Y9, Y8
+	VPADDD       Y8, Y2, Y2
+	VBROADCASTSS (AX), Y8
+	VCVTDQ2PS    Y0, Y0
+	VCVTPH2PS    (R8), Y9
+	VMULPS       Y9, Y8, Y9
+	VMULPS       Y9, Y0, Y0
+	VADDPS       (DX), Y0, Y0
+	VMOVUPS      Y0, (DX)
+	VCVTDQ2PS    Y1, Y0
+	VCVTPH2PS    16(R8), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       32(DX), Y0, Y0
+	VMOVUPS      Y0, 32(DX)
+	ADDQ         $0x20, R8
+	ADDQ         $0x00000200, R13
+	VCVTDQ2PS    Y3, Y0
+	VCVTPH2PS    (R10), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       (SI), Y0, Y0
+	VMOVUPS      Y0, (SI)
+	VCVTDQ2PS    Y4, Y0
+	VCVTPH2PS    16(R10), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       32(SI), Y0, Y0
+	VMOVUPS      Y0, 32(SI)
+	ADDQ         $0x20, R10
+	ADDQ         $0x00000200, R14
+	VCVTDQ2PS    Y5, Y0
+	VCVTPH2PS    (R11), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       (DI), Y0, Y0
+	VMOVUPS      Y0, (DI)
+	VCVTDQ2PS    Y6, Y0
+	VCVTPH2PS    16(R11), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       32(DI), Y0, Y0
+	VMOVUPS      Y0, 32(DI)
+	ADDQ         $0x20, R11
+	ADDQ         $0x00000200, R15
+	VCVTDQ2PS    Y7, Y0
+	VCVTPH2PS    (R9), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       (BX), Y0, Y0
+	VMOVUPS      Y0, (BX)
+	VCVTDQ2PS    Y2, Y0
+	VCVTPH2PS    16(R9), Y1
+	VMULPS       Y1, Y8, Y1
+	VMULPS       Y1, Y0, Y0
+	VADDPS       32(BX), Y0, Y0
+	VMOVUPS      Y0, 32(BX)
+	ADDQ         $0x20, R9
+	ADDQ         $0x00000200, R12
+	ADDQ         $0x48, AX
+	DECQ         CX
+	JNZ          block175
+	VZEROUPPER
+	RET
+
 // func stripsunpack4AVX2(y *float32, x *float32, z *float32, n int)
-// Requires: AVX, AVX2, MMX+
+// Requires: AVX, AVX2
 TEXT ·stripsunpack4AVX2(SB), NOSPLIT, $0-32
 	MOVQ         y+0(FP), AX
 	MOVQ         x+8(FP), CX
@@ -7699,92 +8200,88 @@ TEXT ·stripsunpack4AVX2(SB), NOSPLIT, $0-32
 	VBROADCASTSS (BX), Y0
 	VBROADCASTSS constants<>+200(SB), Y1
 
-tile175:
-	PREFETCHT0 2048(CX)
-	PREFETCHT0 2112(CX)
-	PREFETCHT0 2176(CX)
-	PREFETCHT0 2240(CX)
-	VMOVUPS    (CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, (AX)
-	VMOVUPS    32(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 32(AX)
-	VMOVUPS    64(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 64(AX)
-	VMOVUPS    96(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 96(AX)
-	VMOVUPS    128(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 128(AX)
-	VMOVUPS    160(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 160(AX)
-	VMOVUPS    192(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 192(AX)
-	VMOVUPS    224(CX), Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 224(AX)
-	VMOVUPS    (CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 256(AX)
-	VMOVUPS    32(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 288(AX)
-	VMOVUPS    64(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 320(AX)
-	VMOVUPS    96(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 352(AX)
-	VMOVUPS    128(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 384(AX)
-	VMOVUPS    160(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 416(AX)
-	VMOVUPS    192(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 448(AX)
-	VMOVUPS    224(CX), Y2
-	VPSRLW     $0x04, Y2, Y2
-	VANDPS     Y1, Y2, Y2
-	VPSUBB     Y0, Y2, Y2
-	VMOVUPS    Y2, 480(AX)
-	ADDQ       $0x00000200, AX
-	ADDQ       $0x00000100, CX
-	DECQ       DX
-	JNZ        tile175
+tile176:
+	VMOVUPS (CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, (AX)
+	VMOVUPS 32(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 32(AX)
+	VMOVUPS 64(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 64(AX)
+	VMOVUPS 96(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 96(AX)
+	VMOVUPS 128(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 128(AX)
+	VMOVUPS 160(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 160(AX)
+	VMOVUPS 192(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 192(AX)
+	VMOVUPS 224(CX), Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 224(AX)
+	VMOVUPS (CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 256(AX)
+	VMOVUPS 32(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 288(AX)
+	VMOVUPS 64(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 320(AX)
+	VMOVUPS 96(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 352(AX)
+	VMOVUPS 128(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 384(AX)
+	VMOVUPS 160(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 416(AX)
+	VMOVUPS 192(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 448(AX)
+	VMOVUPS 224(CX), Y2
+	VPSRLW  $0x04, Y2, Y2
+	VANDPS  Y1, Y2, Y2
+	VPSUBB  Y0, Y2, Y2
+	VMOVUPS Y2, 480(AX)
+	ADDQ    $0x00000200, AX
+	ADDQ    $0x00000100, CX
+	DECQ    DX
+	JNZ     tile176
 	VZEROUPPER
 	RET
 
 // func stripsunpack5AVX2(y *float32, x *float32, z *float32, n int)
-// Requires: AVX, AVX2, MMX+
+// Requires: AVX, AVX2
 TEXT ·stripsunpack5AVX2(SB), NOSPLIT, $0-32
 	MOVQ         y+0(FP), AX
 	MOVQ         x+8(FP), CX
@@ -7794,155 +8291,150 @@ TEXT ·stripsunpack5AVX2(SB), NOSPLIT, $0-32
 	VBROADCASTSS constants<>+200(SB), Y1
 	VBROADCASTSS constants<>+204(SB), Y2
 
-tile176:
-	PREFETCHT0 2048(CX)
-	PREFETCHT0 2112(CX)
-	PREFETCHT0 2176(CX)
-	PREFETCHT0 2240(CX)
-	PREFETCHT0 2304(CX)
-	VMOVUPS    (CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSLLW     $0x04, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, (AX)
-	VMOVUPS    32(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSLLW     $0x04, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 32(AX)
-	VMOVUPS    64(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSLLW     $0x03, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 64(AX)
-	VMOVUPS    96(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSLLW     $0x03, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 96(AX)
-	VMOVUPS    128(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSLLW     $0x02, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 128(AX)
-	VMOVUPS    160(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSLLW     $0x02, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 160(AX)
-	VMOVUPS    192(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSLLW     $0x01, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 192(AX)
-	VMOVUPS    224(CX), Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSLLW     $0x01, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 224(AX)
-	VMOVUPS    (CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 256(AX)
-	VMOVUPS    32(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 288(AX)
-	VMOVUPS    64(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSRLW     $0x01, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 320(AX)
-	VMOVUPS    96(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSRLW     $0x01, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 352(AX)
-	VMOVUPS    128(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSRLW     $0x02, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 384(AX)
-	VMOVUPS    160(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSRLW     $0x02, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 416(AX)
-	VMOVUPS    192(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    256(CX), Y4
-	VPSRLW     $0x03, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 448(AX)
-	VMOVUPS    224(CX), Y3
-	VPSRLW     $0x04, Y3, Y3
-	VANDPS     Y1, Y3, Y3
-	VMOVUPS    288(CX), Y4
-	VPSRLW     $0x03, Y4, Y4
-	VANDPS     Y2, Y4, Y4
-	VORPS      Y4, Y3, Y3
-	VPSUBB     Y0, Y3, Y3
-	VMOVUPS    Y3, 480(AX)
-	ADDQ       $0x00000200, AX
-	ADDQ       $0x00000140, CX
-	DECQ       DX
-	JNZ        tile176
+tile177:
+	VMOVUPS (CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSLLW  $0x04, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, (AX)
+	VMOVUPS 32(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSLLW  $0x04, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 32(AX)
+	VMOVUPS 64(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSLLW  $0x03, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 64(AX)
+	VMOVUPS 96(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSLLW  $0x03, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 96(AX)
+	VMOVUPS 128(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSLLW  $0x02, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 128(AX)
+	VMOVUPS 160(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSLLW  $0x02, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 160(AX)
+	VMOVUPS 192(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSLLW  $0x01, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 192(AX)
+	VMOVUPS 224(CX), Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSLLW  $0x01, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 224(AX)
+	VMOVUPS (CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 256(AX)
+	VMOVUPS 32(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 288(AX)
+	VMOVUPS 64(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSRLW  $0x01, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 320(AX)
+	VMOVUPS 96(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSRLW  $0x01, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 352(AX)
+	VMOVUPS 128(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSRLW  $0x02, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 384(AX)
+	VMOVUPS 160(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSRLW  $0x02, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 416(AX)
+	VMOVUPS 192(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 256(CX), Y4
+	VPSRLW  $0x03, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 448(AX)
+	VMOVUPS 224(CX), Y3
+	VPSRLW  $0x04, Y3, Y3
+	VANDPS  Y1, Y3, Y3
+	VMOVUPS 288(CX), Y4
+	VPSRLW  $0x03, Y4, Y4
+	VANDPS  Y2, Y4, Y4
+	VORPS   Y4, Y3, Y3
+	VPSUBB  Y0, Y3, Y3
+	VMOVUPS Y3, 480(AX)
+	ADDQ    $0x00000200, AX
+	ADDQ    $0x00000140, CX
+	DECQ    DX
+	JNZ     tile177
 	VZEROUPPER
 	RET
 
 // func stripsunpack6AVX2(y *float32, x *float32, z *float32, n int)
-// Requires: AVX, AVX2, MMX+
+// Requires: AVX, AVX2
 TEXT ·stripsunpack6AVX2(SB), NOSPLIT, $0-32
 	MOVQ         y+0(FP), AX
 	MOVQ         x+8(FP), CX
@@ -7953,213 +8445,207 @@ TEXT ·stripsunpack6AVX2(SB), NOSPLIT, $0-32
 	VBROADCASTSS constants<>+204(SB), Y2
 	VBROADCASTSS constants<>+208(SB), Y3
 
-tile177:
-	PREFETCHT0 2048(CX)
-	PREFETCHT0 2112(CX)
-	PREFETCHT0 2176(CX)
-	PREFETCHT0 2240(CX)
-	PREFETCHT0 2304(CX)
-	PREFETCHT0 2368(CX)
-	VMOVUPS    (CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSLLW     $0x04, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSLLW     $0x05, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, (AX)
-	VMOVUPS    32(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSLLW     $0x04, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSLLW     $0x05, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 32(AX)
-	VMOVUPS    64(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSLLW     $0x03, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSLLW     $0x04, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 64(AX)
-	VMOVUPS    96(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSLLW     $0x03, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSLLW     $0x04, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 96(AX)
-	VMOVUPS    128(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSLLW     $0x02, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSLLW     $0x03, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 128(AX)
-	VMOVUPS    160(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSLLW     $0x02, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSLLW     $0x03, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 160(AX)
-	VMOVUPS    192(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSLLW     $0x01, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSLLW     $0x02, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 192(AX)
-	VMOVUPS    224(CX), Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSLLW     $0x01, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSLLW     $0x02, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 224(AX)
-	VMOVUPS    (CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSLLW     $0x01, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 256(AX)
-	VMOVUPS    32(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSLLW     $0x01, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 288(AX)
-	VMOVUPS    64(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSRLW     $0x01, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 320(AX)
-	VMOVUPS    96(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSRLW     $0x01, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 352(AX)
-	VMOVUPS    128(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSRLW     $0x02, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSRLW     $0x01, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 384(AX)
-	VMOVUPS    160(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSRLW     $0x02, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSRLW     $0x01, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 416(AX)
-	VMOVUPS    192(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    256(CX), Y5
-	VPSRLW     $0x03, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    320(CX), Y5
-	VPSRLW     $0x02, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 448(AX)
-	VMOVUPS    224(CX), Y4
-	VPSRLW     $0x04, Y4, Y4
-	VANDPS     Y1, Y4, Y4
-	VMOVUPS    288(CX), Y5
-	VPSRLW     $0x03, Y5, Y5
-	VANDPS     Y2, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VMOVUPS    352(CX), Y5
-	VPSRLW     $0x02, Y5, Y5
-	VANDPS     Y3, Y5, Y5
-	VORPS      Y5, Y4, Y4
-	VPSUBB     Y0, Y4, Y4
-	VMOVUPS    Y4, 480(AX)
-	ADDQ       $0x00000200, AX
-	ADDQ       $0x00000180, CX
-	DECQ       DX
-	JNZ        tile177
+tile178:
+	VMOVUPS (CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSLLW  $0x04, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSLLW  $0x05, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, (AX)
+	VMOVUPS 32(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSLLW  $0x04, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSLLW  $0x05, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 32(AX)
+	VMOVUPS 64(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSLLW  $0x03, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSLLW  $0x04, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 64(AX)
+	VMOVUPS 96(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSLLW  $0x03, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSLLW  $0x04, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 96(AX)
+	VMOVUPS 128(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSLLW  $0x02, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSLLW  $0x03, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 128(AX)
+	VMOVUPS 160(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSLLW  $0x02, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSLLW  $0x03, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 160(AX)
+	VMOVUPS 192(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSLLW  $0x01, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSLLW  $0x02, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 192(AX)
+	VMOVUPS 224(CX), Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSLLW  $0x01, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSLLW  $0x02, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 224(AX)
+	VMOVUPS (CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSLLW  $0x01, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 256(AX)
+	VMOVUPS 32(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSLLW  $0x01, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 288(AX)
+	VMOVUPS 64(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSRLW  $0x01, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 320(AX)
+	VMOVUPS 96(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSRLW  $0x01, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 352(AX)
+	VMOVUPS 128(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSRLW  $0x02, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSRLW  $0x01, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 384(AX)
+	VMOVUPS 160(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSRLW  $0x02, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSRLW  $0x01, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 416(AX)
+	VMOVUPS 192(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 256(CX), Y5
+	VPSRLW  $0x03, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 320(CX), Y5
+	VPSRLW  $0x02, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 448(AX)
+	VMOVUPS 224(CX), Y4
+	VPSRLW  $0x04, Y4, Y4
+	VANDPS  Y1, Y4, Y4
+	VMOVUPS 288(CX), Y5
+	VPSRLW  $0x03, Y5, Y5
+	VANDPS  Y2, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VMOVUPS 352(CX), Y5
+	VPSRLW  $0x02, Y5, Y5
+	VANDPS  Y3, Y5, Y5
+	VORPS   Y5, Y4, Y4
+	VPSUBB  Y0, Y4, Y4
+	VMOVUPS Y4, 480(AX)
+	ADDQ    $0x00000200, AX
+	ADDQ    $0x00000180, CX
+	DECQ    DX
+	JNZ     tile178
 	VZEROUPPER
 	RET
 
@@ -8173,7 +8659,7 @@ TEXT ·stripsscaleAVX2(SB), NOSPLIT, $0-32
 	VCVTPH2PS (DX), Y0
 	VCVTPH2PS 16(DX), Y1
 
-row178:
+row179:
 	VPMOVSXBD (CX), Y2
 	VCVTDQ2PS Y2, Y2
 	VMULPS    Y2, Y0, Y2
@@ -8185,7 +8671,7 @@ row178:
 	ADDQ      $0x40, AX
 	ADDQ      $0x10, CX
 	DECQ      BX
-	JNZ       row178
+	JNZ       row179
 	VZEROUPPER
 	RET
 

@@ -32,12 +32,15 @@ const (
 	superblockTerms = 256 // of Q4K and Q6K
 	stripRows       = 4   // the most rows of one loop
 	unpackedTerms   = 1024
+	// A product with one row waits for the memory. A core reads this many distant ranges at once 1.6 times as fast as one.
+	streams = 4
 )
 
 // stripLoops has the loops for strips by their number of rows, and their temporary memory.
 type stripLoops struct {
 	numbers [F16 + 1][stripRows + 1]func(y, x, w *float32, ys, xs, terms int)
-	codes   [WithOffsets + 1][stripRows + 1]func(y, x, codes, scales, offsets *float32, ys, xs, blocks int)
+	codes   [WithOffsets + 1][stripRows + 1]func(y, x, codes, scales, offsets, next *float32, ys, xs, blocks, step int)
+	streams func(y, x, strip *float32, ys, stride, blocks int)
 	unpack  [7]loop // by the bits of a code
 	scale   loop
 
@@ -84,8 +87,25 @@ func (f StripFormat) InputWords(terms int) int {
 	return terms / blockTerms * blockWords
 }
 
-// MultiplyStrip sets StripColumns outputs in each row of y. Those rows are ys words apart, and the rows of x are consecutive.
-func (s *Set) MultiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, terms int) {
+// MultiplyStrips sets the rows of y to the products of those of x with strips that are stride words apart.
+func (s *Set) MultiplyStrips(f StripFormat, y, x, weights []float32, stride, strips, rows, terms int) {
+	done := 0
+	if perStream := strips / streams; f == Q8 && rows == 1 && perStream > 0 {
+		done = perStream * streams
+		first(x, f.InputWords(terms))
+		first(weights, span(done, stride, f.StripWords(terms)))
+		clear(y[:done*StripColumns])
+		for i := range perStream {
+			s.strips.streams(&y[i*StripColumns], &x[0], &weights[i*stride], perStream*StripColumns, perStream*stride, terms/blockTerms)
+		}
+	}
+	for i := done; i < strips; i++ {
+		s.multiplyStrip(f, y[i*StripColumns:], x, weights[i*stride:], strips*StripColumns, rows, terms)
+	}
+}
+
+// multiplyStrip sets StripColumns outputs in each row of y. Those rows are ys words apart, and the rows of x are consecutive.
+func (s *Set) multiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, terms int) {
 	xs := f.InputWords(terms)
 	first(y, span(rows, ys, StripColumns))
 	first(x, span(rows, xs, xs))
@@ -101,16 +121,18 @@ func (s *Set) MultiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, term
 	}
 	for term := 0; term < terms; term += unpackedTerms {
 		n := min(unpackedTerms, terms-term)
-		codes := s.unpackStrip(f, strip, terms, term, n)
+		codes, next := s.unpackStrip(f, strip, terms, term, n)
+		step := f.StripWords(superblockTerms) * 4 / (superblockTerms / blockTerms) // in bytes for each tile
 		for r := 0; r < rows; r += stripRows {
 			s.strips.codes[quantized[f].loop][min(stripRows, rows-r)](
-				&y[r*ys], &x[r*xs+f.InputWords(term)], codes, &s.strips.scales[0], &s.strips.offsets[0], ys, xs, n/blockTerms)
+				&y[r*ys], &x[r*xs+f.InputWords(term)], codes, &s.strips.scales[0], &s.strips.offsets[0], next, ys, xs, n/blockTerms, step)
+			step = 0
 		}
 	}
 }
 
-// unpackStrip sets the scales and offsets for n terms, and returns their codes as bytes.
-func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) *float32 {
+// unpackStrip sets the scales and offsets for n terms, and returns their codes as bytes. next is the first weight that has not been read.
+func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) (codes, next *float32) {
 	l := &s.strips
 	format := quantized[f]
 	switch f {
@@ -127,11 +149,11 @@ func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) *f
 	default:
 		s.Widen(Float16, l.scales[:n/2], strip[term/4:], 0)
 	}
-	packed := &strip[terms/blockTerms*format.scaleBytes+term*format.bits/2]
+	packed := strip[terms/blockTerms*format.scaleBytes+term*format.bits/2:]
 	if f == Q8 {
-		return packed
+		return &packed[0], &packed[0]
 	}
 	s.scalars[0] = math.Float32frombits(uint32(format.zero) * 0x01010101)
-	l.unpack[format.bits](&l.unpacked[0], packed, &s.scalars[0], n/blockTerms)
-	return &l.unpacked[0]
+	l.unpack[format.bits](&l.unpacked[0], &packed[0], &s.scalars[0], n/blockTerms)
+	return &l.unpacked[0], &packed[n*format.bits/2-1]
 }

@@ -9,9 +9,7 @@ func Supported() []*Set {
 	case !cpu.X86.HasAVX2:
 		return nil
 	case cpu.X86.HasAVX512F && cpu.X86.HasAVX512DQ && cpu.X86.HasAVX512BW && cpu.X86.HasAVX512VL:
-		wide, narrow := newAVX512(), newAVX2()
-		wide.strips = narrow.strips
-		return []*Set{wide, narrow}
+		return []*Set{newAVX512(), newAVX2()}
 	}
 	return []*Set{newAVX2()}
 }

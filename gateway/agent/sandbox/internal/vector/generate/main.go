@@ -41,9 +41,7 @@ func generate() (map[string][]byte, error) {
 		g.activations()
 		g.conversions()
 		g.reductions()
-		if !g.isAVX512() { // That set uses these loops too.
-			g.strips()
-		}
+		g.strips()
 		g.writeConstants()
 		assembly, declarations, err := g.print()
 		if err != nil {

@@ -15,7 +15,8 @@ const (
 	blockBytes   = 72  // of quantised activations: a scale, a sum and 16 pairs
 	cacheLine    = 64
 	// Weights are read once and in order, so they are fetched this many bytes ahead.
-	prefetchDistance = 2048
+	prefetchDistance = 1024
+	streams          = 4 // as in package vector
 )
 
 func (g *generator) strips() {
@@ -25,10 +26,11 @@ func (g *generator) strips() {
 				func() { g.numberStrip(rows, format == "F16") })
 		}
 		for _, kind := range []string{"WholeScales", "HalfScales", "WithOffsets"} {
-			g.function(fmt.Sprintf("strips.codes[%s][%d]", kind, rows), "func(y, x, codes, scales, offsets *float32, ys, xs, blocks int)",
+			g.function(fmt.Sprintf("strips.codes[%s][%d]", kind, rows), "func(y, x, codes, scales, offsets, next *float32, ys, xs, blocks, step int)",
 				func() { g.codeStrip(rows, kind) })
 		}
 	}
+	g.function("strips.streams", "func(y, x, strip *float32, ys, stride, blocks int)", g.streamedStrips)
 	for bits := 4; bits <= 6; bits++ {
 		g.function(fmt.Sprintf("strips.unpack[%d]", bits), loopSignature, func() { g.unpackTiles(bits) })
 	}
@@ -87,20 +89,23 @@ func (g *generator) numberStrip(rows int, isHalf bool) {
 }
 
 // codeStrip adds the products with unpacked tiles to rows of y. The totals stay in y, because the integer sums need the registers.
+// Meanwhile it fetches the weights from next on, and step bytes of them for each tile.
 func (g *generator) codeStrip(rows int, kind string) {
 	codes, scales, offsets := g.argument("codes"), g.argument("scales"), g.argument("offsets")
 	x := g.strided(g.argument("x"), g.argument("xs"), rows)
 	y := g.strided(g.argument("y"), g.argument("ys"), rows)
-	blocks := g.argument("blocks")
+	blocks, next := g.argument("blocks"), g.argument("next")
+	step, _ := g.Param("step").Resolve() // The other arguments leave no register for it.
 	pairs := 16
 	if kind == "HalfScales" {
 		pairs = 8
 	}
 
 	loop := g.here("block")
-	g.prefetch(codes, tileBytes)
+	g.prefetch(next, tileBytes)
+	g.ADDQ(step.Addr, next)
 	for first := 0; first < 16; first += pairs {
-		sums := g.sumPairs(codes, x, first, pairs)
+		sums := g.sumPairs([]reg.Register{codes}, x, first, pairs)
 		for r := range rows {
 			scale := g.apply(g.VBROADCASTSS, at(x[r], 0))
 			for v := range g.stripVectors() {
@@ -124,22 +129,62 @@ func (g *generator) codeStrip(rows int, kind string) {
 	g.JNZ(loop)
 }
 
-// sumPairs returns the integer products of some pairs of terms in a tile with a block of each row.
-func (g *generator) sumPairs(codes reg.Register, x []reg.Register, first, count int) []value {
-	sums := make([]value, len(x)*g.stripVectors())
-	for pair := first; pair < first+count; pair++ {
-		var weights []value
+// streamedStrips adds the products of one row with several strips of Q8 to y. The strips are stride words apart, and their results
+// ys words.
+func (g *generator) streamedStrips() {
+	x, blocks := g.argument("x"), g.argument("blocks")
+	y := g.strided(g.argument("y"), g.argument("ys"), streams)
+	scales := g.strided(g.argument("strip"), g.argument("stride"), streams)
+	const scaleWords = stripColumns / 2 // of a block
+	firstCode := g.GP64()
+	g.IMUL3Q(operand.U8(scaleWords), blocks, firstCode)
+	var codes []reg.Register
+	for _, strip := range scales {
+		codes = append(codes, g.address(word(strip, firstCode)))
+	}
+
+	loop := g.here("block")
+	sums := g.sumPairs(codes, []reg.Register{x}, 0, 16)
+	scale := g.apply(g.VBROADCASTSS, at(x, 0))
+	for s := range streams {
 		for v := range g.stripVectors() {
-			weights = append(weights, g.apply(g.VPMOVSXBW, at(codes, 2*(pair*stripColumns+g.lanes*v))))
+			sum := g.apply(g.VCVTDQ2PS, sums[s*g.stripVectors()+v])
+			factor := g.mul(scale, g.apply(g.VCVTPH2PS, at(scales[s], 2*g.lanes*v)))
+			total := at(y[s], 4*g.lanes*v)
+			g.store(g.apply(g.VADDPS, g.mul(sum, factor), total), total)
 		}
-		for r, row := range x {
-			factors := g.apply(g.VBROADCASTSS, at(row, 8+4*pair))
-			for v, weight := range weights {
-				product := g.apply(g.VPMADDWD, weight, factors)
-				if sum := sums[r*len(weights)+v]; sum != nil {
-					g.VPADDD(product, sum, sum)
-				} else {
-					sums[r*len(weights)+v] = product
+		g.ADDQ(operand.U8(4*scaleWords), scales[s])
+		g.ADDQ(operand.U32(tileBytes), codes[s])
+	}
+	g.ADDQ(operand.U8(blockBytes), x)
+	g.DECQ(blocks)
+	g.JNZ(loop)
+}
+
+// sumPairs returns the integer products of some pairs of terms in each tile with a block of each row. They are ordered by tile,
+// row and vector.
+func (g *generator) sumPairs(tiles, x []reg.Register, first, count int) []value {
+	sums := make([]value, len(tiles)*len(x)*g.stripVectors())
+	for pair := first; pair < first+count; pair++ {
+		next := 0
+		var factors value
+		for t, codes := range tiles {
+			var weights []value
+			for v := range g.stripVectors() {
+				weights = append(weights, g.apply(g.VPMOVSXBW, at(codes, 2*(pair*stripColumns+g.lanes*v))))
+			}
+			for _, row := range x {
+				if t == 0 || len(x) > 1 { // A single row's pair stays in its register.
+					factors = g.apply(g.VBROADCASTSS, at(row, 8+4*pair))
+				}
+				for _, weight := range weights {
+					product := g.apply(g.VPMADDWD, weight, factors)
+					if sums[next] == nil {
+						sums[next] = product
+					} else {
+						g.VPADDD(product, sums[next], sums[next])
+					}
+					next++
 				}
 			}
 		}
@@ -167,7 +212,6 @@ func (g *generator) unpackTiles(bits int) {
 	}
 
 	loop := g.here("tile")
-	g.prefetch(x, tileBytes/8*bits)
 	for i := 0; i < tileBytes; i += 4 * g.lanes {
 		code := field(i%(tileBytes/2), i/(tileBytes/2)*4, 0)
 		for bit := 4; bit < bits; bit++ {
